@@ -8,6 +8,7 @@ use ottla_broker::metadata::record::MetadataVersion;
 use ottla_broker::metadata::snapshot::{SnapshotId, SnapshotReader, SnapshotWriter};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Timestamp};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse};
 use ottla_storage::fs::OsFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
@@ -87,6 +88,47 @@ async fn a_partition_waits_only_for_its_own_log() {
     assert_eq!(produce(&mut client, "slow").await.0, too_large);
     let data = client.fetch("slow", 0, 0, 1 << 20).await;
     assert_eq!(records::values(&data.records.unwrap()), ["before"]);
+}
+
+#[tokio::test]
+async fn the_logs_that_a_client_asks_for_are_opened_first() {
+    let fs = FaultFs::new(
+        Arc::new(OsFs),
+        Fault::Error(std::io::ErrorKind::StorageFull),
+    );
+    let one_thread = [("num.recovery.threads.per.data.dir", "1")];
+    let mut broker = TestBroker::start_on(Arc::new(fs.clone()), &one_thread).await;
+    for topic in ["a", "b", "c"] {
+        broker.client().await.create_topic(topic, 1, &[]).await;
+    }
+    broker.stop().await;
+    fs.hold(&broker.data_dir().join("a-0"));
+    broker.run_loading().await;
+
+    let mut client = broker.client().await;
+    let last = MetadataRequestTopic::default().with_name(Some(topic_name("c")));
+    let request = MetadataRequest::default().with_topics(Some(vec![last]));
+    let _: MetadataResponse = client.call(1, &request).await;
+    fs.hold(&broker.data_dir().join("b-0"));
+    let led = tokio::time::timeout(Duration::from_secs(30), await_leader(&mut client, "c")).await;
+    fs.release();
+    assert!(led.is_ok(), "c waits for b");
+    assert_eq!(produce(&mut client, "c").await, (0, 0));
+}
+
+#[tokio::test]
+async fn the_records_of_a_start_are_covered_by_a_snapshot_if_one_is_due() {
+    let always = [("metadata.log.max.record.bytes.between.snapshots", "1")];
+    let mut broker = TestBroker::start_with(&always).await;
+    let mut newest = Vec::new();
+    for _ in 0..3 {
+        broker.stop().await;
+        let files = std::fs::read_dir(broker.data_dir().join(METADATA_DIR)).unwrap();
+        let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+        newest.push(names.filter(|name| name.ends_with(".checkpoint")).max());
+        broker.run().await;
+    }
+    assert!(newest.is_sorted_by(|a, b| a < b), "{newest:?}");
 }
 
 #[tokio::test]

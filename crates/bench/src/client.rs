@@ -11,8 +11,10 @@ use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest,
+    MetadataRequest,
 };
 
 use crate::error::{BenchError, Context, Result};
@@ -135,6 +137,13 @@ impl Client {
         Err(BenchError::Server(format!(
             "topic {topic} has no leaders after 5 s"
         )))
+    }
+
+    /// Asks for the metadata of a topic, as every client does before it uses one.
+    pub(crate) fn look_up(&mut self, topic: &str) -> Result<()> {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+        self.call(1, &request).map(drop)
     }
 
     /// Sends `request` and returns the response.

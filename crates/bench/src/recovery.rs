@@ -136,6 +136,15 @@ impl<'a> Start<'a> {
 
     /// Starts the broker. Also returns the time until all partitions responded.
     pub(crate) fn broker(&self, placement: &Placement) -> Result<(Server, Duration)> {
+        self.broker_with(placement, self.shape.topics())
+    }
+
+    /// Starts the broker. Also returns the time until all partitions of `topics` responded.
+    fn broker_with(
+        &self,
+        placement: &Placement,
+        topics: impl IntoIterator<Item = (String, usize)>,
+    ) -> Result<(Server, Duration)> {
         if self.prepared.get().is_none() {
             self.prepare()?;
             self.prepared.get_or_init(|| ());
@@ -143,7 +152,8 @@ impl<'a> Start<'a> {
         let start = now();
         let server = Server::broker(self.program, &self.dir, placement)?;
         let mut client = crate::client::Client::connect(server.address)?;
-        for (topic, partitions) in self.shape.topics() {
+        for (topic, partitions) in topics {
+            client.look_up(&topic)?;
             client.await_leaders(&topic, partitions)?;
         }
         Ok((server, now() - start))
@@ -151,7 +161,15 @@ impl<'a> Start<'a> {
 
     /// Measures a start.
     pub(crate) fn measure(&self) -> Result<Sample> {
-        let (server, wall) = self.broker(&self.placement)?;
+        self.sample(self.broker(&self.placement)?)
+    }
+
+    /// Measures a start until a client can use the topic that is the last by name.
+    pub(crate) fn measure_last_topic(&self) -> Result<Sample> {
+        self.sample(self.broker_with(&self.placement, self.shape.topics().last())?)
+    }
+
+    fn sample(&self, (server, wall): (Server, Duration)) -> Result<Sample> {
         let sample = server.with_usage(Sample {
             cpu: server.clock.read()?,
             wall,

@@ -48,6 +48,9 @@ pub(crate) fn cases<'a>(program: &'a FilePath, testbed: &'a Testbed) -> Vec<Case
     let starts = directories
         .clone()
         .map(|start| Box::new(move || start.measure()) as _);
+    let last_topics = directories
+        .clone()
+        .map(|start| Box::new(move || start.measure_last_topic()) as _);
     let produces = directories.map(|start| Box::new(move || produce(&start, testbed)) as _);
     vec![
         case(
@@ -63,6 +66,11 @@ pub(crate) fn cases<'a>(program: &'a FilePath, testbed: &'a Testbed) -> Vec<Case
         case(
             format!("{PARTITIONS} partitions, start after a kill"),
             starts,
+            &[LINEAR, Target::AtMost(Metric::Millis, 5000.0)],
+        ),
+        case(
+            format!("{PARTITIONS} partitions, one topic after a kill"),
+            last_topics,
             &[LINEAR, Target::AtMost(Metric::Millis, 5000.0)],
         ),
         case(

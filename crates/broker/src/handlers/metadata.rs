@@ -92,10 +92,13 @@ impl Handler for Metadata {
                 });
                 visible.map(|topic| view.topic(topic)).collect()
             }
-            RequestedTopics::Some(topics) => topics
-                .into_iter()
-                .map(|topic| view.requested_topic(topic, &created))
-                .collect(),
+            RequestedTopics::Some(topics) => {
+                let described = |topic| view.requested_topic(topic, &created);
+                let topics: Vec<_> = topics.into_iter().map(described).collect();
+                let ids = topics.iter().map(|topic| TopicId(topic.topic_id));
+                broker.partitions().open_first(ids);
+                topics
+            }
         };
         if version >= 8 && request.include_topic_authorized_operations {
             let unknown = ResponseError::UnknownTopicId.code();

@@ -259,6 +259,8 @@ impl<L: RecordLog> EmbeddedController<L> {
     }
 
     fn serve(mut self, mut calls: Receiver<ControllerCall>) -> Result<(), MetadataError> {
+        // A start adds up to two records for each partition, and there may be no call until the next one.
+        self.snapshot_if_due(self.clock.now());
         while let Some(first) = calls.blocking_recv() {
             self.round(first, &mut calls)?;
         }

@@ -93,9 +93,10 @@ impl FaultFs {
         self.plan.failing_syncs.store(count, Ordering::SeqCst);
     }
 
-    /// Block every call that opens a file below `dir` until [`Self::release`].
+    /// Block every call that opens a file below `dir` until [`Self::release`], or until another directory is held.
     pub fn hold(&self, dir: &Path) {
         *self.plan.held() = Some(dir.to_owned());
+        self.plan.released.notify_all();
     }
 
     /// Let only the next `count` reads from the page cache succeed.

@@ -31,6 +31,7 @@ mod future_log;
 mod high_watermarks;
 mod hold;
 mod load;
+mod load_order;
 mod removal;
 mod shared_dirs;
 mod trash;
@@ -40,6 +41,7 @@ use checkpoints::Checkpoints;
 use future_log::FutureLogs;
 pub use future_log::{Assign, FutureLog};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
+use load_order::RequestedTopics;
 use removal::{Garbage, PendingDelete};
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
@@ -161,6 +163,7 @@ pub struct LogManager {
     dir_failures: Arc<[Arc<LogDirFailure>]>,
     logs: RwLock<HashMap<TopicPartition, Arc<PartitionLog>>>,
     unopened: Unopened,
+    requested: Mutex<RequestedTopics>,
     /// Second logs of partitions that are also in `unopened`.
     duplicates: Mutex<Vec<(TopicPartition, Found)>>,
     /// Held while a log is created.

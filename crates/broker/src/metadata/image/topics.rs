@@ -382,11 +382,9 @@ impl TopicsImage {
             .topics
             .get_mut(&id)
             .ok_or(ReplayError::UnknownTopic(id))?;
-        let partition = topic
-            .partition(index)
-            .ok_or(ReplayError::UnknownPartition(id, index))?;
-        let merged = partition.merge(record)?;
-        topic.partitions.insert_mut(index, merged);
+        let partition =
+            (topic.partitions.get_mut(&index)).ok_or(ReplayError::UnknownPartition(id, index))?;
+        *partition = partition.merge(record)?;
         Ok(())
     }
 

@@ -28,6 +28,14 @@ impl PartitionManager {
         self.check_directories(self.topics().iter().map(|topic| topic.id));
     }
 
+    /// While [`Self::load`] is running, open the logs of these topics next: a client waits for them.
+    pub fn open_first(&self, topics: impl Iterator<Item = TopicId>) {
+        if !self.is_loaded() {
+            let topics = topics.filter_map(|id| self.topic_by_id(id));
+            topics.for_each(|topic| self.logs.open_first(&topic.name));
+        }
+    }
+
     /// Retry the logs that could not be opened or created, if a retry is due.
     pub fn retry_offline(&self) {
         let due: BTreeSet<TopicPartition> =

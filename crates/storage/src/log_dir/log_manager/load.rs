@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use super::duplicates::has_no_files;
 use super::future_log::FutureLogs;
+use super::load_order::LoadOrder;
 use super::shared_dirs::check_targets;
 use super::trash::FoundTrash;
 use super::unopened::{Found, OnceOpened, Unopened};
@@ -138,6 +139,7 @@ impl LogManager {
                 .collect(),
             dirs: scanned_dirs,
             unopened: Unopened::new(found.logs),
+            requested: Mutex::default(),
             duplicates: Mutex::new(found.duplicates),
             creating: Mutex::default(),
             logs: RwLock::default(),
@@ -169,6 +171,11 @@ impl LogManager {
         self.unopened.waiting_count()
     }
 
+    /// Let [`Self::load`], also if it is running, open the logs of a topic before those that nobody waits for.
+    pub fn open_first(&self, topic: &str) {
+        lock(&self.requested).add(topic);
+    }
+
     /// Open the found logs for which `wanted` returns true, in parallel. `done` is called for each log, in no
     /// particular order, once it is available from [`Self::get`]. It is not called for logs that are deleted in the
     /// meantime. This returns early if the log manager is closed.
@@ -181,13 +188,15 @@ impl LogManager {
     ) -> LoadReport {
         let mut partitions = self.unopened.waiting();
         partitions.retain(|partition| wanted(partition));
-        let (next, loaded) = (AtomicUsize::new(0), Mutex::default());
+        let threads = self.threads.min(partitions.len());
+        let (order, loaded) = (Mutex::new(LoadOrder::new(partitions)), Mutex::default());
+        let next = || lock(&order).pop(&lock(&self.requested));
         std::thread::scope(|scope| {
-            for _ in 0..self.threads.min(partitions.len()) {
+            for _ in 0..threads {
                 scope.spawn(|| {
-                    while let Some(tp) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        if let Some(outcome) = self.load_one(tp, decide, &loaded, now) {
-                            done(tp, outcome);
+                    while let Some(tp) = next() {
+                        if let Some(outcome) = self.load_one(&tp, decide, &loaded, now) {
+                            done(&tp, outcome);
                         }
                     }
                 });

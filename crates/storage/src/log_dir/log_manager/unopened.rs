@@ -55,7 +55,7 @@ impl Unopened {
         }
     }
 
-    /// The waiting logs, sorted by name. This is roughly the order of their creation, and so of their location on disk.
+    /// The waiting logs, sorted by name.
     pub(super) fn waiting(&self) -> Vec<TopicPartition> {
         let mut waiting: Vec<_> = lock(&self.state).waiting.keys().cloned().collect();
         waiting.sort_unstable();
