@@ -4,7 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::*;
 use ottla_tests::TestBroker;

@@ -32,7 +32,7 @@ thread_local! {
 }
 
 /// Initial size of the window for compressed batches. It grows for larger records.
-const WINDOW_LEN: usize = 32 * 1024;
+const WINDOW_LEN: usize = 64 * 1024;
 
 /// A record, borrowed from its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use hmac::digest::Digest;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
@@ -151,9 +151,9 @@ fn response_for<'a>(
 }
 
 /// Derive `StoredKey` and `ServerKey` from a salted password.
-fn keys<M: Mac + hmac::digest::KeyInit, D: Digest>(salted_password: &[u8]) -> (Secret, Secret) {
+fn keys<M: Mac + KeyInit, D: Digest>(salted_password: &[u8]) -> (Secret, Secret) {
     let keyed = |text: &[u8]| {
-        let mac = <M as Mac>::new_from_slice(salted_password)
+        let mac = M::new_from_slice(salted_password)
             .expect("invariant: an HMAC takes keys of any length");
         mac.chain_update(text).finalize().into_bytes()
     };

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use ottla_protocol::ids::Timestamp;
 use rpds::RedBlackTreeMapSync;
 use sha2::Sha512;
@@ -53,7 +53,7 @@ impl DelegationTokensImage {
     /// No tokens, and the value of `delegation.token.secret.key`.
     pub fn with_key(key: Option<&Password>) -> Self {
         let key = key.map(|key| {
-            <Hmac<Sha512> as Mac>::new_from_slice(key.reveal().as_bytes())
+            Hmac::<Sha512>::new_from_slice(key.reveal().as_bytes())
                 .expect("invariant: an HMAC takes keys of any length")
         });
         Self {

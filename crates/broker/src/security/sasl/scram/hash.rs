@@ -1,6 +1,6 @@
 //! The hash functions of SCRAM (`ScramMechanism`, `ScramFormatter`).
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
 /// The hash function of a SCRAM mechanism.
@@ -57,7 +57,7 @@ impl ScramHash {
     }
 }
 
-fn mac<M: Mac + hmac::digest::KeyInit>(key: &[u8], text: &[u8]) -> Vec<u8> {
-    let mac = <M as Mac>::new_from_slice(key).expect("invariant: an HMAC takes keys of any length");
+fn mac<M: Mac + KeyInit>(key: &[u8], text: &[u8]) -> Vec<u8> {
+    let mac = M::new_from_slice(key).expect("invariant: an HMAC takes keys of any length");
     mac.chain_update(text).finalize().into_bytes().to_vec()
 }
