@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from .. import kcat, schema, session, tools, traffic, wire
@@ -36,10 +36,22 @@ def client(program: Path, *arguments: str | float) -> list[str | Path]:
     return [tools.python(tools.ROOT / "clients/confluent-kafka"), program, *map(str, arguments)]
 
 
-def writer(*arguments: str | float) -> list[str]:
-    """The command line of the idempotent producer, which is compiled if need be."""
+def java_client(source: Path, *arguments: str | float) -> list[str]:
+    """The command line of a program on kafka-clients, which is compiled if need be."""
     return [tools.java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-            "-cp", tools.javac(HERE / "Writer.java", tools.ROOT / "apache-kafka"), "Writer", *map(str, arguments)]
+            "-cp", tools.javac(source, tools.ROOT / "apache-kafka"), source.stem, *map(str, arguments)]
+
+
+def writer(*arguments: str | float) -> list[str]:
+    """The command line of the idempotent producer."""
+    return java_client(HERE / "Writer.java", *arguments)
+
+
+# The command line of a member of a group, by the name of its library.
+CONSUMERS: dict[str, Callable[[], Sequence[str | Path]]] = {
+    "java": lambda: java_client(tools.ROOT / "clients/java/Member.java"),
+    "librdkafka": lambda: client(tools.ROOT / "clients/confluent-kafka/member.py"),
+}
 
 
 class Program:
@@ -71,7 +83,7 @@ class Group:
     def __init__(self, load: "Load", protocol: str) -> None:
         self.load, self.id, self.ledger, self.lock = load, f"{load.counted}-{protocol}", Ledger(PARTITIONS), threading.Lock()
         self.protocol = protocol
-        self.members = [Member(f"{protocol}-{number}", client(tools.ROOT / "clients/confluent-kafka/member.py"), {
+        self.members = [Member(f"{protocol}-{number}", CONSUMERS[load.consumers](), {
             "MEMBER_BOOTSTRAP": load.bootstrap, "MEMBER_TOPIC": load.counted, "MEMBER_GROUP": self.id, "MEMBER_INSTANCE": "",
             "MEMBER_PROTOCOL": protocol, "MEMBER_SESSION_MS": str(SESSION_MS), "MEMBER_HEARTBEAT_MS": str(HEARTBEAT_MS),
             "PYTHONDONTWRITEBYTECODE": "1"}, self.hear) for number in range(MEMBERS)]
@@ -119,8 +131,8 @@ class Load:
     """See the module's documentation. The brokers at `bootstrap` may go and come back within its block. The producers rest for
     `pause_s` after each round of records and each transaction."""
 
-    def __init__(self, context: Context, bootstrap: str, name: str, pause_s: float = 0.005) -> None:
-        self.pause_s = pause_s
+    def __init__(self, context: Context, bootstrap: str, name: str, pause_s: float = 0.005, consumers: str = "librdkafka") -> None:
+        self.pause_s, self.consumers = pause_s, consumers
         self.context, self.bootstrap, self.began = context, bootstrap, time.monotonic()
         self.counted, self.transacted = context.topic(f"{name}-counted"), context.topic(f"{name}-transacted")
         with wire.Connection(bootstrap.split(",")[0], PATIENCE_S) as connection:
