@@ -14,7 +14,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest,
-    MetadataRequest,
+    MetadataRequest, MetadataResponse,
 };
 
 use crate::error::{BenchError, Context, Result};
@@ -140,10 +140,10 @@ impl Client {
     }
 
     /// Asks for the metadata of a topic, as every client does before it uses one.
-    pub(crate) fn look_up(&mut self, topic: &str) -> Result<()> {
+    pub(crate) fn look_up(&mut self, topic: &str) -> Result<MetadataResponse> {
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-        self.call(1, &request).map(drop)
+        self.call(1, &request)
     }
 
     /// Sends `request` and returns the response.

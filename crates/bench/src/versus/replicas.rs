@@ -7,7 +7,6 @@ use std::path::Path as FilePath;
 
 use ottla_protocol::compression::Compression;
 use ottla_protocol::messages::MetadataRequest;
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::{BATCH_LEN, COUNTS, KAFKA, WORK, eventually, label};
 use crate::batch;
@@ -19,7 +18,7 @@ use crate::drive::Conversation;
 use crate::error::{BenchError, Context, Result};
 use crate::kafka::Kafka;
 use crate::produce::{Load, ToBroker};
-use crate::request::{Template, topic_name};
+use crate::request::Template;
 use crate::sample::{Sample, Target};
 use crate::server::{Server, free_address};
 use crate::testbed::{Testbed, timestamp_ms};
@@ -183,9 +182,7 @@ impl Side {
         drop(frozen);
         let mut client = testbed.client()?;
         eventually("three replicas in sync", || {
-            let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(&topic)));
-            let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
-            let response = client.call(METADATA_VERSION, &request)?;
+            let response = client.look_up(&topic)?;
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             Ok(partitions
                 .all(|partition| partition.isr_nodes.len() == replicas.len())

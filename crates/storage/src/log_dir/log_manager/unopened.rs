@@ -55,11 +55,9 @@ impl Unopened {
         }
     }
 
-    /// The waiting logs, sorted by name.
+    /// The waiting logs, in no particular order.
     pub(super) fn waiting(&self) -> Vec<TopicPartition> {
-        let mut waiting: Vec<_> = lock(&self.state).waiting.keys().cloned().collect();
-        waiting.sort_unstable();
-        waiting
+        lock(&self.state).waiting.keys().cloned().collect()
     }
 
     pub(super) fn waiting_count(&self) -> usize {
