@@ -250,3 +250,9 @@ def javac(source, folder, *more):
     def build(target):
         run([program("javac", "openjdk-17-jdk-headless"), *LINTS, "-cp", jars, "-d", target, source, *more], f"javac {source.name}")
     return f"{installed(f'java-{source.stem}-{folder.name}', [source, *more, folder / 'pom.xml'], build)}:{jars}"
+
+
+def java_client(source: Path, folder: Path) -> list[str]:
+    """The command line of a small program on the jars of `folder`, which is compiled if need be."""
+    return [java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+            "-cp", javac(source, folder), source.stem]

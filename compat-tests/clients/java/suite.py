@@ -21,9 +21,7 @@ def program(name, folder, *more):
 
 
 def member(folder):
-    return lambda _: ([tools.java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-                       "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-                       "-cp", tools.javac(HERE / "Member.java", folder), "Member"], {})
+    return lambda _: (tools.java_client(HERE / "Member.java", folder), {})
 
 
 SUITES = [

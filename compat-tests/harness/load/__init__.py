@@ -36,20 +36,14 @@ def client(program: Path, *arguments: str | float) -> list[str | Path]:
     return [tools.python(tools.ROOT / "clients/confluent-kafka"), program, *map(str, arguments)]
 
 
-def java_client(source: Path, *arguments: str | float) -> list[str]:
-    """The command line of a program on kafka-clients, which is compiled if need be."""
-    return [tools.java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-            "-cp", tools.javac(source, tools.ROOT / "apache-kafka"), source.stem, *map(str, arguments)]
-
-
 def writer(*arguments: str | float) -> list[str]:
     """The command line of the idempotent producer."""
-    return java_client(HERE / "Writer.java", *arguments)
+    return [*tools.java_client(HERE / "Writer.java", tools.ROOT / "apache-kafka"), *map(str, arguments)]
 
 
 # The command line of a member of a group, by the name of its library.
 CONSUMERS: dict[str, Callable[[], Sequence[str | Path]]] = {
-    "java": lambda: java_client(tools.ROOT / "clients/java/Member.java"),
+    "java": lambda: tools.java_client(tools.ROOT / "clients/java/Member.java", tools.ROOT / "apache-kafka"),
     "librdkafka": lambda: client(tools.ROOT / "clients/confluent-kafka/member.py"),
 }
 
