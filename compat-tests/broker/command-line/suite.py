@@ -2,6 +2,7 @@
 reads what they write, and nothing is lost when a broker is killed. The suite `documentation` runs the page against this broker.
 """
 
+import errno
 import json
 import os
 import pty
@@ -221,6 +222,21 @@ def mistakes_are_explained(context: Context) -> None:
     assert shell.run(f"ottla consume {topic}") == lines
 
 
+def read_to_end(screen: int) -> bytes:
+    """What a terminal shows until its last program has ended. Output can arrive in pieces, also after that. Closes `screen`."""
+    shown = b""
+    try:
+        while piece := os.read(screen, 1000):
+            shown += piece
+    except OSError as error:
+        # Linux reports the end as an error.
+        if error.errno != errno.EIO:
+            raise
+    finally:
+        os.close(screen)
+    return shown
+
+
 @SUITE.case
 def terminals_and_pipes(context: Context) -> None:
     """Escape sequences do nothing on a terminal and pass to a pipe; a reader that ends early is no error."""
@@ -230,9 +246,8 @@ def terminals_and_pipes(context: Context) -> None:
     assert shell.run(f"ottla consume {topic} | head -n 1") == b"\x1b]0;title\x07red\n"
     screen, terminal = pty.openpty()
     with subprocess.Popen(["ottla", "consume", topic, "-n", "1"], env=shell.environment, stdout=terminal) as reader:
-        shown = os.read(screen, 1000)
-    os.close(terminal)
-    os.close(screen)
+        os.close(terminal)
+        shown = read_to_end(screen)
     assert (reader.returncode, shown) == (0, b"\\x1b]0;title\\x07red\r\n"), shown
 
 
@@ -249,8 +264,7 @@ def passwords_are_not_shown(context: Context) -> None:
             while prompt not in shown:
                 shown += os.read(screen, 1000)
             os.write(screen, typed)
+        shown += read_to_end(screen)
         _, status = os.waitpid(process, 0)
-        shown += os.read(screen, 1000)
-        os.close(screen)
         assert (os.waitstatus_to_exitcode(status), words in shown, b"cret" in shown) == (code, True, False), shown
     assert shell.run("ottla user list --json") == b'{"mechanisms":["SCRAM-SHA-512"],"user":"alice"}\n'
