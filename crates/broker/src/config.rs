@@ -48,6 +48,7 @@ pub mod sasl;
 mod security;
 mod share;
 mod ssl;
+mod system_properties;
 mod tiering;
 pub mod topic;
 mod transaction;
@@ -73,6 +74,7 @@ pub use sasl::{
 pub use security::SecuritySettings;
 pub use share::ShareSettings;
 pub use ssl::{ClientAuth, DYNAMIC_SSL_KEYS, SslConfig, SslSettings, StoreConfig};
+pub use system_properties::SystemProperties;
 pub use tiering::TieringSettings;
 pub use topic::{
     CleanupPolicy, CompressionType, TOPIC_KEYS, TimestampType, TopicConfig, topic_key,
@@ -205,11 +207,13 @@ pub struct BrokerConfig {
     /// The settings of the SASL listeners, by listener name.
     sasl_listeners: BTreeMap<String, Arc<SaslListener>>,
     settings: BTreeMap<String, Setting>,
+    system_properties: SystemProperties,
 }
 
 impl Default for BrokerConfig {
     fn default() -> Self {
-        Self::from_settings(BTreeMap::new()).expect("invariant: a broker starts with the defaults")
+        Self::from_settings(BTreeMap::new(), SystemProperties::default())
+            .expect("invariant: a broker starts with the defaults")
     }
 }
 
@@ -230,7 +234,10 @@ impl BrokerConfig {
     }
 
     /// Builds the typed settings from values that passed their checks one by one, and rejects invalid combinations.
-    fn from_settings(settings: BTreeMap<String, Setting>) -> Result<Self, ConfigError> {
+    fn from_settings(
+        settings: BTreeMap<String, Setting>,
+        system_properties: SystemProperties,
+    ) -> Result<Self, ConfigError> {
         let mut config = Self {
             node: NodeSettings::default(),
             network: NetworkSettings::default(),
@@ -249,6 +256,7 @@ impl BrokerConfig {
             listeners: Listeners::default(),
             sasl_listeners: BTreeMap::new(),
             settings: BTreeMap::new(),
+            system_properties,
         };
         for (name, setting) in &settings {
             config.assign(name, &setting.value);
@@ -343,6 +351,11 @@ impl BrokerConfig {
     /// How clients of a listener authenticate; `None` if it does not use SASL.
     pub fn sasl_listener(&self, name: &str) -> Option<&Arc<SaslListener>> {
         self.sasl_listeners.get(name)
+    }
+
+    /// The options `-Dkey=value` in `KAFKA_OPTS` and the other variables for the JVM.
+    pub fn system_properties(&self) -> &SystemProperties {
+        &self.system_properties
     }
 
     /// The value set for `name` by file, environment or command line.

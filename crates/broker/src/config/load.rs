@@ -16,7 +16,8 @@ use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
 use super::value::Value;
 use super::{
-    BrokerConfig, ConfigError, KEYS, Origin, Setting, default_listeners, environment, key, pitfalls,
+    BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
+    environment, key, pitfalls,
 };
 
 /// The sources of a configuration.
@@ -43,6 +44,13 @@ impl Default for Input<'_> {
             strict: false,
             read,
         }
+    }
+}
+
+impl Input<'_> {
+    fn variable(&self, name: &str) -> Option<String> {
+        let found = self.environment.iter().find(|(other, _)| other == name);
+        found.map(|(_, value)| value.clone())
     }
 }
 
@@ -119,7 +127,8 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     report
         .findings
         .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
-    let config = BrokerConfig::from_settings(settings);
+    let system_properties = SystemProperties::read(&|name| input.variable(name));
+    let config = BrokerConfig::from_settings(settings, system_properties);
     match &config {
         Ok(config) => {
             let listeners = config.listeners.warnings().into_iter();
@@ -249,13 +258,7 @@ fn evaluate(entry: &Entry, input: &Input<'_>) -> Result<(Verdict, String, Option
     let Some(key) = key(&entry.key) else {
         return Ok(evaluate_unknown(&entry.key));
     };
-    let env = |name: &str| {
-        input
-            .environment
-            .iter()
-            .find(|(variable, _)| variable == name)
-            .map(|(_, value)| value.clone())
-    };
+    let env = |name: &str| input.variable(name);
     let text = providers::resolve(
         &entry.text,
         &Lookup {
