@@ -97,6 +97,10 @@ config_keys! {
     }
 }
 
+/// The topic config that turns on tiered storage.
+pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
+const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
+
 /// All topic configs, ordered by name.
 pub static TOPIC_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let mut keys = KEYS.to_vec();
@@ -134,6 +138,36 @@ pub fn validate_topic(
     validate_delivery_delay(overrides, effective)
 }
 
+/// As [`validate_topic`], for a change of the `current` configs of a topic. Configs that an older Apache Kafka has stored,
+/// and that no longer exist, do not prevent changes of others.
+pub fn validate_topic_change(
+    current: &BTreeMap<String, String>,
+    altered: &BTreeMap<String, String>,
+    effective: &TopicConfig,
+) -> Result<(), String> {
+    if is_tiered(current) && !is_tiered(altered) && !is_true(altered, DELETE_ON_DISABLE) {
+        return Err(format!(
+            "It is invalid to disable remote storage without deleting remote data. To give up the records in the \
+             remote tier, set `{REMOTE_STORAGE_ENABLE}=false,{DELETE_ON_DISABLE}=true`."
+        ));
+    }
+    let mut checked = altered.clone();
+    checked.retain(|name, text| topic_key(name).is_some() || current.get(name) != Some(text));
+    validate_topic(&checked, effective)
+}
+
+/// Whether a topic with these configs of its own has records in a remote tier.
+pub fn is_tiered(configs: &BTreeMap<String, String>) -> bool {
+    is_true(configs, REMOTE_STORAGE_ENABLE)
+}
+
+fn is_true(configs: &BTreeMap<String, String>, name: &str) -> bool {
+    let value = configs
+        .get(name)
+        .map(|text| Value::parse_type(ConfigType::Boolean, text));
+    value == Some(Ok(Value::Boolean(true)))
+}
+
 /// Validates the combination of ottla.delivery.delay.ms with other configs.
 fn validate_delivery_delay(
     overrides: &BTreeMap<String, String>,
@@ -147,7 +181,8 @@ fn validate_delivery_delay(
     let timestamp_type = overrides.get("message.timestamp.type");
     if timestamp_type.is_none_or(|text| text.trim() != "LogAppendTime") {
         return Err(
-            "ottla.delivery.delay.ms requires message.timestamp.type=LogAppendTime for the topic,              because the delay counts from the arrival of a record. Set both."
+            "ottla.delivery.delay.ms requires message.timestamp.type=LogAppendTime for the topic, \
+             because the delay counts from the arrival of a record. Set both."
                 .into(),
         );
     }
@@ -167,7 +202,7 @@ pub fn validate_topic_value(name: &str, text: &str) -> Result<(), String> {
     let value = key
         .parse(text)
         .map_err(|error: InvalidValue| error.to_string())?;
-    if name == "remote.storage.enable" && value == Value::Boolean(true) {
+    if name == REMOTE_STORAGE_ENABLE && value == Value::Boolean(true) {
         return Err("Tiered Storage functionality is disabled in the broker. \
                     Topic cannot be configured with remote log storage."
             .into());
@@ -274,6 +309,39 @@ mod tests {
         assert_eq!(TOPIC_KEYS.len(), 37 + 1);
         assert_eq!(topic_key("retention.ms").unwrap().synonyms.len(), 3);
         assert!(topic_key("retention.m").is_none());
+    }
+
+    #[test]
+    fn tiering_is_only_turned_off_together_with_its_records() {
+        let configs = |pairs: &[(&str, &str)]| {
+            let pairs = pairs
+                .iter()
+                .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
+            pairs.collect::<BTreeMap<_, _>>()
+        };
+        let change = |current: &[(&str, &str)], altered: &[(&str, &str)]| {
+            validate_topic_change(
+                &configs(current),
+                &configs(altered),
+                &TopicConfig::default(),
+            )
+        };
+        let (on, off) = (
+            (REMOTE_STORAGE_ENABLE, "true"),
+            (REMOTE_STORAGE_ENABLE, "false"),
+        );
+        // AlterConfigs drops the configs that it does not name.
+        for altered in [&[off][..], &[("retention.ms", "5")]] {
+            assert!(
+                change(&[on], altered)
+                    .unwrap_err()
+                    .contains(DELETE_ON_DISABLE)
+            );
+        }
+        assert_eq!(change(&[on], &[off, (DELETE_ON_DISABLE, "true")]), Ok(()));
+        let old = ("message.format.version", "0.10.2");
+        assert_eq!(change(&[old], &[old, ("retention.ms", "5")]), Ok(()));
+        assert!(change(&[], &[old]).is_err());
     }
 
     #[test]

@@ -43,6 +43,7 @@ mod directories;
 mod kept_markers;
 mod moves;
 mod open_logs;
+mod refusal;
 mod replicas;
 mod trash;
 
@@ -324,6 +325,13 @@ impl PartitionManager {
         // Existing topics only: the loop below creates new ones with their configs.
         for topic in self.reconfigured(delta) {
             let rules = Arc::new(rules(&self.config, delta.image(), &topic.name));
+            if rules.refusal != topic.rules.load().refusal
+                && let Some(after) = delta.image().topics.get(topic.id)
+            {
+                let rebuilt = Arc::new(self.build(after, delta.image(), Some(&topic)));
+                self.write().put(&rebuilt);
+                continue;
+            }
             topic.rules.store(Arc::clone(&rules));
             topic
                 .partitions()
@@ -372,11 +380,18 @@ impl PartitionManager {
     /// Create the topic as it is in the image, reusing the open partitions of `existing`.
     fn build(&self, topic: &TopicImage, image: &MetadataImage, existing: Option<&Topic>) -> Topic {
         let rules = Arc::new(rules(&self.config, image, topic.name()));
+        let refusal_changed = existing.is_some_and(|old| old.rules.load().refusal != rules.refusal);
         let mut slots = Vec::with_capacity(topic.partition_count());
         for (index, registration) in topic.partitions() {
             let assignment = Assignment::of(registration, self.config.node_id());
             let known = existing.and_then(|topic| topic.slot(index));
             slots.push(match known {
+                Some(known) if refusal_changed && assignment.role != Role::None => {
+                    // Whoever still has the partition learns that it is no longer served. Its log stays.
+                    let role = Role::None;
+                    known.apply(Assignment { role, ..assignment }, None);
+                    self.open_slot(topic, index, registration, &rules)
+                }
                 Some(known) if known.has_replica() == (assignment.role != Role::None) => {
                     let broker = self.config.node_id();
                     known.apply(assignment, with_other_replicas(registration, broker));
@@ -474,8 +489,10 @@ impl std::fmt::Debug for PartitionManager {
 
 /// The rules for a topic, from all levels of its configuration.
 fn rules(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicRules {
-    let layers = image.configs.layers(config, image.configs.topic(topic));
-    TopicRules::new(&topic_config(&layers), config)
+    let own = image.configs.topic(topic);
+    let mut rules = TopicRules::new(&topic_config(&image.configs.layers(config, own)), config);
+    rules.refusal = refusal::refusal(topic, own);
+    rules
 }
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ pub struct TopicRules {
     pub throttled_leaders: ThrottledReplicas,
     /// The partitions that this broker fetches at a throttled rate (`follower.replication.throttled.replicas`).
     pub throttled_followers: ThrottledReplicas,
+    /// Why the logs of the topic are neither opened nor created; `None` if they are.
+    pub(super) refusal: Option<String>,
     max_message_bytes: usize,
     max_record_bytes: usize,
     decompressed_limit: DecompressedLimit,
@@ -48,6 +50,7 @@ impl TopicRules {
             min_in_sync_replicas: u64::try_from(topic.min_insync_replicas).unwrap_or(0),
             throttled_leaders: throttled(&topic.leader_replication_throttled_replicas),
             throttled_followers: throttled(&topic.follower_replication_throttled_replicas),
+            refusal: None,
             max_message_bytes: bytes(topic.max_message_bytes) as usize,
             max_record_bytes: bytes(topic.max_decompressed_message_bytes) as usize,
             decompressed_limit: DecompressedLimit::new(&broker.ottla),

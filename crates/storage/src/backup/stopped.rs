@@ -77,22 +77,20 @@ fn log_image(
     let bases = entries
         .iter()
         .filter_map(|entry| parse_offset(entry.name.strip_suffix(LOG_SUFFIX)?));
-    let bases: Vec<Offset> = bases.collect();
-    let (Some(first), Some(last)) = (bases.iter().min(), bases.iter().max()) else {
+    let Some(last) = bases.max() else {
         return Ok(None);
     };
-    let path = dir.join(file_name(*last, LOG_SUFFIX));
+    let path = dir.join(file_name(last, LOG_SUFFIX));
     let len = fs.stat(&path)?.map_or(0, |stat| stat.len);
     let too_large = |_| invalid(format!("{} is too large for a segment", path.display()));
     let size = u32::try_from(len).map_err(too_large)?;
-    let segment = Segment::new(fs, &LogPath::new(dir), *last, size, 0);
+    let segment = Segment::new(fs, &LogPath::new(dir), last, size, 0);
     let (_, end) = segment.end(Source::Disk).map_err(read_error)?;
     Ok(Some(LogImage {
         name: partition.to_string(),
         files: dir.to_owned(),
-        start: starts
-            .get(partition)
-            .map_or(*first, |start| (*start).max(*first)),
+        // Not raised to the first segment: a log with a remote tier begins before it.
+        start: starts.get(partition).copied().unwrap_or(Offset(0)),
         end,
         size,
         epochs: LeaderEpochs::load(&**fs, dir)?,

@@ -340,8 +340,12 @@ impl Controller<'_> {
         }
         topic_name::validate(&resource.name)
             .map_err(|message| ApiError::new(ResponseError::InvalidTopicException, message))?;
-        topic::validate_topic(altered, &dynamic::topic_config(&self.layers(altered)))
-            .map_err(invalid_config)?;
+        topic::validate_topic_change(
+            self.image.configs.get(resource),
+            altered,
+            &dynamic::topic_config(&self.layers(altered)),
+        )
+        .map_err(invalid_config)?;
         if self.image.topics.by_name(&resource.name).is_none() {
             let message = format!("The topic '{}' does not exist.", resource.name);
             return Err(ApiError::new(

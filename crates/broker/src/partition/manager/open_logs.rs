@@ -98,6 +98,10 @@ impl PartitionManager {
             return;
         };
         let rules = topic.rules.load_full();
+        if rules.refusal.is_some() {
+            // The topic was changed while this log was being opened.
+            return;
+        }
         let opened = match outcome {
             Outcome::Open(log) => {
                 log.lock().set_config(rules.log.clone());
@@ -129,7 +133,7 @@ impl PartitionManager {
             topic: topic.name().to_string(),
             partition: index,
         };
-        let opened = match self.is_open.load(Ordering::Acquire) {
+        let opened = match self.is_open.load(Ordering::Acquire) || rules.refusal.is_some() {
             true => self.create_partition(&id, topic.id(), rules),
             false => match self.find_log(&id, topic.id(), registration.directory(broker)) {
                 // `on_opened` sets the partition once the log is open.
@@ -165,13 +169,19 @@ impl PartitionManager {
         }
     }
 
-    /// Create a log and its partition.
+    /// Create a log, or open the one that exists, and its partition.
     fn create_partition(
         &self,
         id: &TopicPartition,
         topic_id: TopicId,
         rules: &Arc<TopicRules>,
     ) -> Result<Arc<Partition>, Cause> {
+        if let Some(refusal) = &rules.refusal {
+            return Err(Cause {
+                message: refusal.clone(),
+                is_transient: false,
+            });
+        }
         let created = (self.logs).create(id, Some(topic_id), rules.log.clone(), self.clock.now());
         let log = created.map_err(|error| Cause::from(&error))?;
         Ok(self.partition(id, topic_id, log, rules))

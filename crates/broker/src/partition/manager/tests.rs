@@ -1,4 +1,5 @@
 mod directories;
+mod refusal;
 mod roles;
 
 use std::path::Path;
@@ -54,12 +55,14 @@ fn two_topics() -> (PartitionManager, MetadataImage) {
     let image = delta(&MetadataImage::default(), &records).image().clone();
     let fs: Arc<dyn Fs> = Arc::new(CrashFs::default());
     let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+    (open(fs, dir, &image), image)
+}
+
+fn open(fs: Arc<dyn Fs>, dir: LogDir, image: &MetadataImage) -> PartitionManager {
     let config = Arc::new(BrokerConfig::default());
     let clock = Arc::new(ManualClock::new(Timestamp(0)));
     let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
-    let manager =
-        PartitionManager::open(config, clock, telemetry, fs, vec![dir], vec![], &image).unwrap();
-    (manager, image)
+    PartitionManager::open(config, clock, telemetry, fs, vec![dir], vec![], image).unwrap()
 }
 
 #[test]

@@ -1,0 +1,72 @@
+//! Topics whose logs this broker must not change, because it does not understand their configs.
+//!
+//! A tiered log begins in the remote tier. Opening it would raise its start to the first local segment, and Apache Kafka
+//! would then delete the remote segments as expired. Likewise, a default in place of a retention that cannot be read
+//! would delete records that were meant to stay. The replicas of such topics are offline until their configs change.
+
+use std::collections::BTreeMap;
+
+use crate::config::topic::{REMOTE_STORAGE_ENABLE, is_tiered, topic_key};
+use crate::metadata::topic_name;
+
+/// The topic configs that decide which records are kept, and when they count as stored.
+const PROTECTING_KEYS: [&str; 9] = [
+    "cleanup.policy",
+    "delete.retention.ms",
+    "flush.messages",
+    "flush.ms",
+    "min.compaction.lag.ms",
+    "min.insync.replicas",
+    REMOTE_STORAGE_ENABLE,
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// Why the logs of a topic with these configs of its own are left alone; `None` if they can be served.
+pub(super) fn refusal(topic: &str, configs: &BTreeMap<String, String>) -> Option<String> {
+    // Apache Kafka never tiers its internal topics.
+    if is_tiered(configs) && !topic_name::is_internal(topic) {
+        return Some(format!(
+            "the topic uses tiered storage ({REMOTE_STORAGE_ENABLE}=true), which this broker does not support: \
+             its files are left unchanged for Apache Kafka"
+        ));
+    }
+    let mut errors = PROTECTING_KEYS
+        .iter()
+        .filter_map(|name| topic_key(name)?.parse(configs.get(*name)?).err());
+    errors.next().map(|error| {
+        format!("{error}; the files of the topic are left unchanged until that config is corrected")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(topic: &str, name: &str, value: &str) -> Option<String> {
+        refusal(topic, &[(name.to_owned(), value.to_owned())].into())
+    }
+
+    #[test]
+    fn tiered_topics_are_refused_however_the_value_is_written() {
+        for value in ["true", "TRUE", " True "] {
+            let refusal = of("t", REMOTE_STORAGE_ENABLE, value).unwrap();
+            assert!(refusal.contains("tiered storage"), "{refusal}");
+        }
+        assert_eq!(of("t", REMOTE_STORAGE_ENABLE, "false"), None);
+        assert_eq!(
+            of("__consumer_offsets", REMOTE_STORAGE_ENABLE, "true"),
+            None
+        );
+    }
+
+    #[test]
+    fn only_unreadable_values_that_protect_records_are_refused() {
+        for name in PROTECTING_KEYS {
+            assert!(of("t", name, "forever").unwrap().contains(name));
+        }
+        // Apache Kafka 3 accepted these.
+        assert_eq!(of("t", "segment.bytes", "1000"), None);
+        assert_eq!(of("t", "message.format.version", "0.10.2"), None);
+    }
+}
