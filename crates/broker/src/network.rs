@@ -13,6 +13,7 @@ use crate::security::sasl::oauthbearer::SigningKeys;
 pub mod cold_read;
 pub mod connection;
 pub mod connection_handle;
+mod connection_rate;
 pub mod connection_slots;
 mod descriptors;
 pub mod drop_behind;
@@ -47,7 +48,8 @@ pub struct NetworkResources {
 pub struct NetworkLimits {
     /// Longest request (`socket.request.max.bytes`).
     pub max_request_bytes: usize,
-    /// Memory shared by the large requests of all connections (`ottla.receive.memory.bytes`).
+    /// Memory shared by the large requests of all connections (`ottla.receive.memory.bytes`,
+    /// `queued.max.request.bytes`).
     pub request_memory: RequestMemory,
     /// A connection whose request makes no progress for this long is closed (`ottla.receive.stall.ms`).
     pub receive_stall: Duration,
@@ -66,11 +68,13 @@ impl NetworkLimits {
     pub fn new(config: &BrokerConfig) -> Self {
         let (network, ottla) = (&config.network, &config.ottla);
         let count = |value: i32| usize::try_from(value).unwrap_or(0);
+        let memory = match network.queued_max_request_bytes {
+            queued @ 1.. => queued.min(ottla.ottla_receive_memory_bytes),
+            _ => ottla.ottla_receive_memory_bytes,
+        };
         Self {
             max_request_bytes: count(network.socket_request_max_bytes),
-            request_memory: RequestMemory::new(
-                usize::try_from(ottla.ottla_receive_memory_bytes).unwrap_or(usize::MAX),
-            ),
+            request_memory: RequestMemory::new(usize::try_from(memory).unwrap_or(usize::MAX)),
             receive_stall: limit(ottla.ottla_receive_stall_ms),
             handshake: limit(ottla.ottla_handshake_timeout_ms),
             max_idle: limit(network.connections_max_idle_ms),

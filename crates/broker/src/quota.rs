@@ -81,17 +81,13 @@ pub struct ClientQuotas {
 impl ClientQuotas {
     /// Starts without quotas, until a metadata image with quotas is published.
     pub fn new(settings: &QuotaSettings, clock: Arc<dyn Clock>) -> Self {
-        let windows = |count: i32, seconds: i32| Windows {
-            count: u32::try_from(count).unwrap_or(1).max(1),
-            size_ms: i64::from(seconds.max(1)) * 1000,
-        };
         Self {
             clock,
-            windows: windows(
+            windows: Windows::new(
                 settings.quota_window_num,
                 settings.quota_window_size_seconds,
             ),
-            mutation_windows: windows(
+            mutation_windows: Windows::new(
                 settings.controller_quota_window_num,
                 settings.controller_quota_window_size_seconds,
             ),

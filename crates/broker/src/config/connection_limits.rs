@@ -1,8 +1,9 @@
-//! Limits on the number of connections: `max.connections`, also per listener, and `max.connections.per.ip` with its
-//! overrides.
+//! Limits on connections: `max.connections` and `max.connection.creation.rate`, also per listener, and
+//! `max.connections.per.ip` with its overrides.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::str::FromStr;
 
 use super::dynamic::{Layers, broker_config};
 
@@ -16,6 +17,9 @@ pub struct ConnectionLimits {
     protected: Option<String>,
     per_ip: usize,
     of_ip: HashMap<IpAddr, usize>,
+    /// New connections per second; `None` without a limit.
+    rate: Option<u32>,
+    rate_of_listener: HashMap<String, u32>,
 }
 
 impl ConnectionLimits {
@@ -25,21 +29,16 @@ impl ConnectionLimits {
         let count = |value: i32| usize::try_from(value).unwrap_or(0);
         let listeners = layers.fixed.listeners.for_clients();
         let names: Vec<String> = listeners.map(|listener| listener.name.clone()).collect();
-        let own_limits = names.iter().filter_map(|name| {
-            let key = format!("listener.name.{}.max.connections", name.to_lowercase());
-            let dynamic = layers.broker.text(&key).or(layers.cluster.text(&key));
-            let text = dynamic
-                .map(str::to_owned)
-                .or_else(|| Some(layers.fixed.setting(&key)?.value.to_string()))?;
-            Some((name.clone(), text.parse().ok()?))
-        });
+        let rate = network.max_connection_creation_rate;
         let inter_broker = match &network.inter_broker_listener_name {
             Some(name) => Some(name.clone()),
             None => layers.fixed.get("security.inter.broker.protocol"),
         };
         Self {
             max: count(network.max_connections),
-            of_listener: own_limits.collect(),
+            of_listener: per_listener(layers, &names, "max.connections"),
+            rate: (rate < i32::MAX).then_some(rate.unsigned_abs()),
+            rate_of_listener: per_listener(layers, &names, "max.connection.creation.rate"),
             protected: inter_broker
                 .map(|name| name.to_uppercase())
                 .filter(|_| names.len() > 1),
@@ -59,10 +58,37 @@ impl ConnectionLimits {
         self.protected.as_deref() == Some(name)
     }
 
+    /// New connections per second for all listeners together, if that limit applies to the listener called `name`.
+    pub fn rate_of_broker(&self, name: &str) -> Option<u32> {
+        self.rate.filter(|_| !self.is_protected(name))
+    }
+
+    /// New connections per second for the listener called `name`, if it has a limit of its own.
+    pub fn rate_of_listener(&self, name: &str) -> Option<u32> {
+        self.rate_of_listener.get(name).copied()
+    }
+
     /// For a client address. IPv4 addresses must not be in their IPv6-mapped form.
     pub fn of_ip(&self, ip: IpAddr) -> usize {
         self.of_ip.get(&ip).copied().unwrap_or(self.per_ip)
     }
+}
+
+/// The values of `key` for those of `listeners` that have their own.
+fn per_listener<T: FromStr>(
+    layers: &Layers<'_>,
+    listeners: &[String],
+    key: &str,
+) -> HashMap<String, T> {
+    let own = listeners.iter().filter_map(|name| {
+        let key = format!("listener.name.{}.{key}", name.to_lowercase());
+        let dynamic = layers.broker.text(&key).or(layers.cluster.text(&key));
+        let text = dynamic
+            .map(str::to_owned)
+            .or_else(|| Some(layers.fixed.setting(&key)?.value.to_string()))?;
+        Some((name.clone(), text.trim().parse().ok()?))
+    });
+    own.collect()
 }
 
 /// Parses `address:count` pairs. Host names are rejected because their addresses may change while connections are open.

@@ -31,8 +31,11 @@ config_keys! {
         max_connections_per_ip: i32, "max.connections.per.ip" = 2147483647, ClusterWide, AtLeast(0), Applied;
         /// Comma-separated `address:count`, which overrides max.connections.per.ip.
         max_connections_per_ip_overrides: String, "max.connections.per.ip.overrides" = "", ClusterWide, Any, Applied;
-        /// Maximum number of new connections per second.
-        max_connection_creation_rate: i32, "max.connection.creation.rate" = 2147483647, ClusterWide, AtLeast(0), NoEffect;
+        /// Maximum number of new connections per second; further ones wait. With the prefix `listener.name.NAME.` it
+        /// applies to one listener.
+        max_connection_creation_rate: i32, "max.connection.creation.rate" = 2147483647, ClusterWide, AtLeast(0), Applied;
+        /// If above 0, an upper bound for ottla.receive.memory.bytes.
+        queued_max_request_bytes: i64, "queued.max.request.bytes" = "-1", ReadOnly, Any, Applied;
         /// How long a broker waits for a response from another broker, ms.
         request_timeout_ms: i32, "request.timeout.ms" = 30000, ReadOnly, Any, Applied;
         /// Maximum size of a Fetch response, bytes. The first batch is returned even if it is larger.
@@ -48,8 +51,6 @@ config_keys! {
         List "early.start.listeners" = null, ReadOnly, Any, NoEffect;
         /// Maximum number of queued requests; not needed, as requests wait in the socket of their connection.
         Int "queued.max.requests" = 500, ReadOnly, AtLeast(1), NoEffect;
-        /// Maximum size of queued requests, bytes.
-        Long "queued.max.request.bytes" = "-1", ReadOnly, Any, NoEffect;
         /// Timeout for connecting to another broker, ms.
         Long "socket.connection.setup.timeout.ms" = 10000, ReadOnly, Any, NoEffect;
         /// Maximum timeout for connecting to another broker after repeated failures, ms.

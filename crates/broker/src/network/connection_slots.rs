@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, Instant, timeout};
 
 use crate::config::dynamic::Layers;
 use crate::config::{BrokerConfig, ConnectionLimits};
@@ -18,6 +18,8 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
+use crate::network::connection_rate::ConnectionRates;
+use crate::quota::rate::Windows;
 
 /// A connection that waits for a slot asks again after this time, because unauthenticated ones then make room for it.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -38,11 +40,13 @@ pub struct ConnectionSlots {
     counts: Mutex<Counts>,
     /// Notified when a connection has closed or the limits have changed.
     changed: Notify,
+    started: Instant,
 }
 
 #[derive(Debug, Default)]
 struct Counts {
     limits: ConnectionLimits,
+    rates: ConnectionRates,
     next_id: u64,
     open: HashMap<u64, Open>,
     per_ip: HashMap<IpAddr, usize>,
@@ -82,7 +86,17 @@ impl ConnectionSlots {
             config: Arc::clone(config),
             counts: Mutex::new(counts),
             changed: Notify::new(),
+            started: Instant::now(),
         }
+    }
+
+    /// Count a new connection on `listener`, and return how long it must wait because they come too fast.
+    pub fn throttle(&self, listener: &str) -> Duration {
+        let quotas = &self.config.quotas;
+        let windows = Windows::new(quotas.quota_window_num, quotas.quota_window_size_seconds);
+        let now_ms = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let Counts { limits, rates, .. } = &mut *self.lock();
+        rates.record(limits, &windows, listener, now_ms)
     }
 
     /// Return a slot for a connection from `ip` on `listener`. Calls `when_full` and waits while there is none.

@@ -149,6 +149,13 @@ impl Acceptor {
 
     async fn admit(&self, stream: TcpStream, peer: SocketAddr) {
         let name = &self.listener.name;
+        let pause = self.network.slots.throttle(name);
+        if !pause.is_zero() {
+            if let Some(suppressed) = self.shortages.pass(self.broker.now()) {
+                tracing::warn!(listener = %name, suppressed, "max.connection.creation.rate is reached: new connections wait");
+            }
+            tokio::time::sleep(pause).await;
+        }
         let handle = Arc::new(ConnectionHandle::new(Instant::now()));
         let when_full = |limit| {
             let handshakes = &self.network.handshakes;

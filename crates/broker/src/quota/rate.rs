@@ -14,6 +14,14 @@ pub struct Windows {
 }
 
 impl Windows {
+    /// `count` windows of `seconds` each, as they are configured.
+    pub fn new(count: i32, seconds: i32) -> Self {
+        Self {
+            count: u32::try_from(count).unwrap_or(1).max(1),
+            size_ms: i64::from(seconds.max(1)) * 1000,
+        }
+    }
+
     /// Length of all windows together, seconds.
     pub fn seconds(&self) -> f64 {
         f64::from(self.count) * self.size_ms as f64 / 1000.0

@@ -29,12 +29,11 @@ pub struct ReplicationQuota {
 impl ReplicationQuota {
     /// No limit yet.
     pub fn new(settings: &QuotaSettings) -> Self {
-        let size = i64::from(settings.replication_quota_window_size_seconds.max(1));
         Self {
-            windows: Windows {
-                count: u32::try_from(settings.replication_quota_window_num).unwrap_or(1),
-                size_ms: size * 1000,
-            },
+            windows: Windows::new(
+                settings.replication_quota_window_num,
+                settings.replication_quota_window_size_seconds,
+            ),
             limit: AtomicI64::new(UNLIMITED),
             used: Mutex::default(),
         }
