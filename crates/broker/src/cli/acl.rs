@@ -12,6 +12,8 @@ use super::table::Table;
 use crate::client::{Client, check};
 use crate::security::authorizer::operation_name;
 
+mod pitfalls;
+
 /// The name of the only resource of the type `cluster`.
 const CLUSTER: &str = "kafka-cluster";
 /// `ResourceType.ANY`, `AclOperation.ANY` and `AclPermissionType.ANY`.
@@ -255,6 +257,9 @@ async fn add(
     };
     if let Some(missing) = missing {
         return Err(CommandError::Config(format!("an ACL needs {missing}")));
+    }
+    for pitfall in pitfalls::of(rule) {
+        eprintln!("ottla: warning: {pitfall}");
     }
     let acls: Vec<_> = rule
         .filters(LITERAL)
