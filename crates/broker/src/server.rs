@@ -58,6 +58,7 @@ mod hand_over;
 mod listeners;
 mod metadata_source;
 mod samples;
+mod scram_users;
 mod start_error;
 mod warnings;
 
@@ -155,6 +156,9 @@ impl RunningBroker {
         let (cluster_id, is_new) = (dirs.cluster_id().to_owned(), dirs.is_new());
         let registration = embedded_controller::registration(&config, &dirs, &addresses);
         let mut controller = opening.metadata(&dirs, &registration).await?;
+        for warning in scram_users::warnings(&config, controller.image()) {
+            tracing::warn!("{warning}");
+        }
         let certificates = SslContexts::open(&config, controller.image(), &clock);
         let certificates =
             Arc::new(certificates.map_err(|(name, error)| StartError::Ssl { name, error })?);

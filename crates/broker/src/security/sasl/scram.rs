@@ -42,6 +42,19 @@ static DECOY_KEY: LazyLock<[u8; 32]> = LazyLock::new(|| {
     key
 });
 
+/// Whether `mechanism` is one of SCRAM, and no user has a password for it.
+pub fn lacks_users(mechanism: SaslMechanism, image: &MetadataImage) -> bool {
+    hash_of(mechanism).is_some_and(|hash| image.scram.first_of(hash.code()).is_none())
+}
+
+fn hash_of(mechanism: SaslMechanism) -> Option<ScramHash> {
+    match mechanism {
+        SaslMechanism::ScramSha256 => Some(ScramHash::Sha256),
+        SaslMechanism::ScramSha512 => Some(ScramHash::Sha512),
+        SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
+    }
+}
+
 /// The server's side of one exchange.
 #[derive(Debug)]
 pub struct ScramSaslServer {
@@ -75,13 +88,9 @@ enum Account {
 impl ScramSaslServer {
     /// An exchange with `mechanism`.
     pub fn new(mechanism: SaslMechanism) -> Self {
-        let hash = match mechanism {
-            SaslMechanism::ScramSha512 => ScramHash::Sha512,
-            _ => ScramHash::Sha256,
-        };
         Self {
             mechanism,
-            hash,
+            hash: hash_of(mechanism).unwrap_or(ScramHash::Sha256),
             challenge: None,
         }
     }
