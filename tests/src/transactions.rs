@@ -146,8 +146,8 @@ impl TransactionalProducer {
                 return (LOST, -1);
             };
             let answer = &response.responses[0].partition_responses[0];
-            // NOT_ENOUGH_REPLICAS means that the coordinator is busy.
-            if answer.error_code == 19 {
+            // NOT_ENOUGH_REPLICAS and CONCURRENT_TRANSACTIONS mean that the coordinator is busy.
+            if matches!(answer.error_code, 19 | 51) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
                 continue;
             }

@@ -320,14 +320,14 @@ impl Partition {
         now: Timestamp,
     ) -> Result<AppendInfo, NotAppended> {
         let commit = Commit::COORDINATOR;
-        let produced = self.append_if(batch, origin, commit, now, |_, _| {
+        let produced = self.append_if(batch, origin, commit, None, now, |_, _| {
             self.check_elected(elected)
         })?;
         Ok(produced.info)
     }
 
-    /// Append a producer's batch. A transactional batch requires that the transaction is already open in this partition
-    /// or that `guard` is still valid.
+    /// Append a producer's batch. A transactional batch requires that `guard` is still valid or, without one, that
+    /// the transaction is open in this partition.
     ///
     /// # Errors
     /// This broker is not the leader, the log rejected the batch, or the partition is not part of the transaction;
@@ -347,20 +347,20 @@ impl Partition {
             return Err(AppendError::NoSpace(Arc::new(full)).into());
         }
         let commit = Commit::new(acks_all, &self.rules());
-        let produced =
-            self.append_if(
-                batch,
-                AppendOrigin::Client,
-                commit,
-                now,
-                |header, log| match header.is_transactional() {
-                    true => {
-                        self.check_verified(header, log, guard)?;
-                        Ok(self.check_first_sequence(header, log)?)
-                    }
-                    false => Ok(()),
-                },
-            );
+        let produced = self.append_if(
+            batch,
+            AppendOrigin::Client,
+            commit,
+            guard,
+            now,
+            |header, log| match header.is_transactional() {
+                true => {
+                    self.check_verified(header, log, guard)?;
+                    Ok(self.check_first_sequence(header, log)?)
+                }
+                false => Ok(()),
+            },
+        );
         if let Err(NotAppended::Log(AppendError::NoSpace(_))) = produced {
             self.space.load().ran_out();
         }
@@ -373,11 +373,11 @@ impl Partition {
         batch: ValidBatch,
         origin: AppendOrigin,
         commit: Commit,
+        guard: Option<VerificationGuard>,
         now: Timestamp,
         check: impl FnOnce(&BatchHeader, &Log) -> Result<(), NotAppended>,
     ) -> Result<Produced, NotAppended> {
-        let may_end_transaction = batch.header().is_control();
-        let producer = batch.header().producer_id();
+        let marker = batch.header().is_control().then(|| *batch.header());
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let mut log = self.log.lock();
         let Assignment { role, leader_epoch } = self.assignment();
@@ -400,8 +400,8 @@ impl Partition {
         };
         let end = log.log_end_offset();
         let is_raised = !must_flush && self.commit(&mut log, end);
-        if may_end_transaction {
-            self.invalidate_verification(producer);
+        if let Some(marker) = &marker {
+            self.revoke_guards(marker, guard);
         }
         drop(log);
         if origin == AppendOrigin::Coordinator {

@@ -1,5 +1,7 @@
 //! The other brokers of the cluster, with the connections to them that were needed.
 
+mod pool;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -7,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::Request;
 
+use self::pool::Pool;
 use super::{ClientConfig, ClientError, Connection};
 use crate::config::Endpoint;
 use crate::lock::lock;
@@ -18,17 +21,22 @@ pub struct Brokers {
     /// Name of the listener on which brokers reach each other.
     listener: String,
     metadata: Arc<MetadataCache>,
-    open: Mutex<HashMap<(BrokerId, Lane), Arc<Connection>>>,
+    open: ByLane<Connection>,
+    pools: ByLane<Pool<Connection>>,
 }
+
+type ByLane<T> = Mutex<HashMap<(BrokerId, Lane), Arc<T>>>;
 
 /// A broker answers the requests of a connection one after the other. Requests that may take long therefore have other
 /// connections than those that must not wait behind them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Transaction coordinators and what asks them.
+    /// Requests to transaction coordinators. Each has a connection to itself until it is answered.
     Transactions,
     /// Writes that wait for replicas, on one of several connections.
     Writes(u8),
+    /// Transaction markers. Each request has a connection to itself until it is answered.
+    Markers,
 }
 
 impl Lane {
@@ -49,6 +57,7 @@ impl Brokers {
             listener,
             metadata,
             open: Mutex::default(),
+            pools: Mutex::default(),
         }
     }
 
@@ -69,8 +78,21 @@ impl Brokers {
         R::Response: Send + 'static,
     {
         let asked = async {
-            let connection = self.connect(broker, lane).await?;
-            connection.call(request, newest).await
+            if let Lane::Writes(_) = lane {
+                let connection = self.connect(broker, lane).await?;
+                return connection.call(request, newest).await;
+            }
+            let pool = Arc::clone(lock(&self.pools).entry((broker, lane)).or_default());
+            let answered = pool.lend(|idle| async move {
+                let endpoint = self.endpoint(broker)?;
+                let connection = match idle.filter(|idle| leads_to(idle, &endpoint)) {
+                    Some(idle) => idle,
+                    None => Connection::open(&endpoint, &self.config).await?,
+                };
+                let response = connection.call(request, newest).await?;
+                Ok::<_, ClientError>((connection, response))
+            });
+            answered.await
         };
         let answer = tokio::select! {
             answer = asked => answer,
@@ -110,7 +132,7 @@ impl Brokers {
     async fn connect(&self, broker: BrokerId, lane: Lane) -> Result<Arc<Connection>, ClientError> {
         let endpoint = self.endpoint(broker)?;
         let known = lock(&self.open).get(&(broker, lane)).cloned();
-        if let Some(known) = known.filter(|one| !one.is_closed() && *one.endpoint() == endpoint) {
+        if let Some(known) = known.filter(|known| leads_to(known, &endpoint)) {
             return Ok(known);
         }
         let new = Arc::new(Connection::open(&endpoint, &self.config).await?);
@@ -131,6 +153,11 @@ impl Brokers {
             port: listener.port,
         })
     }
+}
+
+/// Whether a connection can be used for requests to `endpoint`.
+fn leads_to(connection: &Connection, endpoint: &Endpoint) -> bool {
+    !connection.is_closed() && connection.endpoint() == endpoint
 }
 
 impl fmt::Debug for Brokers {

@@ -40,6 +40,8 @@ use task::ShardTask;
 
 mod current;
 mod task;
+#[cfg(test)]
+pub(crate) mod testing;
 
 pub use current::CurrentRuntime;
 

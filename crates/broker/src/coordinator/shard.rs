@@ -117,7 +117,8 @@ pub struct TransactionalProducer {
     pub id: ProducerId,
     /// Producer epoch.
     pub epoch: ProducerEpoch,
-    /// Proves that the partition was verified to be part of the transaction.
+    /// For records, it proves that the partition was verified to be part of the transaction. A marker has
+    /// [`VerificationGuard::NEW_EPOCH`] if the epoch was raised for it.
     pub guard: Option<VerificationGuard>,
 }
 

@@ -4,8 +4,8 @@
 //! This file dispatches requests by transactional id and writes the resulting state changes. The transitions are in
 //! `metadata`, the handling of InitProducerId in `initialize`, and the validation of EndTxn in `end_txn`. Shards
 //! neither write transaction markers nor allocate producer ids, but delegate both as a [`Task`]. The response to EndTxn
-//! is sent once the markers are written, or after a second; Kafka responds earlier, and clients retry until the markers
-//! are written.
+//! is sent once the markers are written, or after a second; Kafka responds earlier. Either way the producer can begin its
+//! next transaction before the last one is complete. Whatever it then asks gets CONCURRENT_TRANSACTIONS, and it retries.
 
 pub mod coordinator;
 pub mod markers;
@@ -13,6 +13,7 @@ pub mod message;
 pub mod other_brokers;
 pub mod records;
 pub mod state;
+pub mod verification;
 
 mod end_txn;
 mod initialize;
@@ -36,6 +37,7 @@ use self::state::{Partitions, TransactionState};
 use super::shard::{
     AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard, TimerTable,
 };
+use crate::telemetry::log::Repeats;
 
 /// How long the EndTxn response is held back for the markers, ms.
 const MARKER_WAIT_MS: i64 = 1_000;
@@ -43,6 +45,9 @@ const MARKER_WAIT_MS: i64 = 1_000;
 const RETRY_BACKOFF_MS: i64 = 500;
 /// Maximum number of tombstones in one batch.
 const EXPIRATION_BATCH_SIZE: usize = 500;
+
+/// Rate-limits the log line about records that are too large.
+static TOO_LARGE: Repeats = Repeats::new(10_000);
 
 /// Settings of the transaction coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -174,6 +179,10 @@ impl TransactionShard {
     fn check_producer(&self, producer: &Producer) -> Result<&TransactionMetadata, ResponseError> {
         let metadata = self.transactions.get(&producer.transactional_id);
         let metadata = metadata.ok_or(ResponseError::InvalidProducerIdMapping)?;
+        if metadata.state.is_prepared() && metadata.next_producer() == (producer.id, producer.epoch)
+        {
+            return Err(ResponseError::ConcurrentTransactions);
+        }
         if metadata.producer_id != producer.id {
             return Err(ResponseError::InvalidProducerIdMapping);
         }
@@ -312,13 +321,8 @@ impl TransactionShard {
         let Some((reply_to, outcome)) = self.pending_responses.remove(id) else {
             return;
         };
-        let current = self.transactions.get(id).map(|metadata| {
-            let metadata = match metadata.state.is_prepared() {
-                true => &metadata.complete(self.now.wall),
-                false => metadata,
-            };
-            (metadata.producer_id, metadata.producer_epoch)
-        });
+        let current = self.transactions.get(id);
+        let current = current.map(TransactionMetadata::next_producer);
         let current = current.ok_or(ResponseError::UnknownServerError);
         let response = TransactionResponse::Producer(outcome.and(current));
         self.reply(reply_to, response);
@@ -474,6 +478,14 @@ impl Shard for TransactionShard {
 
     fn handle_append(&mut self, now: Now, then: AfterAppend, outcome: Result<(), AppendFailure>) {
         self.now = now;
+        if outcome == Err(AppendFailure::TooLarge)
+            && let Some(suppressed) = TOO_LARGE.pass(now.wall)
+        {
+            tracing::warn!(
+                suppressed,
+                "a transaction has too many partitions for one record: raise max.message.bytes of __transaction_state"
+            );
+        }
         let outcome = outcome.map_err(append_error);
         match then {
             AfterAppend::Initialized(change, reply_to) => {

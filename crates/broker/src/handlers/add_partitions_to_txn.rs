@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::messages::add_partitions_to_txn_request::{
@@ -32,6 +33,8 @@ use crate::security::{Operation, Resource};
 const BATCHED_FROM: i16 = 4;
 /// First version that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
+/// How many transactions of a request are handled at a time, so that they wait for their commits together.
+const CONCURRENT: usize = 1_024;
 
 /// The AddPartitionsToTxn API.
 #[derive(Debug)]
@@ -74,13 +77,19 @@ impl Handler for AddPartitionsToTxn {
             return AddPartitionsToTxnResponse::default().with_error_code(code);
         }
         let mut results = Vec::with_capacity(request.transactions.len());
-        for transaction in request.transactions {
-            let topics = add(broker, context, version, &transaction).await;
-            results.push(
-                AddPartitionsToTxnResult::default()
-                    .with_transactional_id(transaction.transactional_id)
-                    .with_topic_results(topics),
-            );
+        for transactions in request.transactions.chunks(CONCURRENT) {
+            let mut added = Vec::with_capacity(transactions.len());
+            for transaction in transactions {
+                added.push(add(broker, context, version, transaction));
+            }
+            let added = join_all(added).await;
+            for (transaction, topics) in transactions.iter().zip(added) {
+                results.push(
+                    AddPartitionsToTxnResult::default()
+                        .with_transactional_id(transaction.transactional_id.clone())
+                        .with_topic_results(topics),
+                );
+            }
         }
         AddPartitionsToTxnResponse::default().with_results_by_transaction(results)
     }

@@ -29,10 +29,11 @@ use ottla_storage::append::AppendInfo;
 use ottla_storage::error::AppendError;
 
 use super::current_leader::CurrentLeaders;
-use super::transaction_request::{self, AddPartition, TransactionGuard, is_retriable};
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
-use crate::coordinator::transaction::message::Producer;
+use crate::coordinator::transaction::verification::{
+    AddPartition, append_refusal, is_retriable, produce_error,
+};
 use crate::error_code;
 use crate::partition::topic::Topic;
 use crate::partition::{NotAppended, Partition, Produced};
@@ -42,8 +43,10 @@ use crate::security::{Operation, Resource};
 use crate::telemetry::topic::RejectedBatch;
 
 mod delayed_produce;
+mod transaction;
 
 use delayed_produce::{DelayedProduce, ProduceCommits};
+use transaction::{Position, TransactionalWrites};
 
 /// First version whose responses name the current leader.
 const CURRENT_LEADER_FROM: i16 = 10;
@@ -127,13 +130,32 @@ async fn handle(
     let mut responses = Vec::with_capacity(request.topic_data.len());
     let mut commits = None;
     let refused = refuse_request(broker, context, &request);
-    for data in request.topic_data {
+    let transaction = match (&request.transactional_id, &refused) {
+        (Some(id), None) => {
+            let data = &request.topic_data;
+            let mut topics = Vec::with_capacity(data.len());
+            for topic in data {
+                topics.push(find_topic(broker, context, version, topic));
+            }
+            let begun =
+                TransactionalWrites::begin(broker, id, data, topics, add_partition(version));
+            // Boxed, so that other requests need no room for it.
+            Some(Box::pin(begun).await)
+        }
+        _ => None,
+    };
+    for (in_request, data) in request.topic_data.into_iter().enumerate() {
         let mut response = TopicProduceResponse::default()
             .with_name(data.name.clone())
             .with_topic_id(data.topic_id);
-        let topic = match &refused {
-            Some((error, message)) => Err((*error, message.clone())),
-            None => find_topic(broker, context, version, &data).map_err(|error| (error, None)),
+        let topic = match (&refused, &transaction) {
+            (Some((error, message)), _) => Err((*error, message.clone())),
+            (None, Some(writes)) => {
+                (writes.topics[in_request].clone()).map_err(|error| (error, None))
+            }
+            (None, None) => {
+                find_topic(broker, context, version, &data).map_err(|error| (error, None))
+            }
         };
         response.partition_responses = match topic {
             Ok(topic) => {
@@ -142,7 +164,8 @@ async fn handle(
                     context,
                     version,
                     acks: request.acks,
-                    transactional_id: request.transactional_id.as_ref(),
+                    transaction: transaction.as_ref(),
+                    in_request,
                     topic: &topic,
                 };
                 let at = responses.len();
@@ -165,6 +188,14 @@ async fn handle(
         ProduceResponse::default().with_responses(responses),
         commits,
     )
+}
+
+/// How the partitions of a request in this version become part of its transaction.
+fn add_partition(version: i16) -> AddPartition {
+    match version < IMPLICIT_ADD_FROM {
+        true => AddPartition::Explicit,
+        false => AddPartition::Implicit,
+    }
 }
 
 /// The error for all partitions if the whole request is rejected: a transactional batch requires a transactional id
@@ -222,7 +253,10 @@ struct TopicProduce<'a> {
     context: &'a RequestContext<'a>,
     version: i16,
     acks: i16,
-    transactional_id: Option<&'a TransactionalId>,
+    /// Set if the request has a transactional id.
+    transaction: Option<&'a TransactionalWrites>,
+    /// Index of the topic in the request.
+    in_request: usize,
     topic: &'a Topic,
 }
 
@@ -238,7 +272,8 @@ impl TopicProduce<'_> {
         for data in partitions {
             let index = data.index;
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
-            responses.push(match self.append(data).await {
+            let position = (self.in_request, responses.len());
+            responses.push(match self.append(data, position) {
                 Ok((partition, Produced { info, commit_upto })) => {
                     match commit_upto {
                         Some(upto) if self.acks == ACKS_NONE => partition.commit_soon(upto),
@@ -261,9 +296,10 @@ impl TopicProduce<'_> {
         responses
     }
 
-    async fn append(
+    fn append(
         &self,
         data: PartitionProduceData,
+        position: Position,
     ) -> Result<(&Arc<Partition>, Produced), Failure> {
         let partition = self.topic.partition(PartitionIndex(data.index))?;
         let now = self.broker.now();
@@ -283,22 +319,25 @@ impl TopicProduce<'_> {
         if let Err((true, failure)) = checked {
             return Err(failure);
         }
-        let permission = match header.filter(BatchHeader::is_transactional) {
-            // Boxed, so that other requests need no room for it.
-            Some(header) => {
-                Some(Box::pin(self.begin_transactional_write(partition, &header)).await?)
+        let is_transactional = header.is_some_and(|header| header.is_transactional());
+        let guard = match (is_transactional, self.transaction) {
+            (false, _) => None,
+            (true, Some(writes)) => {
+                (writes.guard(position)).map_err(|refusal| self.not_in_transaction(refusal))?
             }
-            None => None,
+            (true, None) => return Err(ResponseError::TransactionalIdAuthorizationFailed.into()),
         };
         self.check_request()?;
         let batch = checked.map_err(|(_, failure)| failure)?;
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let stored_codec = batch.header().codec_id();
-        let guard = permission.as_ref().and_then(TransactionGuard::guard);
         let produced = partition
             .produce(batch, guard, self.acks == ACKS_ALL, now)
             .map_err(|error| match error {
                 NotAppended::NotLeader | NotAppended::NotEnoughReplicas => error.code().into(),
+                NotAppended::Log(AppendError::InvalidTxnState(_)) if is_transactional => {
+                    self.not_in_transaction(append_refusal(error.code()))
+                }
                 NotAppended::Log(error) => Failure::of_append(&error, partition),
             })?;
         if !produced.info.duplicate {
@@ -311,39 +350,28 @@ impl TopicProduce<'_> {
         Ok((partition, produced))
     }
 
-    /// Begin a write within the producer's transaction. Retriable errors are returned as NOT_ENOUGH_REPLICAS, on which
-    /// every client retries without refreshing its metadata (`ReplicaManager.handleProduceAppend`).
-    async fn begin_transactional_write<'p>(
-        &self,
-        partition: &'p Partition,
-        header: &BatchHeader,
-    ) -> Result<TransactionGuard<'p>, Failure> {
-        let transactional_id = self
-            .transactional_id
-            .ok_or(ResponseError::TransactionalIdAuthorizationFailed)?;
-        if transactional_id.is_empty() {
-            // The error that the coordinator returns when it verifies such a request (`TransactionCoordinator`).
-            return Err(ResponseError::InvalidRequest.into());
-        }
-        let add = match self.version < IMPLICIT_ADD_FROM {
-            true => AddPartition::Explicit,
-            false => AddPartition::Implicit,
-        };
-        let producer = Producer {
-            transactional_id: transactional_id.as_str().into(),
-            id: header.producer_id(),
-            epoch: header.producer_epoch(),
-        };
-        let permission =
-            transaction_request::begin_write(self.broker, partition, producer, add).await;
-        permission.map_err(|error| match error {
-            error if is_retriable(error) => ResponseError::NotEnoughReplicas.into(),
-            ResponseError::TransactionAbortable if self.version < ABORTABLE_FROM => Failure {
+    /// The failure of a batch that may not be written within its transaction, for now or for good.
+    fn not_in_transaction(&self, refusal: ResponseError) -> Failure {
+        if refusal == ResponseError::TransactionAbortable && self.version < ABORTABLE_FROM {
+            return Failure {
                 message: Some("Partition was not added to the transaction".to_owned()),
                 ..ResponseError::InvalidTxnState.into()
-            },
-            error => error.into(),
-        })
+            };
+        }
+        let code = produce_error(refusal, add_partition(self.version));
+        if !is_retriable(refusal) {
+            return code.into();
+        }
+        let reason = match refusal {
+            ResponseError::ConcurrentTransactions => "a transaction of the producer is just ending",
+            _ => "the transaction coordinator is not available",
+        };
+        Failure {
+            message: (code != refusal).then(|| format!("Try again: {reason} ({refusal})")),
+            reason: format!("{reason}; the client tries again"),
+            cause: refusal,
+            ..code.into()
+        }
     }
 
     fn check_request(&self) -> Result<(), ResponseError> {
@@ -372,7 +400,7 @@ impl TopicProduce<'_> {
         let connection = self.context.connection;
         if let Some(suppressed) = connection.refusals.pass(self.broker.now()) {
             tracing::info!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
-                partition = index, error = %failure.code, reason = %failure.reason, suppressed, "produce request rejected");
+                partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected");
         }
     }
 }
@@ -381,6 +409,8 @@ impl TopicProduce<'_> {
 #[derive(Debug)]
 struct Failure {
     code: ResponseError,
+    /// The error in the log line. It differs from `code` if the client would not understand it.
+    cause: ResponseError,
     /// The error message for the producer, if any.
     message: Option<String>,
     /// The reason in the log line.
@@ -414,6 +444,7 @@ impl From<ResponseError> for Failure {
     fn from(code: ResponseError) -> Self {
         Self {
             code,
+            cause: code,
             message: None,
             reason: code.to_string(),
             record_errors: Vec::new(),
@@ -429,6 +460,7 @@ impl Failure {
         let record_errors = invalid.record_errors().to_vec();
         Self {
             code: invalid.error_code(),
+            cause: invalid.error_code(),
             message: Some(invalid.to_string()),
             reason: invalid.to_string(),
             refusal: refusal(invalid),
@@ -442,6 +474,7 @@ impl Failure {
     fn of_append(error: &AppendError, partition: &Partition) -> Self {
         Self {
             code: error_code::of_append(error),
+            cause: error_code::of_append(error),
             message: None,
             reason: error.to_string(),
             record_errors: Vec::new(),

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{ProducerEpoch, ProducerId};
+use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::messages::{self, TransactionalId};
 
 use crate::broker::Broker;
 use crate::coordinator::transaction::message::Producer;
 use crate::coordinator::transaction::state::Partitions;
+use crate::coordinator::transaction::verification::{AddPartition, Refused, TransactionGuard};
 use crate::partition::Partition;
-use crate::partition::verification::{Verification, VerificationGuard};
 
 /// The transaction version of clients that do not bump the epoch for every transaction.
 pub(super) const TRANSACTIONS_V1: i16 = 0;
@@ -39,76 +39,73 @@ pub(super) fn fenced_before(error: ResponseError, version: i16, since: i16) -> R
     }
 }
 
-/// How a partition is added to a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AddPartition {
-    /// The client has sent AddPartitionsToTxn before the write (transaction version 1), which the coordinator verifies.
-    Explicit,
-    /// The write itself adds the partition (transaction version 2).
-    Implicit,
-}
+/// A partition to write to, and the first sequence of the write.
+pub(super) type Write = (Arc<Partition>, Sequence);
 
-/// Permission to write to a partition within a transaction; released on drop.
-#[derive(Debug)]
-pub(super) struct TransactionGuard<'a> {
-    partition: &'a Partition,
-    producer: ProducerId,
-    guard: Option<VerificationGuard>,
-}
-
-impl TransactionGuard<'_> {
-    /// The guard to pass to the append.
-    pub(super) fn guard(&self) -> Option<VerificationGuard> {
-        self.guard
-    }
-}
-
-impl Drop for TransactionGuard<'_> {
-    fn drop(&mut self) {
-        if let Some(guard) = self.guard.take() {
-            self.partition.end_verification(self.producer, guard);
-        }
-    }
-}
-
-/// Obtain permission to write to `partition` within the transaction of `producer`.
-///
-/// # Errors
-/// TRANSACTION_ABORTABLE when the client has not added the partition to the transaction; otherwise the coordinator's
-/// error.
-pub(super) async fn begin_write<'a>(
+/// Obtain permission for `writes` within the transaction of `producer`, with one request to its coordinator. Returns for
+/// each the permission or the refusal: TRANSACTION_ABORTABLE when the client has not added the partition to the
+/// transaction, otherwise the coordinator's error.
+pub(super) async fn begin_writes(
     broker: &Broker,
-    partition: &'a Partition,
-    producer: Producer,
+    producer: &Producer,
+    writes: &[Write],
     add: AddPartition,
-) -> Result<TransactionGuard<'a>, ResponseError> {
-    let mut permission = TransactionGuard {
-        partition,
-        producer: producer.id,
-        guard: None,
-    };
-    let bumps_epoch = add == AddPartition::Implicit;
-    match partition.begin_verification(producer.id, producer.epoch, bumps_epoch) {
-        Verification::Open => return Ok(permission),
-        Verification::Needed(guard) => permission.guard = Some(guard),
+) -> Vec<Result<TransactionGuard, ResponseError>> {
+    let permissions = verify(broker, producer, writes, add).await;
+    // Version 1 of WriteTxnMarkers does not say that a marker has a new epoch, so that of the last transaction revokes
+    // the guards of this one. Adding the partitions again is harmless.
+    match add == AddPartition::Implicit && is_any_revoked(&permissions) {
+        true => verify(broker, producer, writes, add).await,
+        false => permissions,
     }
-    let topic: Arc<str> = partition.id.topic.as_str().into();
-    let partitions = Partitions::from([(topic, [partition.id.partition.0].into())]);
-    let transactions = broker.transactions();
-    let outcome = match add {
-        AddPartition::Explicit if !verification_enabled(broker) => Ok(()),
-        add => {
-            let is_added = add == AddPartition::Explicit;
-            let joined = transactions.join(producer, partitions, TRANSACTIONS_V2, is_added);
+}
+
+fn is_any_revoked(permissions: &[Result<TransactionGuard, ResponseError>]) -> bool {
+    (permissions.iter().flatten()).any(TransactionGuard::is_revoked)
+}
+
+async fn verify(
+    broker: &Broker,
+    producer: &Producer,
+    writes: &[Write],
+    add: AddPartition,
+) -> Vec<Result<TransactionGuard, ResponseError>> {
+    if producer.transactional_id.is_empty() {
+        // The error that the coordinator returns when it verifies such a request (`TransactionCoordinator`).
+        let refuse = |_| Err(ResponseError::InvalidRequest);
+        return (0..writes.len()).map(refuse).collect();
+    }
+    let (mut guards, mut unverified) = (Vec::with_capacity(writes.len()), Partitions::new());
+    for (partition, first) in writes {
+        let guard = TransactionGuard::begin(partition, producer, *first, add);
+        if guard.guard().is_some() {
+            let (topic, index) = name(partition);
+            unverified.entry(topic).or_default().insert(index);
+        }
+        guards.push(guard);
+    }
+    let verify_only = add == AddPartition::Explicit;
+    let refused = match unverified.is_empty() || verify_only && !verification_enabled(broker) {
+        true => Ok(Refused::new()),
+        false => {
+            let (transactions, producer) = (broker.transactions(), producer.clone());
+            let joined = transactions.join_each(producer, unverified, TRANSACTIONS_V2, verify_only);
             joined.await
         }
     };
-    // Clients that write data do not know PRODUCER_FENCED (`AddPartitionsToTxnManager`).
-    outcome.map_err(|error| match error {
-        ResponseError::ProducerFenced => ResponseError::InvalidProducerEpoch,
-        error => error,
-    })?;
-    Ok(permission)
+    let permit = |(guard, (partition, _)): (TransactionGuard, &Write)| {
+        let refusal = match &refused {
+            _ if guard.guard().is_none() => None,
+            Ok(refused) => refused.get(&name(partition)),
+            Err(error) => Some(error),
+        };
+        refusal.map_or(Ok(guard), |refusal| Err(*refusal))
+    };
+    guards.into_iter().zip(writes).map(permit).collect()
+}
+
+fn name(partition: &Partition) -> (Arc<str>, i32) {
+    (partition.id.topic.as_str().into(), partition.id.partition.0)
 }
 
 /// The current value of `transaction.partition.verification.enable`.
@@ -121,16 +118,4 @@ fn verification_enabled(broker: &Broker) -> bool {
     dynamic.map_or(settings.transaction_partition_verification_enable, |text| {
         text.trim().eq_ignore_ascii_case("true")
     })
-}
-
-/// Whether an error of the coordinator is temporary, so that the client can simply retry.
-pub(super) fn is_retriable(error: ResponseError) -> bool {
-    matches!(
-        error,
-        ResponseError::ConcurrentTransactions
-            | ResponseError::CoordinatorLoadInProgress
-            | ResponseError::CoordinatorNotAvailable
-            | ResponseError::NotCoordinator
-            | ResponseError::NetworkException
-    )
 }

@@ -8,10 +8,11 @@
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::txn_offset_commit as by_id;
-use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId};
+use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -19,12 +20,15 @@ use ottla_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::group_request::{OffsetTopics, ask};
 use super::topic_ids::{self, RequestedIds, text};
-use super::transaction_request::{AddPartition, begin_write, is_retriable, producer};
+use super::transaction_request::{begin_writes, producer};
 use super::{Api, Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::group::transactional_offsets::error_response;
 use crate::coordinator::shard::TransactionalProducer;
+use crate::coordinator::transaction::verification::{
+    AddPartition, append_refusal, offset_commit_error,
+};
 use crate::metadata::topic_name::OFFSETS_TOPIC;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -203,7 +207,9 @@ async fn commit(
         request.producer_id,
         request.producer_epoch,
     );
-    let permission = begin_write(broker, partition, producer, add).await?;
+    let writes = [(Arc::clone(partition), Sequence::NONE)];
+    let permission = begin_writes(broker, &producer, &writes, add).await.pop();
+    let permission = permission.unwrap_or(Err(ResponseError::UnknownServerError))?;
     let producer = TransactionalProducer {
         id: ProducerId(request.producer_id.0),
         epoch: ProducerEpoch(request.producer_epoch),
@@ -219,14 +225,18 @@ async fn commit(
             _ => None,
         },
     );
-    response.await
+    let response = response.await?;
+    // The offsets are one batch, so if the partition has refused it, all have the same error.
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut errors = partitions.filter_map(|one| ResponseError::try_from_code(one.error_code));
+    match errors.find(|error| *error == ResponseError::InvalidTxnState) {
+        Some(error) => Err(append_refusal(error)),
+        None => Ok(response),
+    }
 }
 
-/// Old clients retry on COORDINATOR_LOAD_IN_PROGRESS without looking up the coordinator again.
 fn for_client(error: ResponseError, version: i16) -> ResponseError {
-    match error {
-        ResponseError::NotCoordinator => error,
-        error if is_retriable(error) => ResponseError::CoordinatorLoadInProgress,
+    match offset_commit_error(error) {
         ResponseError::TransactionAbortable if version < ABORTABLE_FROM => {
             ResponseError::InvalidTxnState
         }

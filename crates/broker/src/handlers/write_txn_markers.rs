@@ -1,6 +1,8 @@
 //! WriteTxnMarkers, versions 1-2: writes the markers that end transactions (KIP-98). Sent by transaction coordinators
 //! and, to end hanging transactions, by operators (`kafka-transactions abort`, KIP-664).
 //!
+//! *Behaviour*: all markers of a request are appended first, and then committed together.
+//!
 //! *Versions*: v2 adds the level of `transaction.version`. From level 2 on, each transaction ends with a new epoch, so a
 //! marker with the epoch of an open transaction is refused, as it is older than that transaction (KIP-1228).
 
@@ -14,11 +16,11 @@ use ottla_protocol::declared::write_txn_markers::{
 };
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 use ottla_protocol::record::EndTxnMarker;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
-use crate::coordinator::transaction::markers::MarkerWriter;
+use crate::coordinator::transaction::markers::Marker;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -54,56 +56,61 @@ impl Handler for WriteTxnMarkers {
         // Operators may end hanging transactions, brokers any transaction.
         let is_allowed = broker.authorize_quietly(context, Operation::Alter, Resource::Cluster)
             || broker.authorize(context, Operation::ClusterAction, Resource::Cluster);
-        let writer = is_allowed.then(|| broker.transactions().marker_writer());
-        let deadline = Instant::now() + LIMIT;
-        let mut results = Vec::with_capacity(request.markers.len());
-        // A marker without partitions has no result, unless the request is refused.
-        let has_partitions = |marker: &&WritableTxnMarker| {
-            marker
-                .topics
-                .iter()
-                .any(|t| !t.partition_indexes.is_empty())
-        };
-        let markers = request.markers.iter();
-        for marker in markers.filter(|marker| !is_allowed || has_partitions(marker)) {
-            results.push(write(writer.as_ref(), marker, deadline).await);
+        let mut wanted = Vec::new();
+        for transaction in &request.markers {
+            let marker = marker(transaction);
+            for topic in &transaction.topics {
+                let indexes = topic.partition_indexes.iter();
+                wanted.extend(indexes.map(|index| (marker, topic.name.as_str(), *index)));
+            }
         }
-        WriteTxnMarkersResponse { markers: results }
+        let results = match is_allowed {
+            true => {
+                let writer = broker.transactions().marker_writer();
+                let deadline = Some(Instant::now() + LIMIT);
+                writer.write_together(&wanted, deadline).await
+            }
+            false => vec![Err(ResponseError::ClusterAuthorizationFailed); wanted.len()],
+        };
+        let mut results = results.into_iter();
+        let markers = request.markers.iter();
+        let markers = markers.map(|marker| respond(marker, &mut results));
+        // A marker without partitions has no result, unless the request is refused.
+        let markers = markers.filter(|result| !is_allowed || !result.topics.is_empty());
+        WriteTxnMarkersResponse {
+            markers: markers.collect(),
+        }
     }
 }
 
-/// Write a marker. Without a writer, return the response for a client that is not authorized.
-async fn write(
-    writer: Option<&MarkerWriter>,
+fn marker(wanted: &WritableTxnMarker) -> Marker {
+    Marker {
+        id: ProducerId(wanted.producer_id),
+        epoch: ProducerEpoch(wanted.producer_epoch),
+        content: EndTxnMarker {
+            committed: wanted.transaction_result,
+            coordinator_epoch: wanted.coordinator_epoch,
+        },
+        ends_epoch: wanted.transaction_version >= EPOCH_PER_TRANSACTION,
+    }
+}
+
+/// The response for one marker, whose partitions have the next of the `results`.
+fn respond(
     wanted: &WritableTxnMarker,
-    deadline: Instant,
+    results: &mut impl Iterator<Item = Result<(), ResponseError>>,
 ) -> WritableTxnMarkerResult {
-    let marker = EndTxnMarker {
-        committed: wanted.transaction_result,
-        coordinator_epoch: wanted.coordinator_epoch,
-    };
-    let ends_epoch = wanted.transaction_version >= EPOCH_PER_TRANSACTION;
-    let id = ProducerId(wanted.producer_id);
-    let epoch = ProducerEpoch(wanted.producer_epoch);
     let mut topics = Vec::with_capacity(wanted.topics.len());
     for topic in &wanted.topics {
-        let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
-        for index in &topic.partition_indexes {
-            let written = match writer {
-                Some(writer) => {
-                    let write = writer.write(&topic.name, *index, id, epoch, marker, ends_epoch);
-                    let written = timeout_at(deadline, write).await;
-                    written.unwrap_or(Err(ResponseError::RequestTimedOut))
-                }
-                None => Err(ResponseError::ClusterAuthorizationFailed),
-            };
-            partitions.push(WritableTxnMarkerPartitionResult {
+        let written = topic.partition_indexes.iter().zip(&mut *results);
+        let partitions: Vec<_> = written
+            .map(|(index, written)| WritableTxnMarkerPartitionResult {
                 partition_index: *index,
                 error_code: written
                     .err()
                     .map_or(0, |error| for_coordinator(error).code()),
-            });
-        }
+            })
+            .collect();
         if !partitions.is_empty() {
             topics.push(WritableTxnMarkerTopicResult {
                 name: topic.name.clone(),

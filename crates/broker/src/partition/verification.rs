@@ -3,10 +3,14 @@
 //! The first batch of a transaction in a partition is accepted only after the transaction coordinator has confirmed
 //! that the partition is part of the transaction. The transaction may end between the confirmation and the append; a
 //! late batch would then start a hanging transaction. The partition therefore issues a guard before the request to the
-//! coordinator. The append requires the guard, and the transaction's end marker invalidates it
-//! (`VerificationStateEntry`).
+//! coordinator. The append requires the guard, and the transaction's end marker revokes it (`VerificationStateEntry`).
+//! The marker of an earlier transaction, which can arrive at any time, does not.
+//!
+//! A log accepts any first sequence from a producer that it does not know. If the verification of the first batch
+//! fails, the second one could take its place. The partition therefore remembers the lowest sequence that such a
+//! producer has sent, and refuses higher ones until that batch is appended (KAFKA-14920).
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -19,9 +23,25 @@ use ottla_storage::producer_state::ProducerState;
 use super::{Commit, NotAppended, Partition, Produced};
 use crate::lock::lock;
 
-/// Issued before the request to the coordinator, and invalidated by a transaction marker.
+/// How many producers a partition remembers between a refused first batch and its retry. It forgets the oldest first.
+const MAX_REMEMBERED: usize = 1_000;
+
+/// Issued before the request to the coordinator, and revoked by the marker of the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VerificationGuard(u64);
+pub struct VerificationGuard {
+    epoch: ProducerEpoch,
+    /// Counts from 1 in each partition.
+    number: u64,
+}
+
+impl VerificationGuard {
+    /// The guard of a marker for which the coordinator has raised the producer's epoch (transaction version 2). It holds
+    /// as long as no transaction of that epoch is open, and permits no records.
+    pub const NEW_EPOCH: Self = Self {
+        epoch: ProducerEpoch::NONE,
+        number: 0,
+    };
+}
 
 /// Whether a transactional batch needs verification before it is appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,8 +53,8 @@ pub enum Verification {
 }
 
 impl Partition {
-    /// Start verification of a transactional batch. If this returns a guard, the caller must release it with
-    /// [`Self::end_verification`].
+    /// Start verification of transactional records without sequence numbers. If this returns a guard, the caller must
+    /// release it with [`Self::end_verification`].
     ///
     /// `bumps_epoch`: the producer uses a new epoch for each transaction (transaction version 2).
     pub fn begin_verification(
@@ -43,19 +63,45 @@ impl Partition {
         epoch: ProducerEpoch,
         bumps_epoch: bool,
     ) -> Verification {
+        self.begin_batch_verification(id, epoch, Sequence::NONE, bumps_epoch)
+    }
+
+    /// As [`Self::begin_verification`], for a batch that begins with sequence `first`.
+    pub fn begin_batch_verification(
+        &self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        first: Sequence,
+        bumps_epoch: bool,
+    ) -> Verification {
         let log = self.log.lock();
-        let mut verifications = self.lock_verifications();
-        verifications.begin(log.producers(), id, epoch, bumps_epoch)
+        if is_open(log.producers(), id, epoch) {
+            return Verification::Open;
+        }
+        // A producer starts each epoch at sequence 0.
+        let lowest = match bumps_epoch {
+            true => Some(Sequence(0)),
+            false => (first >= Sequence(0)).then_some(first),
+        };
+        Verification::Needed(self.lock_verifications().issue(id, epoch, lowest))
+    }
+
+    /// Whether a guard that is not released yet still permits an append.
+    pub fn is_guard_valid(&self, id: ProducerId, guard: VerificationGuard) -> bool {
+        let _log = self.log.lock();
+        self.lock_verifications().is_valid(id, guard)
     }
 
     /// Release a guard at the end of its request.
     pub fn end_verification(&self, id: ProducerId, guard: VerificationGuard) {
-        let _log = self.log.lock();
-        self.lock_verifications().end(id, guard);
+        let log = self.log.lock();
+        let is_known = log.producers().get(id).is_some();
+        self.lock_verifications().release(id, guard, is_known);
     }
 
-    /// Append a transactional batch of a coordinator that was elected in leader epoch `elected`, if the transaction is
-    /// already open in this partition or `guard` is still valid.
+    /// Append a transactional batch of a coordinator that was elected in leader epoch `elected`. Records require that
+    /// `guard` is still valid or, without one, that the transaction is open in this partition. A marker may have
+    /// [`VerificationGuard::NEW_EPOCH`], with the effect of [`Self::append_marker_of_new_epoch`].
     ///
     /// # Errors
     /// As for [`Self::append`], or the partition is not part of the transaction.
@@ -67,7 +113,8 @@ impl Partition {
         elected: LeaderEpoch,
         now: Timestamp,
     ) -> Result<AppendInfo, NotAppended> {
-        let appended = self.append_if(batch, origin, Commit::COORDINATOR, now, |header, log| {
+        let commit = Commit::COORDINATOR;
+        let appended = self.append_if(batch, origin, commit, guard, now, |header, log| {
             self.check_elected(elected)?;
             Ok(self.check_verified(header, log, guard)?)
         });
@@ -83,11 +130,11 @@ impl Partition {
         marker: ValidBatch,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        self.append_marker_if(marker, now, |_, _| Ok(()))
+        self.append_guarded_marker(marker, None, now)
     }
 
     /// As [`Self::append_marker`], for a coordinator that ends each transaction with a new epoch. A marker with the
-    /// epoch of an open transaction is a late one of an earlier transaction (`ProducerAppendInfo.checkProducerEpoch`).
+    /// epoch of an open transaction is a late one of an earlier transaction (KIP-1228).
     ///
     /// # Errors
     /// As [`Self::append_marker`], or a transaction of this epoch is open.
@@ -96,36 +143,19 @@ impl Partition {
         marker: ValidBatch,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        self.append_marker_if(marker, now, |header, log| {
-            let (id, epoch) = (header.producer_id(), header.producer_epoch());
-            match log.producers().get(id) {
-                // The highest epoch cannot be raised.
-                Some(entry)
-                    if entry.epoch == epoch
-                        && entry.txn_first_offset.is_some()
-                        && epoch.0 < i16::MAX =>
-                {
-                    Err(AppendError::InvalidProducerEpoch {
-                        producer_id: id,
-                        epoch,
-                        current: entry.epoch,
-                    })
-                }
-                _ => Ok(()),
-            }
-        })
+        self.append_guarded_marker(marker, Some(VerificationGuard::NEW_EPOCH), now)
     }
 
-    fn append_marker_if(
+    fn append_guarded_marker(
         &self,
         marker: ValidBatch,
+        guard: Option<VerificationGuard>,
         now: Timestamp,
-        check: impl Fn(&BatchHeader, &Log) -> Result<(), AppendError>,
     ) -> Result<Produced, NotAppended> {
         let commit = Commit::new(true, &self.rules());
         let origin = AppendOrigin::Coordinator;
-        self.append_if(marker, origin, commit, now, |header, log| {
-            Ok(check(header, log)?)
+        self.append_if(marker, origin, commit, guard, now, |header, log| {
+            Ok(check_marker(header, log, guard)?)
         })
     }
 
@@ -136,39 +166,58 @@ impl Partition {
         log: &Log,
         guard: Option<VerificationGuard>,
     ) -> Result<(), AppendError> {
-        match self
-            .lock_verifications()
-            .allow(log.producers(), header, guard)
-        {
+        if header.is_control() {
+            return check_marker(header, log, guard);
+        }
+        let (id, epoch) = (header.producer_id(), header.producer_epoch());
+        if let Some(newer) = log.producers().get(id).filter(|entry| entry.epoch > epoch) {
+            return Err(AppendError::InvalidProducerEpoch {
+                producer_id: id,
+                epoch,
+                current: newer.epoch,
+            });
+        }
+        let is_allowed = match guard {
+            // Not even an open transaction makes up for a revoked guard: it may be the next one.
+            Some(guard) => guard.epoch == epoch && self.lock_verifications().is_valid(id, guard),
+            None => is_open(log.producers(), id, epoch),
+        };
+        match is_allowed {
             true => Ok(()),
-            false => Err(AppendError::InvalidTxnState(header.producer_id())),
+            false => Err(AppendError::InvalidTxnState(id)),
         }
     }
 
-    /// Check the sequence of the first batch in an epoch. A producer that uses a new epoch for each transaction starts
-    /// each one at sequence 0, so any other first sequence means that earlier batches were lost
-    /// (`ProducerAppendInfo.checkSequence`). The caller holds the log's lock.
+    /// Check that the first batch of a producer has not overtaken another one (`ProducerAppendInfo.checkSequence`). The
+    /// log checks all further ones. The caller holds the log's lock.
     pub(super) fn check_first_sequence(
         &self,
         header: &BatchHeader,
         log: &Log,
     ) -> Result<(), AppendError> {
-        let id = header.producer_id();
-        let is_first = (log.producers().get(id))
-            .is_none_or(|entry| entry.batches.is_empty() && entry.epoch <= header.producer_epoch());
-        let found = header.base_sequence();
-        if is_first && found != Sequence(0) && self.lock_verifications().bumps_epoch(id) {
-            return Err(AppendError::OutOfOrderSequence {
+        let (id, found) = (header.producer_id(), header.base_sequence());
+        if log.producers().get(id).is_some() {
+            return Ok(());
+        }
+        let lowest = (self.lock_verifications()).lowest_sequence(id, header.producer_epoch());
+        match lowest.is_some_and(|lowest| lowest < found) {
+            true => Err(AppendError::OutOfOrderSequence {
                 producer_id: id,
                 found,
                 last: Sequence::NONE,
-            });
+            }),
+            false => Ok(()),
         }
-        Ok(())
     }
 
-    pub(super) fn invalidate_verification(&self, id: ProducerId) {
-        self.lock_verifications().invalidate(id);
+    /// Revoke the guards of the transactions that a marker with this guard has ended. The caller holds the log's lock.
+    pub(super) fn revoke_guards(&self, marker: &BatchHeader, guard: Option<VerificationGuard>) {
+        let (id, epoch) = (marker.producer_id(), marker.producer_epoch());
+        let last_ended = match guard == Some(VerificationGuard::NEW_EPOCH) {
+            true => ProducerEpoch(epoch.0.saturating_sub(1)),
+            false => epoch,
+        };
+        self.lock_verifications().revoke(id, last_ended);
     }
 
     pub(super) fn lock_verifications(&self) -> MutexGuard<'_, Verifications> {
@@ -176,88 +225,110 @@ impl Partition {
     }
 }
 
-/// The valid guards of one partition, protected by the lock of its log.
-#[derive(Debug, Default)]
-pub(super) struct Verifications {
-    issued: HashMap<ProducerId, Issued>,
-    next: u64,
+/// Check that a marker is not one of an earlier transaction (`ProducerAppendInfo.checkProducerEpoch`). The log itself
+/// refuses those with a lower epoch.
+fn check_marker(
+    header: &BatchHeader,
+    log: &Log,
+    guard: Option<VerificationGuard>,
+) -> Result<(), AppendError> {
+    let (id, epoch) = (header.producer_id(), header.producer_epoch());
+    // The highest epoch cannot be raised.
+    let is_new_epoch = guard == Some(VerificationGuard::NEW_EPOCH) && epoch.0 < i16::MAX;
+    match is_new_epoch && is_open(log.producers(), id, epoch) {
+        true => Err(AppendError::InvalidProducerEpoch {
+            producer_id: id,
+            epoch,
+            current: epoch,
+        }),
+        false => Ok(()),
+    }
 }
 
-#[derive(Debug)]
-struct Issued {
-    guard: VerificationGuard,
-    /// Number of requests that hold the guard.
+/// The verifications of one partition, protected by the lock of its log.
+#[derive(Debug, Default)]
+pub(super) struct Verifications {
+    entries: BTreeMap<(ProducerId, ProducerEpoch), Entry>,
+    /// Number of the last guard.
+    issued: u64,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    /// Number of the guard.
+    number: u64,
+    /// Number of requests that hold the guard. Without any, the entry only remembers the sequence.
     holders: usize,
-    /// The producer uses a new epoch for each transaction.
-    bumps_epoch: bool,
+    /// The lowest sequence that the producer is known to have used in this epoch.
+    lowest: Option<Sequence>,
 }
 
 impl Verifications {
-    /// See [`Partition::begin_verification`].
-    pub(super) fn begin(
+    fn issue(
         &mut self,
-        producers: &ProducerState,
         id: ProducerId,
         epoch: ProducerEpoch,
-        bumps_epoch: bool,
-    ) -> Verification {
-        if is_open(producers, id, epoch) {
-            return Verification::Open;
+        sequence: Option<Sequence>,
+    ) -> VerificationGuard {
+        let entry = self.entries.entry((id, epoch)).or_default();
+        if entry.holders == 0 {
+            self.issued += 1;
+            entry.number = self.issued;
         }
-        let next = &mut self.next;
-        let issued = self.issued.entry(id).or_insert_with(|| {
-            *next += 1;
-            Issued {
-                guard: VerificationGuard(*next),
-                holders: 0,
-                bumps_epoch,
-            }
-        });
-        issued.holders += 1;
-        Verification::Needed(issued.guard)
+        entry.holders += 1;
+        entry.lowest = entry.lowest.into_iter().chain(sequence).min();
+        let number = entry.number;
+        VerificationGuard { epoch, number }
     }
 
-    /// See [`Partition::end_verification`].
-    pub(super) fn end(&mut self, id: ProducerId, guard: VerificationGuard) {
-        let Some(issued) = self.issued.get_mut(&id) else {
+    fn is_valid(&self, id: ProducerId, guard: VerificationGuard) -> bool {
+        let entry = self.entries.get(&(id, guard.epoch));
+        entry.is_some_and(|entry| entry.number == guard.number && entry.holders > 0)
+    }
+
+    fn lowest_sequence(&self, id: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
+        self.entries.get(&(id, epoch))?.lowest
+    }
+
+    /// `is_known`: the log has the producer's state, and checks its sequences.
+    fn release(&mut self, id: ProducerId, guard: VerificationGuard, is_known: bool) {
+        let key = (id, guard.epoch);
+        let entry = self.entries.get_mut(&key);
+        let is_held = |entry: &&mut Entry| entry.number == guard.number && entry.holders > 0;
+        let Some(entry) = entry.filter(is_held) else {
             return;
         };
-        if issued.guard != guard {
+        entry.holders -= 1;
+        if entry.holders > 0 {
             return;
         }
-        issued.holders -= 1;
-        if issued.holders == 0 {
-            self.issued.remove(&id);
+        if is_known || entry.lowest.is_none() {
+            self.entries.remove(&key);
+        } else if self.entries.len() > MAX_REMEMBERED {
+            self.forget_oldest();
         }
     }
 
-    /// Whether a transactional batch may be appended.
-    pub(super) fn allow(
-        &self,
-        producers: &ProducerState,
-        header: &BatchHeader,
-        guard: Option<VerificationGuard>,
-    ) -> bool {
-        let id = header.producer_id();
-        is_open(producers, id, header.producer_epoch())
-            || guard.is_some() && self.issued.get(&id).map(|issued| issued.guard) == guard
+    fn forget_oldest(&mut self) {
+        let remembered = || self.entries.iter().filter(|(_, entry)| entry.holders == 0);
+        let oldest = remembered().min_by_key(|(_, entry)| entry.number);
+        let oldest = oldest.map(|(key, _)| *key);
+        if let Some(key) = oldest.filter(|_| remembered().count() > MAX_REMEMBERED) {
+            self.entries.remove(&key);
+        }
     }
 
-    /// Whether the producer holds a guard and uses a new epoch for each transaction.
-    pub(super) fn bumps_epoch(&self, id: ProducerId) -> bool {
-        self.issued
-            .get(&id)
-            .is_some_and(|issued| issued.bumps_epoch)
+    /// Revoke the guards of a producer up to an epoch.
+    fn revoke(&mut self, id: ProducerId, last: ProducerEpoch) {
+        let ended = (id, ProducerEpoch(i16::MIN))..=(id, last);
+        while let Some((&key, _)) = self.entries.range(ended.clone()).next() {
+            self.entries.remove(&key);
+        }
     }
 
-    /// Invalidate all guards.
+    /// Revoke all guards.
     pub(super) fn clear(&mut self) {
-        self.issued.clear();
-    }
-
-    /// Invalidate the guard of a producer whose transaction marker was appended.
-    pub(super) fn invalidate(&mut self, id: ProducerId) {
-        self.issued.remove(&id);
+        self.entries.clear();
     }
 }
 

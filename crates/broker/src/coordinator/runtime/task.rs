@@ -288,9 +288,9 @@ impl<S: Shard> ShardTask<S> {
         let now = self.context.clock.now();
         let batch = marker.batch(producer.id, producer.epoch, now);
         let batch = batch.map_err(|_| AppendFailure::Storage)?;
-        let appended = self
-            .partition
-            .append(batch, AppendOrigin::Coordinator, self.elected, now)
+        let origin = AppendOrigin::Coordinator;
+        let appended = (self.partition)
+            .append_verified(batch, origin, producer.guard, self.elected, now)
             .map_err(|error| self.append_failure(&error))?;
         self.end_offset = appended.last_offset.plus(1);
         self.shard

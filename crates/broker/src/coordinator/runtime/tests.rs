@@ -18,15 +18,11 @@ use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager};
 
+use super::testing::Groups;
 use super::*;
 use crate::clock::SystemClock;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::config::{
-    ConsumerTimings, DynamicConfigs, ShareTimings, StreamsSettings,
-};
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
-use crate::coordinator::group::topics::NoTopics;
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, TransactionalProducer,
 };
@@ -37,31 +33,6 @@ use crate::partition::topic_rules::TopicRules;
 use crate::partition::verification::{Verification, VerificationGuard};
 
 const PRODUCER: (ProducerId, ProducerEpoch) = (ProducerId(1), ProducerEpoch(0));
-
-#[derive(Debug)]
-struct NoConfigs;
-
-impl DynamicConfigs for NoConfigs {
-    fn consumer(&self, _: &str) -> ConsumerTimings {
-        ConsumerTimings {
-            session_timeout_ms: 45_000,
-            heartbeat_interval_ms: 5_000,
-            assignment_interval_ms: 1_000,
-        }
-    }
-
-    fn streams(&self, _: &str) -> StreamsSettings {
-        StreamsSettings::default()
-    }
-
-    fn share(&self, _: &str) -> ShareTimings {
-        ShareTimings {
-            session_timeout_ms: 45_000,
-            heartbeat_interval_ms: 5_000,
-            assignment_interval_ms: 1_000,
-        }
-    }
-}
 
 fn partition() -> Arc<Partition> {
     partition_on(&(Arc::new(CrashFs::default()) as _))
@@ -91,27 +62,8 @@ fn partition_on(fs: &Arc<dyn Fs>) -> Arc<Partition> {
     .led()
 }
 
-fn task() -> ShardTask<GroupShard> {
-    let new_id = Box::new(uuid::Uuid::new_v4);
-    let configs = Arc::new(NoConfigs);
-    let shard = GroupShard::new(Arc::default(), configs, Arc::new(NoTopics), new_id);
-    new_task(shard, partition())
-}
-
 fn new_task<S: Shard<Task = Infallible>>(shard: S, partition: Arc<Partition>) -> ShardTask<S> {
-    let context = ShardContext {
-        clock: Arc::new(SystemClock),
-        max_content: usize::MAX,
-        write_timeout: Duration::from_secs(5),
-        run_task: Box::new(|_, work| match work {}),
-    };
-    ShardTask::new(shard, partition, LeaderEpoch(0), Arc::new(context))
-}
-
-fn ask(task: &mut ShardTask<GroupShard>, request: GroupRequest) -> GroupResponse {
-    let (reply, mut response) = oneshot::channel();
-    task.handle(request, reply);
-    response.try_recv().unwrap().unwrap()
+    testing::new_task(shard, partition, LeaderEpoch(0))
 }
 
 fn producer(guard: Option<VerificationGuard>) -> TransactionalProducer {
@@ -120,29 +72,35 @@ fn producer(guard: Option<VerificationGuard>) -> TransactionalProducer {
 }
 
 /// The error code of a commit of partition 0 of topic `t`.
-fn commit(task: &mut ShardTask<GroupShard>, guard: Option<VerificationGuard>) -> i16 {
+fn commit(groups: &mut Groups, guard: Option<VerificationGuard>) -> i16 {
     let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(5);
     let topic = TxnOffsetCommitRequestTopic::default().with_partitions(vec![partition]);
     let request = TxnOffsetCommitRequest::default()
         .with_group_id(ottla_protocol::messages::GroupId("g".into()))
         .with_generation_id(-1)
         .with_topics(vec![topic]);
-    match ask(
-        task,
-        GroupRequest::TxnOffsetCommit(producer(guard), request),
-    ) {
+    match groups.ask(GroupRequest::TxnOffsetCommit(producer(guard), request)) {
         GroupResponse::TxnOffsetCommit(response) => response.topics[0].partitions[0].error_code,
         other => panic!("{other:?}"),
     }
 }
 
-fn guard(task: &ShardTask<GroupShard>) -> VerificationGuard {
-    match task
-        .partition
-        .begin_verification(PRODUCER.0, PRODUCER.1, false)
-    {
+fn guard(partition: &Partition) -> VerificationGuard {
+    match partition.begin_verification(PRODUCER.0, PRODUCER.1, false) {
         Verification::Needed(guard) => guard,
         Verification::Open => panic!("the transaction is open"),
+    }
+}
+
+/// The result of a marker with the producer's epoch.
+fn abort(groups: &mut Groups, guard: Option<VerificationGuard>) -> Result<(), ResponseError> {
+    let marker = EndTxnMarker {
+        committed: false,
+        coordinator_epoch: 0,
+    };
+    match groups.ask(GroupRequest::EndTransaction(producer(guard), marker)) {
+        GroupResponse::EndTransaction(result) => result,
+        other => panic!("{other:?}"),
     }
 }
 
@@ -150,23 +108,29 @@ fn guard(task: &ShardTask<GroupShard>) -> VerificationGuard {
 #[test]
 fn transactional_offset_commit_requires_a_valid_verification_guard() {
     const INVALID_TXN_STATE: i16 = 48;
-    let mut task = task();
-    assert_eq!(commit(&mut task, None), INVALID_TXN_STATE);
-    let first_guard = guard(&task);
-    assert_eq!(commit(&mut task, Some(first_guard)), 0);
-    assert_eq!(commit(&mut task, None), 0, "the transaction is open");
-    let marker = EndTxnMarker {
-        committed: false,
-        coordinator_epoch: 0,
-    };
-    let ended = ask(
-        &mut task,
-        GroupRequest::EndTransaction(producer(None), marker),
-    );
-    assert_eq!(ended, GroupResponse::EndTransaction(Ok(())));
-    assert_eq!(commit(&mut task, Some(first_guard)), INVALID_TXN_STATE);
-    let offsets = task.partition.offsets();
+    let partition = partition();
+    let groups = &mut Groups::load(&partition);
+    assert_eq!(commit(groups, None), INVALID_TXN_STATE);
+    let first_guard = guard(&partition);
+    assert_eq!(commit(groups, Some(first_guard)), 0);
+    assert_eq!(commit(groups, None), 0, "the transaction is open");
+    assert_eq!(abort(groups, None), Ok(()));
+    assert_eq!(commit(groups, Some(first_guard)), INVALID_TXN_STATE);
+    let offsets = partition.offsets();
     assert_eq!(offsets.last_stable, offsets.high_watermark);
+}
+
+#[test]
+fn marker_of_the_last_transaction_does_not_end_the_offsets_of_this_one() {
+    let partition = partition();
+    let groups = &mut Groups::load(&partition);
+    let (guard, new_epoch) = (guard(&partition), Some(VerificationGuard::NEW_EPOCH));
+    assert_eq!(abort(groups, new_epoch), Ok(()));
+    assert_eq!(commit(groups, Some(guard)), 0);
+    let late = abort(groups, new_epoch);
+    assert_eq!(late, Err(ResponseError::InvalidProducerEpoch));
+    let offsets = partition.offsets();
+    assert!(offsets.last_stable < offsets.high_watermark);
 }
 
 /// Responds with the number of requests since it was loaded; request 13 makes it panic.

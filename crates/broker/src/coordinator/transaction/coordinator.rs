@@ -13,6 +13,7 @@ use super::markers::MarkerWriter;
 use super::message::{Description, Producer, Task, TransactionRequest, TransactionResponse};
 use super::other_brokers::OtherBrokers;
 use super::state::Partitions;
+use super::verification::Refused;
 use super::{TransactionConfig, TransactionShard};
 use crate::clock::Clock;
 use crate::config::TransactionSettings;
@@ -222,11 +223,10 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Have the producer's coordinator, which may be another broker, add a partition of this one to the transaction, or
-    /// with `verify_only` confirm that the producer has added it.
+    /// As [`Self::join_each`], with one result for all partitions.
     ///
     /// # Errors
-    /// TRANSACTION_ABORTABLE when the partition was not added; otherwise the coordinator's error.
+    /// TRANSACTION_ABORTABLE when a partition was not added; otherwise the coordinator's error.
     pub async fn join(
         &self,
         producer: Producer,
@@ -234,6 +234,23 @@ impl TransactionCoordinator {
         client_version: i16,
         verify_only: bool,
     ) -> Result<(), ResponseError> {
+        let joined = self.join_each(producer, partitions, client_version, verify_only);
+        joined.await?.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// Have the producer's coordinator, which may be another broker, add partitions of this one to the transaction, or
+    /// with `verify_only` confirm that the producer has added them. Returns those that it refuses:
+    /// TRANSACTION_ABORTABLE for one that was not added.
+    ///
+    /// # Errors
+    /// The coordinator's error for all of them.
+    pub async fn join_each(
+        &self,
+        producer: Producer,
+        partitions: Partitions,
+        client_version: i16,
+        verify_only: bool,
+    ) -> Result<Refused, ResponseError> {
         if let Some(others) = &self.dependencies.others {
             let image = others.metadata.image();
             let coordinator = self.coordinator_of(&image, &producer.transactional_id);
@@ -244,18 +261,12 @@ impl TransactionCoordinator {
             }
         }
         if !verify_only {
-            return self
-                .add_partitions(producer, partitions, client_version)
-                .await;
+            let added = self.add_partitions(producer, partitions, client_version);
+            return added.await.map(|()| Refused::new());
         }
-        match self
-            .verify_partitions(producer, partitions)
-            .await?
-            .is_empty()
-        {
-            true => Ok(()),
-            false => Err(ResponseError::TransactionAbortable),
-        }
+        let missing = self.verify_partitions(producer, partitions).await?;
+        let refuse = |partition| (partition, ResponseError::TransactionAbortable);
+        Ok(missing.into_iter().map(refuse).collect())
     }
 
     /// Commit or abort the producer's transaction. Returns the producer id and epoch for the next one.

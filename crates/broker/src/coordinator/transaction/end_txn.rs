@@ -9,6 +9,8 @@
 //! | Empty | fenced | bump epoch | fenced | invalid |
 //! | CompleteAbort | success | bump epoch | invalid | invalid |
 //! | CompleteCommit | invalid | bump epoch | success | invalid |
+//!
+//! While markers are written, a request has to wait: it may be a retry, or refer to the next transaction.
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
@@ -56,9 +58,7 @@ fn validate_v1(
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => {
             Ok(EndTxnAction::AlreadyEnded)
         }
-        (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
-            Err(ResponseError::ConcurrentTransactions)
-        }
+        (state, _) if state.is_prepared() => Err(ResponseError::ConcurrentTransactions),
         _ => Err(ResponseError::InvalidTxnState),
     }
 }
@@ -69,6 +69,9 @@ fn validate_v2(
     epoch: ProducerEpoch,
     committed: bool,
 ) -> Result<EndTxnAction, ResponseError> {
+    if metadata.state.is_prepared() {
+        return Err(ResponseError::ConcurrentTransactions);
+    }
     // The epochs of the old producer id were exhausted, and the producer has not received its new id yet.
     let is_retry_with_old_id = metadata.previous_producer_id == id
         && epoch.0 == i16::MAX - 1
@@ -79,20 +82,16 @@ fn validate_v2(
     }
     let is_current = epoch == metadata.producer_epoch;
     let is_valid = match metadata.state {
-        TransactionState::Ongoing | TransactionState::Empty => is_current,
-        TransactionState::PrepareCommit | TransactionState::PrepareAbort => is_retry,
         TransactionState::CompleteCommit | TransactionState::CompleteAbort => {
             is_retry || is_current
         }
+        _ => is_current,
     };
     if !is_valid {
         return Err(ResponseError::ProducerFenced);
     }
     match (metadata.state, committed) {
         (TransactionState::Ongoing, _) => Ok(EndTxnAction::Prepare),
-        (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
-            Err(ResponseError::ConcurrentTransactions)
-        }
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false)
             if is_retry =>
         {

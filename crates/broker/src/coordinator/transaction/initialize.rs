@@ -30,15 +30,15 @@ impl TransactionShard {
             (None, Some(new_id)) => TransactionMetadata::new(new_id, timeout_ms),
             (None, None) => return self.reply(reply_to, TransactionResponse::NeedsProducerId),
         };
+        if metadata.state.is_prepared() {
+            let error = ResponseError::ConcurrentTransactions;
+            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
+        }
         if expected.is_some_and(|expected| !may_initialize(&metadata, expected)) {
             let error = ResponseError::ProducerFenced;
             return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
         }
         match metadata.state {
-            state if state.is_prepared() => {
-                let error = ResponseError::ConcurrentTransactions;
-                self.reply(reply_to, TransactionResponse::Producer(Err(error)));
-            }
             // The producer retries until the transaction of its predecessor is aborted; its epoch is then bumped a
             // second time.
             TransactionState::Ongoing => {

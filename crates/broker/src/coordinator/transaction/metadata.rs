@@ -115,9 +115,12 @@ impl TransactionMetadata {
             {
                 (bumped, self.producer_epoch)
             }
-            // A retry, because the client has not received the response.
+            // A retry, because the client has not received the response. The next one may have the previous id, too.
             Some(expected) if expected == self.last_producer_epoch => {
-                (self.producer_epoch, self.last_producer_epoch)
+                return Ok(Self {
+                    previous_producer_id: self.previous_producer_id,
+                    ..self.without_transaction(timeout_ms, now)
+                });
             }
             Some(_) => return Err(ResponseError::ProducerFenced),
         };
@@ -219,14 +222,20 @@ impl TransactionMetadata {
         }
     }
 
-    /// Complete the transaction, once all markers are written.
-    pub fn complete(&self, now: Timestamp) -> Self {
-        let switches_producer_id =
-            self.client_version >= EPOCH_BUMP_LEVEL && self.next_producer_id != ProducerId::NONE;
-        let (producer_id, epoch) = match switches_producer_id {
+    /// The producer id and epoch for the next transaction. The producer may learn them before the markers are written.
+    pub fn next_producer(&self) -> (ProducerId, ProducerEpoch) {
+        let switches_producer_id = self.state.is_prepared()
+            && self.client_version >= EPOCH_BUMP_LEVEL
+            && self.next_producer_id != ProducerId::NONE;
+        match switches_producer_id {
             true => (self.next_producer_id, ProducerEpoch(0)),
             false => (self.producer_id, self.producer_epoch),
-        };
+        }
+    }
+
+    /// Complete the transaction, once all markers are written.
+    pub fn complete(&self, now: Timestamp) -> Self {
+        let (producer_id, epoch) = self.next_producer();
         Self {
             producer_id,
             previous_producer_id: self.producer_id,

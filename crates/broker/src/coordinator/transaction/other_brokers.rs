@@ -1,6 +1,9 @@
 //! Transactions that span brokers. Their coordinator writes markers to partitions that others lead
 //! (`TransactionMarkerChannelManager`), and a broker that gets transactional records asks the coordinator whether they belong
 //! to the transaction (`AddPartitionsToTxnManager`).
+//!
+//! Both requests wait for replicas. Each has a connection to itself, so that a slow partition holds up only the
+//! transactions that need it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +23,7 @@ use ottla_protocol::messages::{
 
 use super::message::{Markers, Producer};
 use super::state::Partitions;
+use super::verification::Refused;
 use crate::client::{Brokers, Lane};
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::record::NO_LEADER;
@@ -52,7 +56,8 @@ impl OtherBrokers {
         (leader != NO_LEADER && leader != self.node_id).then_some(leader)
     }
 
-    /// Have `coordinator` add partitions to the producer's transaction, or verify that they have been added.
+    /// Have `coordinator` add partitions to the producer's transaction, or verify that they have been added. Returns
+    /// those that it refuses.
     ///
     /// # Errors
     /// The coordinator's error, or NETWORK_EXCEPTION if it does not answer.
@@ -62,7 +67,7 @@ impl OtherBrokers {
         producer: &Producer,
         partitions: &Partitions,
         verify_only: bool,
-    ) -> Result<(), ResponseError> {
+    ) -> Result<Refused, ResponseError> {
         let topics = partitions.iter().map(|(topic, indexes)| {
             AddPartitionsToTxnTopic::default()
                 .with_name(TopicName(StrBytes::from_string(topic.to_string())))
@@ -83,20 +88,25 @@ impl OtherBrokers {
             tracing::warn!(%coordinator, "cannot ask the transaction coordinator: {}", error.for_log());
             ResponseError::NetworkException
         })?;
-        let results = response.results_by_transaction.iter();
-        let topics = results.flat_map(|result| &result.topic_results);
-        let partitions = topics.flat_map(|topic| &topic.results_by_partition);
-        let codes = partitions.map(|partition| partition.partition_error_code);
-        let mut errors = std::iter::once(response.error_code).chain(codes);
-        match errors.find_map(ResponseError::try_from_code) {
-            None => Ok(()),
+        match ResponseError::try_from_code(response.error_code) {
+            None => {}
             // The client cannot do anything about this broker's permissions.
             Some(ResponseError::ClusterAuthorizationFailed) => {
                 tracing::warn!(%coordinator, "the transaction coordinator refuses this broker: allow its principal ClusterAction on the cluster, or add it to super.users");
-                Err(ResponseError::InvalidTxnState)
+                return Err(ResponseError::InvalidTxnState);
             }
-            Some(error) => Err(error),
+            Some(error) => return Err(error),
         }
+        let mut refused = Refused::new();
+        let results = response.results_by_transaction.iter();
+        for topic in results.flat_map(|result| &result.topic_results) {
+            for result in &topic.results_by_partition {
+                if let Some(error) = ResponseError::try_from_code(result.partition_error_code) {
+                    refused.insert((topic.name.as_str().into(), result.partition_index), error);
+                }
+            }
+        }
+        Ok(refused)
     }
 
     /// Have `leader` write markers to partitions that it leads.
@@ -129,7 +139,7 @@ impl OtherBrokers {
         };
         let response = self
             .brokers
-            .call(leader, Lane::Transactions, &request, WRITE_MARKERS)
+            .call(leader, Lane::Markers, &request, WRITE_MARKERS)
             .await;
         let results = response.map(|response| {
             let topics = response.markers.into_iter().flat_map(|one| one.topics);

@@ -1,38 +1,49 @@
-//! Simulation of transactional producers that randomly give up, pause and are replaced, over a network that delays,
-//! reorders and loses messages, while the coordinator crashes and markers are delayed.
+//! Simulation of transactions in a cluster. The transaction shard, the partitions with their producer state and guards,
+//! and a group shard are the real ones, each as if on a broker of its own. Between them and the producers every message
+//! can be lost, doubled, and late by any amount. The coordinator's log commits slowly, loses what was not committed
+//! when the coordinator moves, and the old coordinator goes on sending markers. Leaders of partitions change. Producers
+//! of both transaction versions send several batches at once, give up, exhaust their epochs and are replaced.
 //!
-//! Each seed is one run on virtual time, with transactions of version 1 or 2. It checks that a transaction with an
-//! acknowledged commit is visible completely and exactly once, one with an acknowledged abort not at all, and any other
-//! either completely or not at all; that nothing is visible before the outcome is decided; that a replaced producer
-//! commits nothing; and that no transaction is left hanging. After every step live and reloaded state are compared.
+//! Each seed is one run on virtual time. It checks that
 //!
-//! In version 1, a client that times out reconnects to its coordinator, and its requests on the old connection are
-//! dropped, because that version does not tolerate delayed requests (KAFKA-17754). In version 2, and between clients
-//! and partitions in both versions, delayed requests do arrive.
+//! - a producer gets only errors on which it retries, unless it has an excuse (`Simulation::has_excuse`);
+//! - records and offsets of a transaction with an acknowledged commit are visible once and in order, those of one that
+//!   the producer has not tried to commit not at all, and those of any other completely or not at all;
+//! - a producer commits nothing that it begins after it was replaced;
+//! - once the faults end, every producer finishes its transaction, and none is left hanging.
+//!
+//! Some late messages cannot be told from new ones by any broker, and are dropped instead: the first InitProducerId of
+//! a producer, and in version 1, where transactions share an epoch, requests without a sequence number (KAFKA-17754)
+//! and markers (KIP-1228) that would arrive within a later transaction.
 
-mod brokers;
 mod clients;
+mod coordinator;
+mod leaders;
+mod network;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 
-use ottla_protocol::ResponseError as Error;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
-use super::world::{ProducerResult, World};
-use crate::coordinator::transaction::message::{Markers, Producer};
-use crate::partition::verification::VerificationGuard;
+use self::clients::Client;
+use self::coordinator::Coordinator;
+use self::leaders::Leaders;
+use self::network::{Event, Network};
+use super::world::World;
+use crate::coordinator::shard::{AppendFailure, Shard};
+use crate::coordinator::transaction::metadata::TransactionMetadata;
 
 /// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
-const SEEDS: u64 = 150;
-const PARTITIONS: usize = 3;
+const SEEDS: u64 = 200;
+/// The partition that stands for `__consumer_offsets`. Those before it take records.
+const OFFSETS: usize = 3;
 /// Number of transactional ids, each used by one producer after another.
-const IDS: usize = 2;
-const STEPS: usize = 400;
-const TIMEOUT_MS: i32 = 3_000;
-/// Time after which a client retries a request.
-const REQUEST_TIMEOUT_MS: u64 = 400;
+const IDS: usize = 3;
+/// How long there are faults and new transactions.
+const TROUBLE_MS: u64 = 40_000;
+/// The time after that in which all producers have to finish.
+const CALM_MS: u64 = 120_000;
 
 /// A small random number generator (splitmix64), so that a seed always reproduces the same run.
 struct Random(u64);
@@ -50,6 +61,10 @@ impl Random {
         self.next() % limit
     }
 
+    fn index(&mut self, len: usize) -> usize {
+        self.below(len as u64) as usize
+    }
+
     fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
@@ -59,18 +74,25 @@ impl Random {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
-    /// One marker of a transaction has the wrong outcome.
+    /// Some markers have the wrong outcome.
     FlippedMarker,
-    /// One marker of a transaction is not written.
+    /// Some markers are acknowledged, but not written.
     MissingMarker,
+    /// Markers do not say that they have a new epoch.
+    UnversionedMarker,
     /// Batches are appended without verification by the coordinator.
     Unverified,
+    /// Partitions do not learn the sequence of a batch that they verify.
+    UnknownSequence,
     /// Requests of a replaced producer are treated as those of the new one.
     Unfenced,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
+    /// The producer has not tried to commit it.
+    Open,
+    /// It has asked for a commit, and got no confirmation.
     Undecided,
     Committed,
     Aborted,
@@ -82,104 +104,59 @@ struct Transaction {
     /// Acknowledged writes: partition and value.
     written: Vec<(usize, String)>,
     outcome: Outcome,
-}
-
-/// A request of a client.
-#[derive(Clone, Debug, PartialEq)]
-enum Request {
-    Initialize(Option<(ProducerId, ProducerEpoch)>),
-    Add(usize),
-    Write {
-        partition: usize,
-        sequence: i32,
-        value: String,
-    },
-    End(bool),
-}
-
-/// The response to a request.
-#[derive(Clone, Debug)]
-enum Response {
-    Producer(ProducerResult),
-    Done(Result<(), Error>),
-}
-
-/// A request on its way, or waiting at the coordinator.
-#[derive(Debug)]
-struct InFlight {
-    client: usize,
-    /// Number of the request.
-    number: u64,
-    producer: Producer,
-    request: Request,
-    arrives_at: u64,
-    stage: Stage,
-}
-
-#[derive(Debug)]
-enum Stage {
-    Sent,
-    /// The coordinator is handling it, under this ticket.
-    AtCoordinator(u64),
-    /// The partition may append the batch, with this guard if it starts the transaction.
-    Verified(Option<VerificationGuard>),
-}
-
-#[derive(Debug)]
-struct Client {
-    producer: Producer,
-    exited: bool,
-    paused_until: u64,
-    /// The request that the client waits for: number, request, send time.
-    pending: Option<(u64, Request, u64)>,
-    sequences: BTreeMap<usize, i32>,
-    /// Number of the transaction, and the number of writes left to do.
-    transaction: Option<(usize, u64)>,
-    added_partitions: Vec<usize>,
-    /// Whether any request was sent in the transaction.
-    has_sent: bool,
-    /// A write was given up, so the sequence numbers are unknown.
-    has_unknown_sequences: bool,
-    attempts: u32,
+    /// A successor of its producer was initialized before it began.
+    is_of_zombie: bool,
+    /// [`Leaders::changes`] when it began.
+    leader_changes: u64,
 }
 
 struct Simulation {
     world: World,
     random: Random,
-    v2: bool,
     fault: Fault,
+    /// The level of `transaction.version`.
+    level: i16,
+    timeout_ms: i32,
+    /// When the faults end.
+    calm_from: u64,
+    network: Network,
+    coordinator: Coordinator,
+    leaders: Leaders,
     clients: Vec<Client>,
-    in_flight: Vec<InFlight>,
-    /// Markers to be written: the remaining partitions, and when the next one is written.
-    markers: Vec<(Markers, Vec<usize>, u64)>,
     transactions: Vec<Transaction>,
-    /// The last initialized client of each transactional id.
-    latest: BTreeMap<Arc<str>, usize>,
-    next_number: u64,
-    without_failures: bool,
+    /// The producers whose transactions have exceeded their timeout.
+    timed_out: BTreeSet<(ProducerId, ProducerEpoch)>,
 }
 
 impl Simulation {
     fn new(seed: u64, fault: Fault) -> Self {
         let mut random = Random(seed);
-        let v2 = random.chance(50);
-        let level = if v2 {
-            2
-        } else {
-            [0, 1, 2][random.below(3) as usize]
-        };
+        let level = [0, 1, 2, 2, 2, 2][random.index(6)];
+        let timeout_ms = [4_000, 900_000, 900_000][random.index(3)];
+        let mut world = World::new(level, OFFSETS + 1);
+        if random.chance(30) {
+            for id in 0..IDS {
+                let nearly_exhausted = TransactionMetadata {
+                    producer_epoch: ProducerEpoch(i16::MAX - 2 - random.below(4) as i16),
+                    updated_at: world.now.wall,
+                    ..TransactionMetadata::new(world.new_producer_id(), timeout_ms)
+                };
+                world.store(&name(id), &nearly_exhausted);
+            }
+        }
         Self {
-            world: World::new(level, PARTITIONS),
+            calm_from: world.now.monotonic.0 + TROUBLE_MS,
+            network: Network::new(&mut random),
+            coordinator: Coordinator::new(&world),
+            leaders: Leaders::new(&world),
+            world,
             random,
-            v2,
             fault,
+            level,
+            timeout_ms,
             clients: Vec::new(),
-            in_flight: Vec::new(),
-            markers: Vec::new(),
             transactions: Vec::new(),
-            latest: BTreeMap::new(),
-            next_number: 0,
-            without_failures: false,
+            timed_out: BTreeSet::new(),
         }
     }
 
@@ -187,102 +164,132 @@ impl Simulation {
         self.world.now.monotonic.0
     }
 
+    fn is_calm(&self) -> bool {
+        self.now() >= self.calm_from
+    }
+
     fn run(&mut self) {
-        for _ in 0..STEPS {
-            self.random_event();
-            self.step();
-        }
-        self.without_failures = true;
-        for client in &mut self.clients {
-            client.paused_until = 0;
-        }
-        for _ in 0..STEPS {
-            self.step();
-        }
-        // The open transactions of the remaining clients have to time out.
-        self.clients
-            .iter_mut()
-            .for_each(|client| client.exited = true);
-        for _ in 0..STEPS {
-            self.step();
-        }
+        self.schedule(0, Event::Trouble);
+        self.drain();
+        // What producers have left open times out.
+        self.schedule(self.timeout_ms as u64 + 1_000, Event::Trouble);
+        self.drain();
         self.check();
     }
 
-    fn random_event(&mut self) {
+    /// Handle events, and the coordinator's deadlines before them, until there are no more.
+    fn drain(&mut self) {
+        while let Some(due) = self.network.next_due() {
+            let deadline = self.world.shard.poll_timeout().map_or(due, |at| at.0);
+            self.advance_to(due.min(deadline));
+            if let Some(event) = self.network.pop(self.world.now.monotonic.0) {
+                self.handle(event);
+                self.collect_outputs();
+            }
+        }
+    }
+
+    fn advance_to(&mut self, time: u64) {
+        let ms = time.saturating_sub(self.now());
+        let wall = self.world.now.wall.0 + ms as i64;
+        for (_, metadata) in self.world.shard.transactions() {
+            if metadata.timeout_at().is_some_and(|at| at.0 <= wall) {
+                (self.timed_out).insert((metadata.producer_id, metadata.producer_epoch));
+            }
+        }
+        self.world.sleep(ms);
+        self.collect_outputs();
+    }
+
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Trouble => self.make_trouble(),
+            Event::Wake(client) => self.act(client),
+            Event::Request(call) if self.is_indistinguishable(&call) => {}
+            Event::Request(call) => match call.request.partition() {
+                Some(_) => self.begin_writes(call),
+                None => self.ask_coordinator(call),
+            },
+            Event::Response(call, response) => self.handle_response(&call, response),
+            Event::NoResponse(call) => self.handle_no_response(&call),
+            Event::Verify(verification) => self.verify(verification),
+            Event::Verified(number, result) => self.continue_writes(number, result),
+            Event::Replicated { epoch, end } => self.commit_log(epoch, end),
+            Event::Marker(attempt) => self.append_marker(&attempt),
+            Event::Marked(attempt, result) => self.handle_marked(&attempt, result),
+            Event::Elect(partition) => self.elect(partition),
+        }
+    }
+
+    fn make_trouble(&mut self) {
+        self.world.append_failure = None;
+        if self.is_calm() {
+            return;
+        }
         for id in 0..IDS {
-            let has_client = (self.clients.iter())
-                .any(|c| *c.producer.transactional_id == *name(id) && !c.exited);
-            if !has_client || self.random.below(1_000) < 5 {
+            if !self.has_client(id) || self.random.below(200) == 0 {
                 self.add_client(id);
             }
         }
-        let (now, pause) = (self.now(), self.random.below(8_000));
-        let random_client = self.random.below(self.clients.len() as u64) as usize;
-        match self.random.below(60) {
-            0 => self.clients[random_client].paused_until = now + pause,
-            1 => self.kill_coordinator(),
+        let partition = self.random.index(OFFSETS + 1);
+        match self.random.below(30) {
+            0 | 1 => self.move_coordinator(),
+            2 | 3 => self.resign(partition),
+            4 => self.world.append_failure = Some(AppendFailure::NotEnoughReplicas),
+            5 => self.check_nothing_is_early(partition),
             _ => {}
         }
-        let partition = self.random.below(PARTITIONS as u64) as usize;
-        self.world.committed(partition);
+        let pause = self.random.below(1_000);
+        self.schedule(pause, Event::Trouble);
     }
 
-    fn kill_coordinator(&mut self) {
-        self.world.restart();
-        self.markers.clear();
-        self.in_flight
-            .retain(|request| !matches!(request.stage, Stage::AtCoordinator(_)));
-    }
-
-    /// Advance the clock, then process everything that is due.
-    fn step(&mut self) {
-        let ms = self.random.below(40) + 1;
-        self.world.sleep(ms);
-        self.take_tasks();
-        self.write_markers();
-        self.deliver();
-        for at in 0..self.clients.len() {
-            self.act(at);
+    fn check_nothing_is_early(&mut self, partition: usize) {
+        for value in self.visible(partition) {
+            let outcome = self.transactions[transaction_of(&value)].outcome;
+            let may_be_visible = matches!(outcome, Outcome::Undecided | Outcome::Committed);
+            assert!(may_be_visible, "{value} is visible, but {outcome:?}");
         }
     }
 
-    fn check(&self) {
-        let committed: Vec<_> = (0..PARTITIONS).map(|at| self.world.committed(at)).collect();
-        for partition in 0..PARTITIONS {
+    fn check(&mut self) {
+        for (id, metadata) in self.world.shard.transactions() {
+            assert!(metadata.partitions.is_empty(), "{id} is {metadata:?}");
+        }
+        let mut visible = vec![Vec::new(); self.transactions.len()];
+        for partition in 0..=OFFSETS {
             assert!(
                 !self.world.is_hanging(partition),
                 "partition {partition} has a hanging transaction"
             );
-        }
-        for (number, transaction) in self.transactions.iter().enumerate() {
-            let prefix = format!("{number}.");
-            let mut seen: Vec<_> = (committed.iter().enumerate())
-                .flat_map(|(at, values)| values.iter().map(move |value| (at, value.clone())))
-                .filter(|(_, value)| value.starts_with(&prefix))
-                .collect();
-            let mut written = transaction.written.clone();
-            seen.sort();
-            written.sort();
-            match transaction.outcome {
-                Outcome::Committed => {
-                    assert_eq!(seen, written, "transaction {number} was committed")
-                }
-                Outcome::Aborted => assert!(
-                    seen.is_empty(),
-                    "transaction {number} was aborted: {seen:?}"
-                ),
-                Outcome::Undecided => assert!(
-                    seen.is_empty() || seen == written,
-                    "transaction {number} is partially visible: {seen:?} of {written:?}"
-                ),
+            for value in self.visible(partition) {
+                visible[transaction_of(&value)].push((partition, value));
             }
+        }
+        for (number, (transaction, seen)) in self.transactions.iter().zip(visible).enumerate() {
+            let mut written = transaction.written.clone();
+            written.sort_by_key(|(partition, _)| *partition);
+            let is_right = match transaction.outcome {
+                _ if transaction.is_of_zombie && !seen.is_empty() => false,
+                Outcome::Committed => seen == written,
+                Outcome::Open | Outcome::Aborted => seen.is_empty(),
+                Outcome::Undecided => seen.is_empty() || seen == written,
+            };
+            assert!(is_right, "{number}: {seen:?} is visible of {transaction:?}");
         }
     }
 }
 
 fn name(id: usize) -> String {
     format!("id-{id}")
+}
+
+/// The value of write `at` in a transaction.
+fn value(transaction: usize, at: usize) -> String {
+    format!("{transaction}.{at}")
+}
+
+fn transaction_of(value: &str) -> usize {
+    value.split('.').next().unwrap().parse().unwrap()
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -294,25 +301,20 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
-fn transactions_are_atomic_despite_random_failures() {
-    let (mut committed, mut aborted, mut undecided) = (0, 0, 0);
+fn transactions_are_atomic_and_producers_survive_random_failures() {
+    let mut outcomes = BTreeMap::<_, u32>::new();
     for seed in seeds() {
         let run = catch_unwind(AssertUnwindSafe(|| {
             let mut simulation = Simulation::new(seed, Fault::None);
             simulation.run();
             simulation.transactions
         }));
-        let transactions = run.unwrap_or_else(|_| panic!("OTTLA_SEED={seed}"));
-        for transaction in transactions {
-            match transaction.outcome {
-                Outcome::Committed => committed += 1,
-                Outcome::Aborted => aborted += 1,
-                Outcome::Undecided => undecided += 1,
-            }
+        for transaction in run.unwrap_or_else(|_| panic!("OTTLA_SEED={seed}")) {
+            *outcomes.entry(transaction.outcome).or_default() += 1;
         }
     }
-    println!("{committed} committed, {aborted} aborted, {undecided} undecided");
-    assert!(committed > aborted && aborted > 0 && undecided > 0);
+    println!("{outcomes:?}");
+    assert!(outcomes.contains_key(&Outcome::Committed) && outcomes.contains_key(&Outcome::Aborted));
 }
 
 #[test]
@@ -320,11 +322,13 @@ fn injected_bugs_are_detected() {
     for fault in [
         Fault::FlippedMarker,
         Fault::MissingMarker,
+        Fault::UnversionedMarker,
         Fault::Unverified,
+        Fault::UnknownSequence,
         Fault::Unfenced,
     ] {
         let is_detected =
             |seed| catch_unwind(AssertUnwindSafe(|| Simulation::new(seed, fault).run())).is_err();
-        assert!((0..60).any(is_detected), "{fault:?}");
+        assert!((0..SEEDS).any(is_detected), "{fault:?}");
     }
 }

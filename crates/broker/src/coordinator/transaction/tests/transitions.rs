@@ -411,3 +411,47 @@ fn unused_transactional_ids_expire() {
         Err(Error::InvalidProducerIdMapping)
     );
 }
+
+/// The producer has its next epoch, or even a new producer id, before the markers are written.
+#[test]
+fn next_transaction_waits_for_the_markers_of_the_last() {
+    for epoch in [0, i16::MAX - 1] {
+        let mut world = World::new(2, 1);
+        let last = begin(&mut world);
+        let last = producer(last.id, ProducerEpoch(epoch));
+        let at_epoch = TransactionMetadata {
+            producer_epoch: last.epoch,
+            ..metadata(&world)
+        };
+        world.store("id", &at_epoch);
+        assert_eq!(add(&mut world, &last, V2), Ok(()));
+        let ticket = send_end(&mut world, &last, true, V2);
+        world.sleep(1_000);
+        let Some(TransactionResponse::Producer(Ok((id, epoch)))) = world.take_response(ticket)
+        else {
+            panic!("the commit is not confirmed");
+        };
+        let (next, wait) = (producer(id, epoch), Error::ConcurrentTransactions);
+        assert_eq!(add(&mut world, &next, V2), Err(wait));
+        assert_eq!(initialize(&mut world, Some((id, epoch))), Some(Err(wait)));
+        // The markers are written after this request.
+        assert_eq!(end(&mut world, &next, false, V2), Err(wait));
+        let bumped = (id, ProducerEpoch(epoch.0 + 1));
+        assert_eq!(end(&mut world, &next, false, V2), Ok(bumped));
+    }
+}
+
+#[test]
+fn initialization_with_an_exhausted_epoch_can_be_retried_again_and_again() {
+    let mut world = World::new(2, 1);
+    let last = (begin(&mut world).id, ProducerEpoch(i16::MAX - 1));
+    let exhausted = TransactionMetadata {
+        producer_epoch: last.1,
+        ..metadata(&world)
+    };
+    world.store("id", &exhausted);
+    let rotated = initialize(&mut world, Some(last)).unwrap().unwrap();
+    for _ in 0..3 {
+        assert_eq!(initialize(&mut world, Some(last)), Some(Ok(rotated)));
+    }
+}

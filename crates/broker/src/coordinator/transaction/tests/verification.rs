@@ -1,11 +1,12 @@
 //! Which batches may start a transaction in a partition, and which may continue one.
 
-use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId};
+use ottla_protocol::ids::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::error::AppendError;
 
 use super::world::{World, batch, partitions};
 use crate::coordinator::transaction::message::{Markers, Producer};
+use crate::coordinator::transaction::verification::{AddPartition, TransactionGuard};
 use crate::partition::NotAppended;
 use crate::partition::verification::{Verification, VerificationGuard};
 
@@ -24,22 +25,19 @@ fn begin(world: &World, producer: &Producer) -> Verification {
 /// The result of producing a batch, for a producer that does or does not bump its epoch with each transaction.
 fn produce(world: &World, producer: &Producer, sequence: i32, bumps_epoch: bool) -> String {
     let log = &world.partitions[0];
-    let guard = match log.begin_verification(producer.id, producer.epoch, bumps_epoch) {
-        Verification::Needed(guard) => Some(guard),
-        Verification::Open => None,
+    let add = match bumps_epoch {
+        true => AddPartition::Implicit,
+        false => AddPartition::Explicit,
     };
+    let guard = TransactionGuard::begin(log, producer, Sequence(sequence), add);
     let now = world.now.wall;
     let batch = batch(producer, sequence, "v", now);
-    let outcome = match log.produce(batch, guard, false, now) {
+    match log.produce(batch, guard.guard(), false, now) {
         Ok(_) => "appended".to_owned(),
         Err(NotAppended::Log(AppendError::OutOfOrderSequence { .. })) => "out of order".to_owned(),
         Err(NotAppended::Log(AppendError::InvalidProducerEpoch { .. })) => "epoch".to_owned(),
         Err(error) => error.to_string(),
-    };
-    if let Some(guard) = guard {
-        log.end_verification(producer.id, guard);
     }
-    outcome
 }
 
 fn guard(world: &World, producer: &Producer) -> VerificationGuard {
@@ -66,14 +64,26 @@ fn is_appended(
     }
 }
 
-fn end(world: &World, producer: &Producer) {
+/// Write a marker with the producer's epoch.
+fn end(world: &World, producer: &Producer, client_version: i16) {
     let markers = Markers {
         producer: producer.clone(),
         committed: false,
-        client_version: 2,
+        client_version,
         partitions: partitions(&[0]),
     };
-    world.write_marker(&markers, 0, markers.committed);
+    world.write_marker(&markers, 0);
+}
+
+/// A batch arrives, and the coordinator cannot be asked.
+fn refuse(world: &World, producer: &Producer, sequence: i32) {
+    let (partition, add) = (&world.partitions[0], AddPartition::Explicit);
+    drop(TransactionGuard::begin(
+        partition,
+        producer,
+        Sequence(sequence),
+        add,
+    ));
 }
 
 #[test]
@@ -108,11 +118,11 @@ fn marker_invalidates_outstanding_guards() {
     let world = World::new(2, 1);
     let one = producer(1, 0);
     let old_guard = guard(&world, &one);
-    end(&world, &one);
+    end(&world, &one, 0);
     assert!(!is_appended(&world, &one, 0, Some(old_guard)));
     let next = guard(&world, &one);
     assert!(is_appended(&world, &one, 0, Some(next)));
-    end(&world, &one);
+    end(&world, &one, 0);
     assert!(!is_appended(&world, &one, 1, Some(next)));
     assert!(!is_appended(&world, &one, 1, None));
     assert!(!world.is_hanging(0));
@@ -127,7 +137,7 @@ fn producer_that_bumps_its_epoch_must_start_at_sequence_0() {
     assert_eq!(produce(&world, &one, 0, true), "appended");
     assert_eq!(produce(&world, &one, 1, true), "appended");
     let next = producer(1, 1);
-    end(&world, &next);
+    end(&world, &next, 2);
     assert_eq!(produce(&world, &next, 2, true), "out of order");
     assert_eq!(produce(&world, &one, 2, true), "epoch");
     assert_eq!(produce(&world, &next, 0, true), "appended");
@@ -143,4 +153,48 @@ fn open_transaction_only_accepts_its_own_epoch() {
     assert!(is_appended(&world, &old, 0, Some(old_guard)));
     assert!(!is_appended(&world, &new, 0, None));
     assert!(matches!(begin(&world, &new), Verification::Needed(_)));
+}
+
+#[test]
+fn marker_of_an_earlier_transaction_leaves_the_guard_valid() {
+    for (marked, client_version) in [(1, 2), (0, 2), (0, 0)] {
+        let world = World::new(2, 1);
+        let next = producer(1, 1);
+        let next_guard = guard(&world, &next);
+        end(&world, &producer(1, marked), client_version);
+        assert!(is_appended(&world, &next, 0, Some(next_guard)));
+    }
+}
+
+/// In version 1 the next transaction has the same epoch.
+#[test]
+fn write_that_was_verified_for_one_transaction_stays_out_of_the_next() {
+    let world = World::new(2, 1);
+    let one = producer(1, 0);
+    let old_guard = guard(&world, &one);
+    end(&world, &one, 0);
+    assert_eq!(produce(&world, &one, 0, false), "appended");
+    assert!(!is_appended(&world, &one, 1, Some(old_guard)));
+}
+
+#[test]
+fn second_batch_does_not_overtake_a_refused_one() {
+    let world = World::new(2, 1);
+    let one = producer(1, 0);
+    refuse(&world, &one, 7);
+    assert_eq!(produce(&world, &one, 8, false), "out of order");
+    assert_eq!(produce(&world, &one, 7, false), "appended");
+    assert_eq!(produce(&world, &one, 8, false), "appended");
+    // A late copy of an old batch does not hold up the next transaction.
+    end(&world, &one, 0);
+    refuse(&world, &one, 7);
+    assert_eq!(produce(&world, &one, 9, false), "appended");
+}
+
+#[test]
+fn refused_batches_of_a_thousand_producers_are_remembered() {
+    let world = World::new(2, 1);
+    (0..=1_000).for_each(|id| refuse(&world, &producer(id, 0), 0));
+    assert_eq!(produce(&world, &producer(1, 0), 1, false), "out of order");
+    assert_eq!(produce(&world, &producer(0, 0), 1, false), "appended");
 }

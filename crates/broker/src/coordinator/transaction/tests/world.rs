@@ -20,6 +20,7 @@ use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard,
 };
+use crate::coordinator::transaction::markers::Marker;
 use crate::coordinator::transaction::message::{
     Markers, Producer, Task, TransactionRequest, TransactionResponse,
 };
@@ -49,7 +50,8 @@ pub(super) struct World {
     pub(super) append_failure: Option<AppendFailure>,
     reloaded: TransactionShard,
     level: i16,
-    responses: BTreeMap<u64, TransactionResponse>,
+    /// By ticket, each with the length of the log that has to be committed before it is sent.
+    pub(super) responses: BTreeMap<u64, (TransactionResponse, usize)>,
     next_ticket: u64,
     next_producer_id: i64,
 }
@@ -94,7 +96,7 @@ impl World {
         request: impl Fn(Option<ProducerId>) -> TransactionRequest,
     ) -> u64 {
         let ticket = self.send_one(request(None));
-        if self.responses.get(&ticket) == Some(&TransactionResponse::NeedsProducerId) {
+        if let Some((TransactionResponse::NeedsProducerId, _)) = self.responses.get(&ticket) {
             let id = self.new_producer_id();
             return self.send_one(request(Some(id)));
         }
@@ -116,7 +118,7 @@ impl World {
 
     /// The response to a request, if it has been sent.
     pub(super) fn take_response(&mut self, ticket: u64) -> Option<TransactionResponse> {
-        self.responses.remove(&ticket)
+        self.responses.remove(&ticket).map(|(response, _)| response)
     }
 
     /// Advance the clock, firing every timer on the way.
@@ -147,20 +149,24 @@ impl World {
         self.execute_effects();
     }
 
+    /// As [`Self::restart`], on a replica that has only the first `len` records of the log.
+    pub(super) fn fail_over(&mut self, len: usize) {
+        self.log.truncate(len);
+        self.reloaded = shard(self.level);
+        for (at, record) in self.log.iter().enumerate() {
+            replay(&mut self.reloaded, at, record);
+        }
+        self.restart();
+    }
+
     /// Append metadata to the log, as a previous coordinator may have left it.
     pub(super) fn store(&mut self, id: &str, metadata: &TransactionMetadata) {
         self.append(&[metadata.to_record(id, 1)]).unwrap();
     }
 
     /// Write one marker of a transaction.
-    pub(super) fn write_marker(&self, markers: &Markers, partition: usize, committed: bool) {
-        let marker = EndTxnMarker {
-            committed,
-            coordinator_epoch: 0,
-        };
-        let now = self.now.wall;
-        let batch = marker.batch(markers.producer.id, markers.producer.epoch, now);
-        let written = self.partitions[partition].append_marker(batch.unwrap(), now);
+    pub(super) fn write_marker(&self, markers: &Markers, partition: usize) {
+        let written = Marker::of(markers, 0).append_to(&self.partitions[partition], self.now.wall);
         written.unwrap();
     }
 
@@ -170,7 +176,7 @@ impl World {
             match task {
                 Task::WriteMarkers(markers) => {
                     for partition in indexes(&markers.partitions) {
-                        self.write_marker(&markers, partition, markers.committed);
+                        self.write_marker(&markers, partition);
                     }
                     self.send(|_| TransactionRequest::MarkersWritten(markers.producer.clone()));
                 }
@@ -193,7 +199,7 @@ impl World {
                     panic!("a transaction shard only appends its own records")
                 }
                 Effect::Reply { to, response } => {
-                    let previous = self.responses.insert(to.0, response);
+                    let previous = self.responses.insert(to.0, (response, self.log.len()));
                     assert_eq!(previous, None, "two responses to one request");
                 }
                 Effect::Spawn(task) => self.tasks.push(task),

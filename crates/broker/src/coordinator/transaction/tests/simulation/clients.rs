@@ -1,215 +1,383 @@
-//! The simulated producers, which behave like client libraries.
+//! The simulated producers, which follow the protocol as Apache Kafka's does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ResponseError as Error;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
-use super::{
-    Client, InFlight, Outcome, PARTITIONS, REQUEST_TIMEOUT_MS, Request, Response, Simulation,
-    Stage, Transaction, name,
-};
+use super::network::Event;
+use super::{CALM_MS, OFFSETS, Outcome, Simulation, Transaction, name, value};
 use crate::coordinator::transaction::message::Producer;
+use crate::coordinator::transaction::verification::AddPartition;
+
+/// Time after which a client sends a request again. The coordinator holds back some responses for a second.
+const REQUEST_TIMEOUT_MS: u64 = 1_500;
+
+type IdAndEpoch = (ProducerId, ProducerEpoch);
+
+/// A batch with one record, or an offset.
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    pub(super) sequence: i32,
+    pub(super) value: String,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Request {
+    Initialize(Option<IdAndEpoch>),
+    Add(Vec<usize>),
+    /// One request for each write, all sent to the partition without waiting for a response.
+    Write(usize, Vec<Write>),
+    End(bool),
+}
+
+impl Request {
+    /// Where it goes; `None` for the coordinator.
+    pub(super) fn partition(&self) -> Option<usize> {
+        match self {
+            Self::Write(partition, _) => Some(*partition),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Response {
+    Coordinator(Result<Option<IdAndEpoch>, Error>),
+    Written(Vec<Result<(), Error>>),
+}
+
+/// A request with its sender.
+#[derive(Clone, Debug)]
+pub(super) struct Call {
+    client: usize,
+    number: u64,
+    transaction: usize,
+    pub(super) producer: Producer,
+    pub(super) add: AddPartition,
+    pub(super) request: Request,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Phase {
+    Initializing(Option<IdAndEpoch>),
+    Idle,
+    Writing,
+    Ending(bool),
+    Exited,
+}
+
+#[derive(Debug)]
+pub(super) struct Client {
+    id: usize,
+    producer: Producer,
+    /// Tells the transaction version.
+    add: AddPartition,
+    phase: Phase,
+    /// The number of the request whose response it waits for, by [`Request::partition`].
+    awaited: BTreeMap<Option<usize>, u64>,
+    /// Number of its last transaction.
+    transaction: usize,
+    added: BTreeSet<usize>,
+    unacknowledged: BTreeMap<usize, Vec<Write>>,
+    next_sequences: BTreeMap<usize, i32>,
+    /// Writes were given up, so that it needs a new epoch (KIP-360).
+    has_unknown_sequences: bool,
+    /// Epoch of the coordinator when it began to ask for that.
+    coordinator_epoch: i32,
+    /// The coordinator has handled an InitProducerId of another client since the first of this one.
+    is_contested: bool,
+    /// And that client has got its epoch.
+    is_replaced: bool,
+}
 
 impl Simulation {
+    pub(super) fn has_client(&self, id: usize) -> bool {
+        (self.clients.iter()).any(|client| client.id == id && client.phase != Phase::Exited)
+    }
+
+    /// Start a producer. Applications move on to version 2, but not back.
     pub(super) fn add_client(&mut self, id: usize) {
-        let client = Client {
+        let is_v2 = |client: &Client| client.id == id && client.add == AddPartition::Implicit;
+        let is_v2 = self.clients.iter().any(is_v2) || self.level >= 2 && self.random.chance(60);
+        self.clients.push(Client {
+            id,
             producer: Producer {
                 transactional_id: name(id).into(),
                 id: ProducerId::NONE,
                 epoch: ProducerEpoch::NONE,
             },
-            exited: false,
-            paused_until: 0,
-            pending: None,
-            sequences: BTreeMap::new(),
-            transaction: None,
-            added_partitions: Vec::new(),
-            has_sent: false,
-            has_unknown_sequences: false,
-            attempts: 0,
-        };
-        self.clients.push(client);
-        let at = self.clients.len() - 1;
-        self.send(at, Request::Initialize(None));
-    }
-
-    fn send(&mut self, at: usize, request: Request) {
-        self.next_number += 1;
-        let (number, now) = (self.next_number, self.now());
-        let client = &mut self.clients[at];
-        client.pending = Some((number, request.clone(), now));
-        if !self.without_failures && self.random.chance(8) {
-            return;
-        }
-        let is_slow = !self.without_failures && self.random.chance(10);
-        let delay = self.random.below(if is_slow { 2_500 } else { 60 });
-        self.in_flight.push(InFlight {
-            client: at,
-            number,
-            producer: self.clients[at].producer.clone(),
-            request,
-            arrives_at: now + delay,
-            stage: Stage::Sent,
-        });
-    }
-
-    /// Let a client take its next step.
-    pub(super) fn act(&mut self, at: usize) {
-        let now = self.now();
-        if self.clients[at].exited || self.clients[at].paused_until > now {
-            return;
-        }
-        if let Some((_, request, since)) = self.clients[at].pending.clone() {
-            if now >= since + REQUEST_TIMEOUT_MS {
-                self.handle_timeout(at, request);
-            }
-            return;
-        }
-        let (has_unknown_sequences, producer) = {
-            let client = &self.clients[at];
-            (client.has_unknown_sequences, client.producer.clone())
-        };
-        match self.clients[at].transaction {
-            // In version 1 the producer has to bump its epoch if its sequence numbers are unknown (KIP-360).
-            None if has_unknown_sequences => {
-                self.send(at, Request::Initialize(Some((producer.id, producer.epoch))));
-            }
-            None if self.without_failures => {}
-            None => {
-                let writes = self.random.below(4) + 1;
-                self.transactions.push(Transaction {
-                    written: Vec::new(),
-                    outcome: Outcome::Undecided,
-                });
-                self.clients[at].transaction = Some((self.transactions.len() - 1, writes));
-            }
-            Some((_, 0)) => {
-                let commits = self.random.chance(70);
-                self.send(at, Request::End(commits));
-            }
-            Some((number, remaining)) => self.write(at, number, remaining),
-        }
-    }
-
-    fn write(&mut self, at: usize, number: usize, remaining: u64) {
-        let partition = self.random.below(PARTITIONS as u64) as usize;
-        let client = &mut self.clients[at];
-        if !self.v2 && !client.added_partitions.contains(&partition) {
-            client.has_sent = true;
-            return self.send(at, Request::Add(partition));
-        }
-        client.has_sent = true;
-        let sequence = client.sequences.get(&partition).copied().unwrap_or(0);
-        let value = format!("{number}.{remaining}");
-        self.send(
-            at,
-            Request::Write {
-                partition,
-                sequence,
-                value,
+            add: match is_v2 {
+                true => AddPartition::Implicit,
+                false => AddPartition::Explicit,
             },
-        );
+            phase: Phase::Initializing(None),
+            awaited: BTreeMap::new(),
+            transaction: 0,
+            added: BTreeSet::new(),
+            unacknowledged: BTreeMap::new(),
+            next_sequences: BTreeMap::new(),
+            has_unknown_sequences: false,
+            coordinator_epoch: 0,
+            is_contested: false,
+            is_replaced: false,
+        });
+        self.wake_soon(self.clients.len() - 1);
     }
 
-    /// A request has timed out: retry it, or abort the transaction.
-    fn handle_timeout(&mut self, at: usize, request: Request) {
-        if !self.v2 && !matches!(request, Request::Write { .. }) {
-            // The old connection is closed, which drops its requests.
-            self.in_flight.retain(|in_flight| {
-                in_flight.client != at || matches!(in_flight.request, Request::Write { .. })
-            });
+    fn wake_soon(&mut self, at: usize) {
+        let pause = 1 + self.random.below(100);
+        self.schedule(pause, Event::Wake(at));
+    }
+
+    /// Let a client send what it has to send.
+    pub(super) fn act(&mut self, at: usize) {
+        let client = &self.clients[at];
+        assert!(self.now() < self.calm_from + CALM_MS, "stuck: {client:?}");
+        match client.phase {
+            Phase::Initializing(expected) => self.send(at, Request::Initialize(expected)),
+            Phase::Idle if !self.is_calm() => self.begin_transaction(at),
+            Phase::Writing => self.send_writes(at),
+            Phase::Ending(committed) => self.send(at, Request::End(committed)),
+            Phase::Idle | Phase::Exited => {}
         }
-        self.clients[at].attempts += 1;
-        let is_write = matches!(request, Request::Write { .. });
-        // Some clients give up while their write is still in flight.
-        let gives_up = self.clients[at].attempts > 3 || self.random.chance(20);
-        if is_write && gives_up {
-            self.clients[at].attempts = 0;
+    }
+
+    fn begin_transaction(&mut self, at: usize) {
+        let (client, number) = (&mut self.clients[at], self.transactions.len());
+        self.transactions.push(Transaction {
+            written: Vec::new(),
+            outcome: Outcome::Open,
+            is_of_zombie: client.is_replaced,
+            leader_changes: self.leaders.changes,
+        });
+        (client.phase, client.transaction) = (Phase::Writing, number);
+        if client.add == AddPartition::Implicit && self.random.chance(15) {
+            // Before anything is sent.
             return self.abort(at);
         }
-        self.send(at, request);
+        let with_offset = self.random.chance(50);
+        for write in usize::from(!with_offset)..2 + self.random.index(4) {
+            let partition = match write {
+                0 => OFFSETS,
+                _ => self.random.index(OFFSETS),
+            };
+            let next = client.next_sequences.entry(partition).or_default();
+            let (sequence, value) = (*next, value(number, write));
+            *next += 1;
+            let writes = client.unacknowledged.entry(partition).or_default();
+            writes.push(Write { sequence, value });
+        }
+        self.send_writes(at);
     }
 
-    /// Handle the response to a client's request.
-    pub(super) fn handle_response(&mut self, at: usize, request: Request, response: Response) {
-        let v2 = self.v2;
+    fn send_writes(&mut self, at: usize) {
         let client = &mut self.clients[at];
-        client.attempts = 0;
-        match (request, response) {
-            (Request::Initialize(_), Response::Producer(Ok((id, epoch)))) => {
-                client.producer.id = id;
-                client.producer.epoch = epoch;
-                client.sequences.clear();
-                client.has_unknown_sequences = false;
+        if client.unacknowledged.is_empty() {
+            let commits = self.random.chance(75);
+            if commits {
+                self.transactions[client.transaction].outcome = Outcome::Undecided;
             }
-            (Request::Add(partition), Response::Done(Ok(()))) => {
-                client.added_partitions.push(partition)
-            }
-            (
-                Request::Write {
-                    partition,
-                    sequence,
-                    value,
-                },
-                Response::Done(Ok(())),
-            ) => {
-                client.sequences.insert(partition, sequence + 1);
-                let (number, remaining) = client.transaction.expect("it writes in a transaction");
-                client.transaction = Some((number, remaining - 1));
-                self.transactions[number].written.push((partition, value));
-            }
-            (Request::End(committed), Response::Producer(Ok((id, epoch)))) => {
-                let (number, _) = client.transaction.take().expect("it ends a transaction");
-                client.added_partitions.clear();
-                client.has_sent = false;
-                if v2 {
-                    client.producer.id = id;
-                    client.producer.epoch = epoch;
-                    client.sequences.clear();
-                    client.has_unknown_sequences = false;
-                }
-                let transaction = &mut self.transactions[number];
-                // An abort after an unacknowledged commit does not reveal the outcome of the commit.
-                if transaction.outcome == Outcome::Undecided {
-                    transaction.outcome = match committed {
-                        true => Outcome::Committed,
-                        false => Outcome::Aborted,
-                    };
-                }
-            }
-            (request, Response::Producer(Err(error)) | Response::Done(Err(error))) => {
-                self.handle_error(at, request, error);
-            }
-            (request, response) => panic!("{response:?} to {request:?}"),
+            client.phase = Phase::Ending(commits);
+            return self.act(at);
+        }
+        let partitions = client.unacknowledged.keys().copied();
+        let missing: Vec<_> = partitions
+            .filter(|one| !client.added.contains(one))
+            .collect();
+        if client.add == AddPartition::Explicit && !missing.is_empty() {
+            return self.send(at, Request::Add(missing));
+        }
+        for (partition, writes) in client.unacknowledged.clone() {
+            self.send(at, Request::Write(partition, writes));
         }
     }
 
-    fn handle_error(&mut self, at: usize, request: Request, error: Error) {
-        let (now, v2) = (self.now(), self.v2);
-        let client = &mut self.clients[at];
-        match error {
-            Error::ConcurrentTransactions | Error::NotCoordinator => {
-                client.pending = Some((0, request, now));
+    /// Send a request, unless the client waits for a response from there.
+    fn send(&mut self, at: usize, request: Request) {
+        let (client, number) = (&mut self.clients[at], self.network.number());
+        if *client.awaited.entry(request.partition()).or_insert(number) != number {
+            return;
+        }
+        let call = Call {
+            client: at,
+            number,
+            transaction: client.transaction,
+            producer: client.producer.clone(),
+            add: client.add,
+            request,
+        };
+        self.post(Event::Request(call.clone()));
+        self.schedule(REQUEST_TIMEOUT_MS, Event::NoResponse(call));
+    }
+
+    fn is_awaited(&self, call: &Call) -> bool {
+        let awaited = &self.clients[call.client].awaited;
+        awaited.get(&call.request.partition()) == Some(&call.number)
+    }
+
+    /// Whether a request is late, and no broker could know it.
+    pub(super) fn is_indistinguishable(&mut self, call: &Call) -> bool {
+        let (client, is_v1) = (
+            &self.clients[call.client],
+            call.add == AddPartition::Explicit,
+        );
+        match call.request {
+            Request::Initialize(_) => !self.is_awaited(call) || !self.network.is_first(call.number),
+            Request::Add(_) | Request::End(_) => is_v1 && !self.is_awaited(call),
+            Request::Write(OFFSETS, _) => {
+                is_v1 && (client.transaction, client.phase) != (call.transaction, Phase::Writing)
             }
-            // A producer of version 2 whose transaction was timed out learns its new epoch from EndTxn.
-            Error::InvalidProducerEpoch | Error::InvalidTxnState | Error::TransactionAbortable
-                if v2 && request != Request::End(false) =>
-            {
-                self.abort(at);
-            }
-            Error::TransactionAbortable | Error::OutOfOrderSequenceNumber => self.abort(at),
-            _ => client.exited = true,
+            Request::Write(..) => false,
         }
     }
 
-    /// Abort the transaction.
+    /// Note whom a request may fence that the coordinator is about to handle. As in Apache Kafka, the InitProducerId of a
+    /// producer that was replaced still aborts the open transaction of its successor.
+    pub(super) fn note_fencing(&mut self, call: &Call) {
+        let Request::Initialize(expected) = call.request else {
+            return;
+        };
+        let sender = &mut self.clients[call.client];
+        if expected.is_none() {
+            sender.is_contested = false;
+        } else if !sender.is_contested {
+            return;
+        }
+        self.rivals(call.client)
+            .for_each(|rival| rival.is_contested = true);
+    }
+
+    /// The other clients with the same transactional id.
+    fn rivals(&mut self, of: usize) -> impl Iterator<Item = &mut Client> {
+        let (id, clients) = (self.clients[of].id, self.clients.iter_mut().enumerate());
+        clients.filter_map(move |(at, client)| (at != of && client.id == id).then_some(client))
+    }
+
+    pub(super) fn handle_no_response(&mut self, call: &Call) {
+        if !self.is_awaited(call) {
+            return;
+        }
+        let partition = call.request.partition();
+        self.clients[call.client].awaited.remove(&partition);
+        if partition.is_some() && self.happens(20) {
+            return self.abort(call.client);
+        }
+        self.wake_soon(call.client);
+    }
+
+    pub(super) fn handle_response(&mut self, call: &Call, response: Response) {
+        if !self.is_awaited(call) {
+            return;
+        }
+        (self.clients[call.client].awaited).remove(&call.request.partition());
+        self.wake_soon(call.client);
+        match response {
+            Response::Written(results) => self.handle_written(call, &results),
+            Response::Coordinator(Ok(next)) => self.handle_success(call, next),
+            Response::Coordinator(Err(error)) => {
+                if !self.retries(call, error) {
+                    self.clients[call.client].phase = Phase::Exited;
+                }
+            }
+        }
+    }
+
+    fn handle_written(&mut self, call: &Call, results: &[Result<(), Error>]) {
+        let partition = call.request.partition().unwrap();
+        let client = &mut self.clients[call.client];
+        let mut writes = client.unacknowledged.remove(&partition).unwrap();
+        // Whatever the answers after the first error are, those batches are sent again.
+        let acknowledged = results.iter().take_while(|result| result.is_ok()).count();
+        let written = writes
+            .drain(..acknowledged)
+            .map(|write| (partition, write.value));
+        self.transactions[call.transaction].written.extend(written);
+        if let Some(Err(error)) = results.get(acknowledged) {
+            client.unacknowledged.insert(partition, writes);
+            if !self.retries(call, *error) {
+                self.abort(call.client);
+            }
+        }
+    }
+
+    fn handle_success(&mut self, call: &Call, next: Option<IdAndEpoch>) {
+        let client = &mut self.clients[call.client];
+        let has_new_epoch = match &call.request {
+            Request::Add(partitions) => return client.added.extend(partitions),
+            Request::End(committed) => {
+                self.transactions[call.transaction].outcome = match committed {
+                    true => Outcome::Committed,
+                    false => Outcome::Aborted,
+                };
+                client.add == AddPartition::Implicit
+            }
+            _ => true,
+        };
+        client.added.clear();
+        client.phase = Phase::Idle;
+        if has_new_epoch {
+            (client.producer.id, client.producer.epoch) = next.unwrap();
+            client.next_sequences.clear();
+            client.has_unknown_sequences = false;
+        } else if client.has_unknown_sequences {
+            client.phase = Phase::Initializing(Some((client.producer.id, client.producer.epoch)));
+            client.coordinator_epoch = self.coordinator.epoch;
+        }
+        if matches!(call.request, Request::Initialize(None)) && !client.is_contested {
+            for rival in self.rivals(call.client) {
+                rival.is_replaced |= rival.phase != Phase::Initializing(None);
+            }
+        }
+    }
+
+    /// Whether the client tries again after an error. Any other one fails its transaction or the client itself.
+    fn retries(&self, call: &Call, error: Error) -> bool {
+        let is_produce = call.request.partition().is_some_and(|to| to != OFFSETS);
+        let is_retriable = match error {
+            Error::NotLeaderOrFollower => call.request.partition().is_some(),
+            Error::NotEnoughReplicas => is_produce,
+            Error::ConcurrentTransactions => !is_produce || call.add == AddPartition::Implicit,
+            Error::NotCoordinator
+            | Error::CoordinatorNotAvailable
+            | Error::CoordinatorLoadInProgress => !is_produce,
+            _ => false,
+        };
+        assert!(
+            is_retriable || self.has_excuse(call, error),
+            "{error} for {call:?}, with {:?}",
+            self.world.shard.get(&call.producer.transactional_id)
+        );
+        is_retriable
+    }
+
+    /// Whether the protocol allows this error for a client that has followed it.
+    fn has_excuse(&self, call: &Call, error: Error) -> bool {
+        let (client, producer) = (&self.clients[call.client], &call.producer);
+        if client.is_contested || self.timed_out.contains(&(producer.id, producer.epoch)) {
+            return true;
+        }
+        match (&call.request, error) {
+            // The log does not say which epoch a producer had before, so a new coordinator cannot recognize a retry.
+            (Request::Initialize(Some(_)), Error::ProducerFenced) => {
+                client.coordinator_epoch != self.coordinator.epoch
+            }
+            // A new leader has seen the second batch of a producer that it does not know, but not the first.
+            (Request::Write(..), Error::OutOfOrderSequenceNumber) => {
+                call.add == AddPartition::Explicit
+                    && self.transactions[call.transaction].leader_changes != self.leaders.changes
+            }
+            _ => false,
+        }
+    }
+
+    /// Give up the writes that are under way, and abort the transaction.
     fn abort(&mut self, at: usize) {
         let client = &mut self.clients[at];
+        client.awaited.clear();
+        client.unacknowledged.clear();
         client.has_unknown_sequences = true;
-        match client.transaction {
-            Some(_) => self.send(at, Request::End(false)),
-            None => client.exited = true,
-        }
+        client.phase = Phase::Ending(false);
+        self.act(at);
     }
 }
