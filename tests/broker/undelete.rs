@@ -148,8 +148,14 @@ async fn nothing_is_overwritten_and_the_answer_says_what_the_trash_has() {
     let combined = create_with(&mut client, "t", &configs).await;
     assert_eq!(combined.error_code, INVALID_CONFIG);
 
-    // Both are in the trash: the newest comes back by default, the other one by its id.
+    // Both are in the trash: the newest comes back as the latest, the other one by its id.
     client.delete_topic("t").await;
+    let ambiguous = undelete(&mut client, "t", "only").await;
+    assert_eq!(ambiguous.error_code, INVALID_CONFIG);
+    for id in [old, new] {
+        let listed = format!("t with id {id}");
+        assert!(message(&ambiguous).contains(&listed), "{ambiguous:?}");
+    }
     let newest = undelete(&mut client, "t", "latest").await;
     assert_eq!((newest.error_code, newest.topic_id), (0, new.0));
     client.delete_topic("t").await;

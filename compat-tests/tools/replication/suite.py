@@ -407,6 +407,17 @@ def more_and_fewer_replicas(context: Context) -> None:
         assert values_of(topic) == lines
     refused = subprocess.run([*alter, "4"], capture_output=True, text=True, check=False)
     assert refused.returncode != 0 and "3 brokers are running" in refused.stderr, refused
+    spread = context.topic("spread")
+    create_spread(spread, [[1]] * 6, {"min.insync.replicas": "1"})
+
+    def leaders() -> list[int]:
+        with wire.Connection(broker.bootstrap) as connection:
+            [found] = connection.call(schema.METADATA, 5, {"topics": [{"name": spread}]})["topics"]
+        return sorted(each["leader_id"] for each in found["partitions"])
+
+    session.wait_until(lambda: leaders() == [1] * 6, f"{spread} on the first broker", PATIENCE_S)
+    tools.run([*alter[:-2], spread, "--replication-factor", "3"], "ottla topic alter")
+    session.wait_until(lambda: leaders() == [1, 1, 2, 2, 3, 3], f"{spread} with two leaders on each broker", PATIENCE_S)
 
 
 @SUITE.case

@@ -12,8 +12,13 @@ struct Broker {
 
 impl Broker {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(options: &[&str]) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_ottla"))
             .args(["serve", "--ephemeral", "--stop-with-stdin"])
+            .args(options)
             .env_clear()
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -151,4 +156,36 @@ fn mistakes_have_one_sentence_and_an_exit_code() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn undelete_names_the_topics_in_the_trash_and_does_not_guess() {
+    let broker = Broker::start_with(&["--override", "ottla.topic.trash.retention.ms=3600000"]);
+    broker.output(&["produce", "orders"], b"precious\n");
+    let described = broker.output(&["topic", "describe", "orders", "--json"], b"");
+    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+    let id = described["id"].as_str().unwrap();
+    broker.output(&["topic", "delete", "orders"], b"");
+    broker.output(&["produce", "orders"], b"next\n");
+    for reason in ["already exists", "has 2 topics"] {
+        let (code, _, errors) = broker.run(&["topic", "undelete", "orders"], b"");
+        assert_eq!(code, 1);
+        let names_it = errors.contains(&format!("orders with id {id}"));
+        assert!(names_it && errors.contains(reason), "{errors}");
+        broker.output(&["topic", "delete", "--if-exists", "orders"], b"");
+    }
+    broker.output(&["topic", "undelete", "orders", "--id", id], b"");
+    assert_eq!(broker.output(&["consume", "orders"], b""), "precious\n");
+}
+
+#[test]
+fn a_cluster_id_may_begin_with_a_dash() {
+    let (dir, id) = (tempfile::tempdir().unwrap(), "-L6g3nShT-eMCtK--X86sw");
+    let mut format = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    format.args(["format", "--cluster-id", id]);
+    let output = format.current_dir(dir.path()).env_clear().output().unwrap();
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains(id),
+        "{output:?}"
+    );
 }

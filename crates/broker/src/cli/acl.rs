@@ -100,7 +100,11 @@ pub(super) struct RuleArgs {
     #[arg(long = "transactional-id", value_name = "ID")]
     transactional_ids: Vec<String>,
     /// Delegation token
-    #[arg(long = "delegation-token", value_name = "ID")]
+    #[arg(
+        long = "delegation-token",
+        value_name = "ID",
+        allow_hyphen_values = true
+    )]
     delegation_tokens: Vec<String>,
     /// User whose delegation tokens are managed
     #[arg(long = "user", value_name = "NAME")]

@@ -32,7 +32,9 @@ use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::table::Table;
 use crate::client::{Client, ClientError, OffsetSpec, Retry, check, is_unknown, topic_name};
+use crate::partition::trash::ONLY;
 
+mod leaders;
 mod replicas;
 
 /// How long the controller may take.
@@ -93,8 +95,8 @@ pub(super) enum TopicCommand {
     Undelete {
         #[command(flatten)]
         common: Common,
-        /// Id of the topic, for an older one than the last that was deleted with this name
-        #[arg(long, default_value = "latest", allow_hyphen_values = true)]
+        /// Id of the topic, or `latest` for the one that was deleted last. Needed if the trash has several with this name
+        #[arg(long, default_value = ONLY, hide_default_value = true, allow_hyphen_values = true)]
         id: String,
         /// Names of topics
         #[arg(required = true)]
@@ -108,7 +110,7 @@ pub(super) enum TopicCommand {
         #[arg(short, long)]
         partitions: Option<i32>,
         /// New number of replicas. Brokers that get one copy the records in the background; `topic describe` shows when they are
-        /// in sync
+        /// in sync. The leaderships are spread over the brokers
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
         /// Config to set; repeatable
@@ -405,7 +407,17 @@ async fn create(
             done("exists", &name, json)?;
             continue;
         }
-        let message = topic.error_message.as_ref().filter(|_| !exists);
+        let message = topic.error_message.as_ref();
+        // The answer to an undelete says what the trash has.
+        if let Some(message) = message.filter(|message| exists && message.contains(" with id ")) {
+            let refused = ClientError::Refused {
+                what: format!("topic {name}"),
+                code: ResponseError::TopicAlreadyExists,
+                message: message.to_string(),
+            };
+            outcome = Err(refused.into());
+            continue;
+        }
         match check(topic.error_code, message, format!("topic {name}")) {
             Ok(()) => {
                 wait_for_partitions(client, &name, 1).await?;
@@ -466,13 +478,22 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
         return Err(ClientError::Invalid(reason).into());
     }
     let assigned = replicas::assign(&topic, &brokers, factor);
-    if assigned.is_empty() {
-        return Ok(());
+    if !assigned.is_empty() {
+        reassign(client, name, &assigned).await?;
     }
-    let partitions = assigned.into_iter().map(|(partition, brokers)| {
+    leaders::elect_preferred(client, name, &assigned).await
+}
+
+/// Start to move partitions to these brokers.
+async fn reassign(
+    client: &Client,
+    name: &str,
+    assigned: &BTreeMap<i32, Vec<i32>>,
+) -> Result<(), CommandError> {
+    let partitions = assigned.iter().map(|(partition, brokers)| {
         ReassignablePartition::default()
-            .with_partition_index(partition)
-            .with_replicas(Some(brokers.into_iter().map(BrokerId).collect()))
+            .with_partition_index(*partition)
+            .with_replicas(Some(brokers.iter().copied().map(BrokerId).collect()))
     });
     let wanted = ReassignableTopic::default()
         .with_name(topic_name(name))

@@ -1,12 +1,14 @@
 //! Brings a deleted topic back from the trash as it was when it was deleted.
 //!
-//! Clients ask for it with the config `ottla.topic.undelete`, whose value is `latest` or a topic id: in CreateTopics, where
-//! the partitions and replicas of the request are ignored, or in IncrementalAlterConfigs, which `kafka-configs` sends.
+//! Clients ask for it with the config `ottla.topic.undelete`, whose value is `only`, `latest` or a topic id: in
+//! CreateTopics, where the partitions and replicas of the request are ignored, or in IncrementalAlterConfigs, which
+//! `kafka-configs` sends.
 
 use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
@@ -18,6 +20,7 @@ use crate::broker::Broker;
 use crate::metadata::controller::{ApiError, Undeleted};
 use crate::metadata::controller_client::ControllerClient;
 use crate::metadata::image::ConfigResourceType;
+use crate::partition::trash::{ONLY, TrashedTopic};
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 use crate::telemetry::log::rfc3339;
@@ -136,6 +139,11 @@ async fn undelete(
     wanted: &str,
     validate_only: bool,
 ) -> Undeleted {
+    if broker.partitions().topic(name).is_some()
+        && let Some(error) = name_in_use(broker, context, name)
+    {
+        return Err(error);
+    }
     let Some(trashed) = broker.partitions().claim_trashed(name, wanted) else {
         return Err(unknown(broker, context, name, wanted));
     };
@@ -170,35 +178,79 @@ async fn undelete(
     tokio::spawn(work).await.unwrap_or_else(|_| Err(stopped()))
 }
 
-/// The answer if the trash has no such topic: what it has instead, as far as the client may see it.
+/// The answer if a topic has the name again, and the trash has some with it. Often a producer has created it.
+fn name_in_use(broker: &Broker, context: &RequestContext<'_>, name: &str) -> Option<ApiError> {
+    let mut trashed = visible(broker, context, name);
+    trashed.retain(|(topic, _)| &*topic.name == name);
+    (!trashed.is_empty()).then(|| ApiError {
+        error: ResponseError::TopicAlreadyExists,
+        message: Some(format!(
+            "Topic '{name}' already exists. Stop the clients that may create it, delete it, and bring back the old one by its id. The trash has {}.",
+            list(broker, &trashed)
+        )),
+    })
+}
+
+/// The answer if `wanted` selects no topic: what the trash has instead.
 fn unknown(broker: &Broker, context: &RequestContext<'_>, name: &str, wanted: &str) -> ApiError {
-    let mut trashed = broker.partitions().trashed();
-    trashed.retain(|(topic, _)| {
-        broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name))
-    });
-    // Other topics with that name come first, then the newest ones.
-    trashed.sort_by_key(|(topic, _)| (&*topic.name != name, -topic.deleted_at.0));
-    let listed = trashed.iter().take(LISTED).map(|(topic, until)| {
-        let (deleted, until) = (rfc3339(topic.deleted_at), rfc3339(*until));
-        format!(
-            "{} with id {}, deleted {deleted}, kept until {until}",
-            topic.name, topic.id
-        )
-    });
-    let listed: Vec<String> = listed.collect();
-    let holds = match trashed.len().saturating_sub(LISTED) {
-        _ if !broker.partitions().keeps_deleted() => {
-            "deleted topics are not kept, because ottla.topic.trash.retention.ms is 0".to_owned()
-        }
-        _ if listed.is_empty() => "it is empty".to_owned(),
-        0 => format!("it has {}", listed.join("; ")),
-        more => format!("it has {}; and {more} more", listed.join("; ")),
+    let trashed = visible(broker, context, name);
+    let named = trashed.partition_point(|(topic, _)| &*topic.name == name);
+    if wanted == ONLY && named > 1 {
+        return ApiError {
+            error: ResponseError::InvalidConfig,
+            message: Some(format!(
+                "The trash has {named} topics '{name}'; choose one by its id: {}.",
+                list(broker, &trashed[..named])
+            )),
+        };
+    }
+    let holds = if !broker.partitions().keeps_deleted() {
+        "deleted topics are not kept, because ottla.topic.trash.retention.ms is 0".to_owned()
+    } else if trashed.is_empty() {
+        "it is empty".to_owned()
+    } else {
+        format!("it has {}", list(broker, &trashed))
     };
     ApiError {
         error: ResponseError::UnknownTopicOrPartition,
         message: Some(format!(
             "The trash has no topic '{name}' for {UNDELETE}={wanted}: {holds}."
         )),
+    }
+}
+
+/// The topics in the trash that the client may see: those called `name` first, then the newest ones.
+fn visible(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    name: &str,
+) -> Vec<(TrashedTopic, Timestamp)> {
+    let mut trashed = broker.partitions().trashed();
+    // The client may create a topic with this name, and so bring these back.
+    trashed.retain(|(topic, _)| {
+        &*topic.name == name
+            || broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name))
+    });
+    trashed.sort_by_key(|(topic, _)| (&*topic.name != name, -topic.deleted_at.0));
+    trashed
+}
+
+/// The first topics of `trashed`, with what tells them apart.
+fn list(broker: &Broker, trashed: &[(TrashedTopic, Timestamp)]) -> String {
+    let sizes = broker.partitions().logs().trash_sizes();
+    let listed = trashed.iter().take(LISTED).map(|(topic, until)| {
+        let (deleted, until) = (rfc3339(topic.deleted_at), rfc3339(*until));
+        let size = sizes.get(&topic.id);
+        let size = size.map_or(String::new(), |bytes| format!(", {bytes} bytes"));
+        format!(
+            "{} with id {}{size}, deleted {deleted}, kept until {until}",
+            topic.name, topic.id
+        )
+    });
+    let listed = listed.collect::<Vec<_>>().join("; ");
+    match trashed.len().saturating_sub(LISTED) {
+        0 => listed,
+        more => format!("{listed}; and {more} more"),
     }
 }
 

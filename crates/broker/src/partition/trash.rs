@@ -11,6 +11,8 @@ use crate::lock::lock;
 
 /// The value of `ottla.topic.undelete` that selects the topic that was deleted last.
 const LATEST: &str = "latest";
+/// The value that selects a topic only if the trash has no other one with its name.
+pub const ONLY: &str = "only";
 
 /// A topic in the trash.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,13 +74,16 @@ impl Trash {
     }
 }
 
-/// The topic called `name` that `wanted`, the value of `ottla.topic.undelete`, selects: `latest`, or a topic id.
+/// The topic called `name` that `wanted`, the value of `ottla.topic.undelete`, selects: `only`, `latest`, or a topic id.
 pub(super) fn select<'a>(
     topics: impl Iterator<Item = &'a mut TrashedTopic>,
     name: &str,
     wanted: &str,
 ) -> Option<&'a mut TrashedTopic> {
-    let named = topics.filter(|topic| &*topic.name == name);
+    let mut named = topics.filter(|topic| &*topic.name == name);
+    if wanted == ONLY {
+        return named.next().filter(|_| named.next().is_none());
+    }
     let selected = named.filter(|topic| wanted == LATEST || topic.id.to_string() == wanted);
     selected.max_by_key(|topic| topic.deleted_at)
 }
@@ -115,6 +120,7 @@ mod tests {
         assert_eq!(select("a", &id(3)), Some(3));
         assert_eq!(select("a", &id(4)), None, "another name");
         assert_eq!(select("c", "latest"), None);
+        assert_eq!((select("a", ONLY), select("b", ONLY)), (None, Some(4)));
         assert_eq!(select("a", "Latest"), None);
     }
 

@@ -1,5 +1,6 @@
 //! Chooses brokers for a new replication factor. Replicas stay where they are; new ones go to racks that the partition does not
-//! have yet, and there to the brokers with the fewest replicas of the topic.
+//! have yet, and there to the brokers with the fewest replicas of the topic. The preferred leaders of the partitions that
+//! change are spread over the brokers, with as few moves as that takes.
 
 use std::collections::BTreeMap;
 
@@ -25,16 +26,21 @@ pub(super) fn assign(
     candidates: &[Candidate],
     factor: usize,
 ) -> BTreeMap<i32, Vec<i32>> {
-    let kept = topic.iter().map(|partition| {
-        let mut brokers = partition.brokers.clone();
+    let all = topic
+        .iter()
+        .map(|partition| (partition, partition.brokers.clone()));
+    let mut assigned: Vec<_> = all.collect();
+    // The leaders are chosen first, so that they are among the replicas that stay.
+    spread_leaders(&mut assigned, candidates, |before, broker| {
+        before.brokers.len() > factor && before.in_sync.contains(&broker)
+    });
+    for (partition, brokers) in &mut assigned {
         while brokers.len() > factor {
             let is_behind = |broker: &i32| !partition.in_sync.contains(broker);
             let last = brokers.iter().rposition(is_behind);
             brokers.remove(last.unwrap_or(brokers.len() - 1));
         }
-        (partition, brokers)
-    });
-    let mut assigned: Vec<_> = kept.collect();
+    }
     let mut load = BTreeMap::<i32, usize>::new();
     for broker in assigned.iter().flat_map(|(_, brokers)| brokers) {
         *load.entry(*broker).or_default() += 1;
@@ -63,11 +69,49 @@ pub(super) fn assign(
             *load.entry(next.id).or_default() += 1;
         }
     }
+    spread_leaders(&mut assigned, candidates, |before, _| {
+        before.brokers.len() < factor
+    });
     let changed = assigned.into_iter();
     let changed = changed.filter(|(before, brokers)| before.brokers != *brokers);
     changed
         .map(|(before, brokers)| (before.partition, brokers))
         .collect()
+}
+
+/// Put another replica first wherever that evens out the number of partitions that each broker leads.
+fn spread_leaders(
+    assigned: &mut [(&Replicas, Vec<i32>)],
+    candidates: &[Candidate],
+    may_lead: impl Fn(&Replicas, i32) -> bool,
+) {
+    let mut led: BTreeMap<i32, usize> = candidates.iter().map(|broker| (broker.id, 0)).collect();
+    for leader in assigned.iter().filter_map(|(_, brokers)| brokers.first()) {
+        led.entry(*leader).and_modify(|count| *count += 1);
+    }
+    let mut has_moved = true;
+    while std::mem::take(&mut has_moved) {
+        for (before, brokers) in assigned.iter_mut() {
+            let Some(&leader) = brokers.first() else {
+                continue;
+            };
+            // A broker that is not running gives up all that it can.
+            let now = led.get(&leader).copied().unwrap_or(usize::MAX);
+            let others = brokers
+                .iter()
+                .enumerate()
+                .filter(|(_, broker)| may_lead(before, **broker));
+            let least = others
+                .filter_map(|(at, broker)| Some((*led.get(broker)?, at)))
+                .min();
+            if let Some((_, at)) = least.filter(|(count, _)| count + 1 < now) {
+                led.entry(leader).and_modify(|count| *count -= 1);
+                led.entry(brokers[at]).and_modify(|count| *count += 1);
+                brokers[..=at].rotate_right(1);
+                has_moved = true;
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -101,13 +145,32 @@ mod tests {
         let all = assign(&single, &candidates(&["", "", "", "", ""]), 3);
         let mut load = BTreeMap::<i32, usize>::new();
         for brokers in all.values() {
-            assert_eq!((brokers[0], brokers.len()), (1, 3));
+            assert!(brokers.contains(&1) && brokers.len() == 3, "{brokers:?}");
             brokers
                 .iter()
                 .for_each(|broker| *load.entry(*broker).or_default() += 1);
         }
         assert_eq!(load, [(1, 6), (2, 3), (3, 3), (4, 3), (5, 3)].into());
         assert!(assign(&single, &candidates(&[""]), 1).is_empty());
+    }
+
+    #[test]
+    fn leaders_are_spread_with_more_replicas_and_with_fewer() {
+        let three = candidates(&["", "", ""]);
+        for partitions in 1..=50 {
+            for (brokers, factor) in [(&[1][..], 2), (&[1], 3), (&[1, 2, 3], 2), (&[1, 2, 3], 1)] {
+                let assigned = assign(&topic(&vec![brokers; partitions]), &three, factor);
+                let led = [1, 2, 3].map(|id| assigned.values().filter(|all| all[0] == id).count());
+                let (least, most) = (led.iter().min().unwrap(), led.iter().max().unwrap());
+                assert!(
+                    most - least <= 1,
+                    "{partitions} of {brokers:?} to {factor}: {led:?}"
+                );
+            }
+        }
+        let even = assign(&topic(&[&[1], &[1], &[2], &[2], &[3], &[3]]), &three, 3);
+        let leaders: Vec<_> = even.values().map(|brokers| brokers[0]).collect();
+        assert_eq!(leaders, [1, 1, 2, 2, 3, 3], "no leader moves without need");
     }
 
     #[test]
@@ -131,6 +194,6 @@ mod tests {
         let assigned = assign(&topic, &candidates(&["", "", ""]), 2);
         assert_eq!(assigned[&0], [1, 3]);
         assert_eq!(assigned[&1], [3, 1]);
-        assert_eq!(assigned[&2], [3, 2], "broker 2 has the fewest");
+        assert_eq!(assigned[&2], [2, 3], "broker 2 has the fewest");
     }
 }
