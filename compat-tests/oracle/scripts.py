@@ -478,6 +478,11 @@ def incremental_alter_configs(recorder):
         "broker undone": (4, "1", [("log.retention.ms", 1, None)]),
         "all brokers undone": (4, "", [("log.retention.ms", 1, None)]),
         "unknown kind": (77, "x", [("a", 0, "5")]),
+        "two nulls": (2, name, [("retention.ms", 0, None), ("segment.ms", 0, None)]),
+        "logger of another broker": (8, "77", [("root", 0, "WARN")]),
+        "logger of no broker": (8, "", [("root", 0, "WARN")]),
+        "unknown logger": (8, "1", [("nope", 0, "WARN")]),
+        "append to a logger": (8, "1", [("root", 2, "WARN")]),
     }
     for version in range(2):
         def alter(what, kind, resource, changes, version=version, times=1, validate_only=False):
@@ -510,6 +515,7 @@ def alter_configs(recorder):
         replace("read only", 4, "1", [("node.id", "2")])
         replace("broker undone", 4, "1", [])
         replace("unknown kind", 77, "x", [("a", "5")])
+        replace("logger", 8, "1", [("root", "WARN")])
         described(recorder, f"after version {version}", name)
 
 

@@ -29,6 +29,7 @@ mod produce_and_fetch;
 mod quotas;
 mod response_size;
 mod restart;
+mod restore;
 mod retention;
 mod sasl;
 mod soak;

@@ -112,6 +112,13 @@ def administration(context: Context) -> None:
     assert "retention.ms=2000000" in eventually(CONFIGS, "--describe --entity-type topics --entity-name managed", "2000000")
     run(CONFIGS, "--alter --entity-type brokers --entity-name 1 --add-config log.cleaner.threads=2")
     eventually(CONFIGS, "--describe --entity-type brokers --entity-name 1", "log.cleaner.threads=2")
+    for entity in ("--entity-name 1", "--entity-default"):
+        for config in ("log.retention.ms=7d", "auto.create.topics.enable=false"):
+            printed, code = State.tools[CONFIGS].run(f"--alter --entity-type brokers {entity} --add-config {config}".split())
+            assert code != 0, f"{entity} {config}: {printed}"
+    run(CONFIGS, "--alter --entity-type broker-loggers --entity-name 1 --add-config ottla_broker.quota=DEBUG")
+    assert "ottla_broker.quota=DEBUG" in run(CONFIGS, "--describe --entity-type broker-loggers --entity-name 1")
+    run(CONFIGS, "--alter --entity-type broker-loggers --entity-name 1 --delete-config ottla_broker.quota")
     run(CONFIGS, "--alter --entity-type users --entity-name alice --add-config SCRAM-SHA-256=[password=secret]")
     eventually(CONFIGS, "--describe --entity-type users --entity-name alice", "SCRAM-SHA-256")
     run(CONFIGS, "--alter --entity-type clients --entity-name busy --add-config producer_byte_rate=1000000")

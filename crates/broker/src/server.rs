@@ -43,8 +43,10 @@ use crate::status_page::Pages;
 use crate::telemetry::{BrokerState, Telemetry};
 use elections::UncleanElections;
 use group_samples::GroupSamples;
+use ignored_configs::IgnoredConfigs;
 use listeners::bind_listeners;
 use metadata_source::Opening;
+use restore::Restore;
 use samples::BrokerSamples;
 
 mod backup;
@@ -55,8 +57,10 @@ mod embedded_controller;
 mod exposure;
 mod group_samples;
 mod hand_over;
+mod ignored_configs;
 mod listeners;
 mod metadata_source;
+mod restore;
 mod samples;
 mod scram_users;
 mod start_error;
@@ -153,6 +157,7 @@ impl RunningBroker {
             shutdown: &shutdown,
         };
         let dirs = opening.data_dirs().await?;
+        let restore = Restore::recognize(&opening, &dirs)?;
         let (cluster_id, is_new) = (dirs.cluster_id().to_owned(), dirs.is_new());
         let registration = embedded_controller::registration(&config, &dirs, &addresses);
         let mut controller = opening.metadata(&dirs, &registration).await?;
@@ -165,6 +170,7 @@ impl RunningBroker {
         let signing_keys = SigningKeys::open(&config)
             .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
         let broker_epoch = controller.register(&registration, &cluster_id)?;
+        restore.continue_metadata(&mut controller).await?;
         let (metadata_log, membership) = (controller.files(), controller.membership());
 
         telemetry.set_state(BrokerState::Recovery);
@@ -178,6 +184,7 @@ impl RunningBroker {
             lost_dirs,
             controller.image(),
         )?);
+        restore.complete(&mut controller, &partitions)?;
         let max_content = DecompressedLimit::new(&config.ottla).of_stored();
         let groups = Arc::new(GroupCoordinator::new(
             &config,
@@ -247,6 +254,7 @@ impl RunningBroker {
             elections.clone(),
             slots.clone(),
             certificates.clone(),
+            Arc::new(IgnoredConfigs(config.node_id())),
         ];
         let fatal = shutdown.clone();
         let thread = controller.run(calls, publishers, move |error| {

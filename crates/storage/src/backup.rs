@@ -12,6 +12,8 @@
 //! and a broker can run on a backup. Each log ends with an empty segment of its own, which takes the next records, and
 //! the recovery point is the end of the log, so that a start does not repair earlier segments. Recovery scans the
 //! metadata log from its start and rewrites its indexes, so these are not shared.
+//!
+//! A backup is restored by copying it. The next start recognizes that ([`restored`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -24,6 +26,7 @@ use crate::log::leader_epoch::LeaderEpochs;
 
 pub mod destination;
 mod files;
+pub mod restored;
 mod socket;
 pub mod staging;
 pub mod stopped;

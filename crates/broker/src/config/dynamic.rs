@@ -78,7 +78,34 @@ impl<'a> Layers<'a> {
             fixed,
         }
     }
+
+    /// The dynamic values of the broker config `name` that take effect, by precedence.
+    pub fn dynamic(&self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let values = DYNAMIC_SOURCES.map(|source| self.dynamic_in(source, name));
+        values.into_iter().flatten()
+    }
+
+    /// The value of the broker config `name` in one dynamic layer. The controllers of a cluster store whatever they are
+    /// sent, so values that cannot take effect are skipped (`DynamicBrokerConfig.fromPersistentProps`).
+    fn dynamic_in(&self, source: ConfigSource, name: &str) -> Option<&'a str> {
+        let is_default = source == ConfigSource::DynamicDefaultBroker;
+        let layer = if is_default {
+            self.cluster
+        } else {
+            self.broker
+        };
+        let text = layer.text(name)?;
+        why_ignored(name, text, is_default)
+            .is_none()
+            .then_some(text)
+    }
 }
+
+/// The dynamic layers of a broker, by precedence.
+const DYNAMIC_SOURCES: [ConfigSource; 2] = [
+    ConfigSource::DynamicBroker,
+    ConfigSource::DynamicDefaultBroker,
+];
 
 /// A value that was set for a key or one of its synonyms.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,9 +146,7 @@ pub fn topic_config(layers: &Layers<'_>) -> TopicConfig {
 pub fn broker_config(layers: &Layers<'_>) -> BrokerConfig {
     let mut config = layers.fixed.clone();
     for key in KEYS.iter().filter(|key| !key.is_read_only()) {
-        let text = [layers.broker, layers.cluster]
-            .iter()
-            .find_map(|layer| layer.text(key.name));
+        let text = layers.dynamic(key.name).next();
         if let Some(value) = text.and_then(|text| key.parse(text).ok()) {
             config.assign(key.name, &value);
         }
@@ -147,8 +172,7 @@ pub const DYNAMIC_ONLY_KEYS: [&str; 3] = [
 /// The effective value of a number among [`DYNAMIC_ONLY_KEYS`].
 pub fn dynamic_only(name: &str, layers: &Layers<'_>) -> Option<i64> {
     let key = super::key(name)?;
-    let set = [layers.broker, layers.cluster].into_iter();
-    let mut valid = set.filter_map(|layer| key.parse(layer.text(name)?).ok());
+    let mut valid = layers.dynamic(name).filter_map(|text| key.parse(text).ok());
     let value = valid.next().or_else(|| key.parse(key.default?).ok());
     value?.as_i64()
 }
@@ -236,19 +260,16 @@ fn broker_text(key: &Key, layers: &Layers<'_>) -> Option<String> {
     inherited(key, &chain, layers).or_else(|| key.default.map(str::to_owned))
 }
 
-/// The first value set for one of `chain`, by layer. Invalid dynamic values, which a broker of another version may have
-/// accepted, are skipped.
+/// The first value set for one of `chain`, by layer.
 fn inherited(key: &Key, chain: &[super::Synonym], layers: &Layers<'_>) -> Option<String> {
-    let dynamic = [layers.broker, layers.cluster]
-        .into_iter()
-        .find_map(|layer| {
-            chain.iter().find_map(|synonym| {
-                layer
-                    .text(synonym.name)
-                    .map(|text| synonym.convert(text))
-                    .filter(|text| key.parse(text).is_ok())
-            })
-        });
+    let dynamic = DYNAMIC_SOURCES.into_iter().find_map(|source| {
+        chain.iter().find_map(|synonym| {
+            layers
+                .dynamic_in(source, synonym.name)
+                .map(|text| synonym.convert(text))
+                .filter(|text| key.parse(text).is_ok())
+        })
+    });
     let fixed = || {
         chain.iter().find_map(|synonym| {
             layers
@@ -266,16 +287,16 @@ fn broker_synonyms(
     names: impl Iterator<Item = &'static str> + Clone,
     layers: &Layers<'_>,
 ) -> Vec<ConfigSynonym> {
-    let dynamic = |layer: &dyn Overrides, source| {
+    let dynamic = |source| {
         let set = names.clone().filter_map(|name| {
-            layer
-                .text(name)
+            layers
+                .dynamic_in(source, name)
                 .map(|text| synonym(key, name, text, source))
         });
         set.collect::<Vec<_>>()
     };
-    let mut all = dynamic(layers.broker, ConfigSource::DynamicBroker);
-    all.extend(dynamic(layers.cluster, ConfigSource::DynamicDefaultBroker));
+    let mut all = dynamic(ConfigSource::DynamicBroker);
+    all.extend(dynamic(ConfigSource::DynamicDefaultBroker));
     all.extend(names.clone().filter_map(|name| {
         let setting = layers.fixed.setting(name)?;
         Some(synonym(
@@ -314,23 +335,31 @@ pub fn validate_broker_value(name: &str, text: &str, cluster_default: bool) -> R
             .map_or(String::new(), |near| format!(" (did you mean {near}?)"));
         format!("Unknown broker config name: {name}{near}")
     })?;
-    match (key.update, key.class) {
-        (UpdateMode::ReadOnly, _) => {
-            Err(format!("Cannot update these configs dynamically: [{name}]"))
-        }
+    check_update_mode(key, name, cluster_default)?;
+    if let Class::Unsupported(hint) | Class::Unsafe(hint) = key.class {
+        return Err(format!("{name} is not supported: {hint}"));
+    }
+    key.parse(text).map(drop).map_err(|error| error.to_string())
+}
+
+/// Why a stored value of a known broker config does not take effect; `None` if it does.
+pub fn why_ignored(name: &str, text: &str, cluster_default: bool) -> Option<String> {
+    let key = super::key(name)?;
+    let checked = check_update_mode(key, name, cluster_default);
+    (checked.err()).or_else(|| key.parse(text).err().map(|error| error.to_string()))
+}
+
+/// Check that `key` can be changed under this name while the broker runs.
+fn check_update_mode(key: &Key, name: &str, cluster_default: bool) -> Result<(), String> {
+    match key.update {
+        UpdateMode::ReadOnly => Err(format!("Cannot update these configs dynamically: [{name}]")),
         _ if super::DYNAMIC_SSL_KEYS.contains(&name) => Err(format!(
             "These security configs can be dynamically updated only per-listener using the listener prefix: [{name}]"
         )),
-        (UpdateMode::PerBroker, _) if cluster_default => Err(format!(
+        UpdateMode::PerBroker if cluster_default => Err(format!(
             "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
         )),
-        (_, Class::Unsupported(hint) | Class::Unsafe(hint)) => {
-            Err(format!("{name} is not supported: {hint}"))
-        }
-        _ => key
-            .parse(text)
-            .map(|_| ())
-            .map_err(|error| error.to_string()),
+        _ => Ok(()),
     }
 }
 

@@ -6,13 +6,17 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::{Errors, Handler, ThrottleTime, denied};
+use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::controller::{ApiError, RequestedConfig};
 use crate::request::RequestContext;
+use preprocess::Preprocess;
+
+pub(super) mod preprocess;
 
 /// The AlterConfigs API.
 #[derive(Debug)]
@@ -32,39 +36,46 @@ impl Handler for AlterConfigs {
         _: i16,
         mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
-        let refused = |(resource_type, name), error: &ApiError| {
+        let result = |(resource_type, name), result: Result<(), ApiError>| {
+            let error = result.err();
             AlterConfigsResourceResponse::default()
                 .with_resource_type(resource_type)
                 .with_resource_name(name)
-                .with_error_code(error.error.code())
-                .with_error_message(error.text())
+                .with_error_code(error.as_ref().map_or(0, |error| error.error.code()))
+                .with_error_message(error.and_then(|error| error.text()))
         };
-        let mut denied = Vec::new();
-        let keys = request.resources.iter();
-        let keys = keys.map(|resource| (resource.resource_type, resource.resource_name.clone()));
-        let once = denied::named_once(keys);
+        let key = |resource: &AlterConfigsResource| {
+            (resource.resource_type, resource.resource_name.clone())
+        };
+        let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
+        let preprocess = Preprocess::new(broker, context, keys, validate_only);
+        let mut responses = Vec::new();
         request.resources.retain(|resource| {
-            let key = (resource.resource_type, resource.resource_name.clone());
-            let is_repeated = !once.contains(&key);
-            let configs = resource.configs.iter().map(RequestedConfig::from);
-            let named = (key.0, key.1.as_str());
-            let error = denied::config_change(broker, context, named, is_repeated, configs);
-            let is_allowed = error.is_none();
-            denied.extend(error.map(|error| refused(key, &error)));
-            is_allowed
+            let configs: Vec<_> = resource.configs.iter().map(RequestedConfig::from).collect();
+            let own = preprocess.result(&key(resource), &configs, false);
+            let is_forwarded = own.is_none();
+            responses.extend(own.map(|own| result(key(resource), own)));
+            is_forwarded
         });
-        let resources = request.resources.iter();
-        let named: Vec<_> = resources
-            .map(|resource| (resource.resource_type, resource.resource_name.clone()))
-            .collect();
-        let altered = broker.controller(context).alter_configs(request).await;
-        let mut response = altered.unwrap_or_else(|_| {
-            let named = named.into_iter();
-            let stopped = ApiError::with_default_message(ResponseError::NotController);
-            let stopped = named.map(|key| refused(key, &stopped));
-            AlterConfigsResponse::default().with_responses(stopped.collect())
+        let forwarded: Vec<_> = request.resources.iter().map(key).collect();
+        let mut response = AlterConfigsResponse::default();
+        if !forwarded.is_empty() {
+            match broker.controller(context).alter_configs(request).await {
+                Ok(answered) => response = answered,
+                Err(_) => {
+                    let stopped = ApiError::with_default_message(ResponseError::NotController);
+                    responses.extend(
+                        forwarded
+                            .into_iter()
+                            .map(|key| result(key, Err(stopped.clone()))),
+                    );
+                }
+            }
+        }
+        response.responses.append(&mut responses);
+        (response.responses).sort_by_cached_key(|one| {
+            preprocess.place(&(one.resource_type, one.resource_name.clone()))
         });
-        response.responses.append(&mut denied);
         response
     }
 }

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::image::ConfigResourceType;
+use crate::metadata::publisher::new_id;
 use crate::request::RequestContext;
 use crate::telemetry::client_metrics::Push;
 use crate::telemetry::client_metrics::subscription::{ClientAttributes, Requested};
@@ -61,7 +62,7 @@ impl Handler for GetTelemetrySubscriptions {
             return refused(ResponseError::UnsupportedVersion);
         }
         let id = match request.client_instance_id.is_nil() {
-            true => Uuid::new_v4(),
+            true => new_id(),
             false => request.client_instance_id,
         };
         let client = attributes(context, id);

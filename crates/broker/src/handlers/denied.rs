@@ -6,7 +6,6 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::messages::TopicName;
 
 use crate::broker::Broker;
-use crate::metadata::controller::{ApiError, RequestedConfig, config_fault};
 use crate::metadata::image::ConfigResourceType;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -33,20 +32,6 @@ pub(super) fn named_once<T: Ord>(names: impl Iterator<Item = T>) -> BTreeSet<T> 
     }
     let once = times.into_iter().filter(|(_, times)| *times == 1);
     once.map(|(name, _)| name).collect()
-}
-
-/// The error if the client may not change the configs of a resource; if the change is wrong in itself, what is wrong.
-pub(super) fn config_change<'a>(
-    broker: &Broker,
-    context: &RequestContext<'_>,
-    resource: (i8, &str),
-    is_repeated: bool,
-    configs: impl Iterator<Item = RequestedConfig<'a>>,
-) -> Option<ApiError> {
-    let denied = config_resource(broker, context, Operation::AlterConfigs, resource)?;
-    let configs: Vec<_> = configs.collect();
-    let fault = config_fault(broker.metadata().node_id(), resource, is_repeated, &configs);
-    Some(fault.unwrap_or_else(|| ApiError::with_default_message(denied)))
 }
 
 /// The error if the client may not perform `operation` on the configs of a resource

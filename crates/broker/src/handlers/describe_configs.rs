@@ -1,5 +1,5 @@
-//! DescribeConfigs: the configs of a topic, a group, a client metrics subscription or this broker, with the source of each value and the values it
-//! overrides.
+//! DescribeConfigs: the configs of a topic, a group, a client metrics subscription or this broker, with the source of each
+//! value and the values it overrides; and the log levels of this broker.
 //!
 //! Versions 0-4. v0 has its own format, which the protocol crate encodes. v1: synonyms. v3: types, and documentation on
 //! request. Both a null and an empty list of keys request all configs, as in Kafka. Passwords are returned as null.
@@ -26,6 +26,10 @@ use crate::metadata::topic_name;
 use crate::request::RequestContext;
 use crate::response_budget::{self, ResponseBudget};
 use crate::security::Operation;
+use crate::telemetry::log::loggers;
+
+/// The source of a log level (`ConfigSource`).
+const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;
 
 /// The error of one resource, with Kafka's message.
 type Failure = (ResponseError, Option<String>);
@@ -128,10 +132,7 @@ impl Query<'_> {
             ConfigResourceType::BROKER => self.broker(name),
             ConfigResourceType::GROUP => self.group(name),
             ConfigResourceType::CLIENT_METRICS => self.client_metrics(name),
-            ConfigResourceType::BROKER_LOGGER => invalid(format!(
-                "Unsupported resource type: {}",
-                self.resource.resource_type
-            )),
+            ConfigResourceType::BROKER_LOGGER => self.loggers(name),
             _ => invalid(error_text(ResponseError::InvalidRequest)),
         }
     }
@@ -193,8 +194,7 @@ impl Query<'_> {
         }
         let layers = self.metadata.layers(self.image, &());
         let exists = |name: &str| {
-            let mut dynamic = [layers.broker, layers.cluster].into_iter();
-            !DYNAMIC_ONLY_KEYS.contains(&name) || dynamic.any(|layer| layer.text(name).is_some())
+            !DYNAMIC_ONLY_KEYS.contains(&name) || layers.dynamic(name).next().is_some()
         };
         let wanted = (KEYS.iter()).filter(|key| self.wants(key.name) && exists(key.name));
         Ok(wanted
@@ -208,6 +208,30 @@ impl Query<'_> {
             .collect())
     }
 
+    fn loggers(&self, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+        let own = self.metadata.node_id();
+        match name.parse::<i32>() {
+            _ if name.is_empty() => return invalid("Broker id must not be empty".to_owned()),
+            Err(_) => return invalid(format!("Broker id must be an integer, but it is: {name}")),
+            Ok(id) if id != own.0 => {
+                return invalid(format!(
+                    "Unexpected broker id, expected {own} but received {name}"
+                ));
+            }
+            Ok(_) => {}
+        }
+        let wanted = loggers::levels()
+            .into_iter()
+            .filter(|(name, _)| self.wants(name));
+        let entries = wanted.map(|(name, level)| {
+            DescribeConfigsResourceResult::default()
+                .with_name(StrBytes::from_string(name))
+                .with_value(Some(StrBytes::from_static_str(level)))
+                .with_config_source(DYNAMIC_BROKER_LOGGER_CONFIG)
+        });
+        Ok(entries.collect())
+    }
+
     /// Only the values set as default for all brokers.
     fn broker_defaults(&self) -> Vec<DescribeConfigsResourceResult> {
         let defaults = self.image.configs.all_brokers();
@@ -218,7 +242,7 @@ impl Query<'_> {
         };
         let wanted = defaults
             .keys()
-            .filter(|name| self.wants(name))
+            .filter(|name| self.wants(name) && layers.dynamic(name).next().is_some())
             .filter_map(|name| config::key(name));
         wanted
             .map(|key| {

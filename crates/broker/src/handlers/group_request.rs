@@ -9,6 +9,7 @@ use ottla_protocol::messages::TopicName;
 
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
+use crate::metadata::controller::restore::was_restored;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -47,8 +48,30 @@ pub(super) async fn ask<T>(
     request: GroupRequest,
     take: impl FnOnce(GroupResponse) -> Option<T>,
 ) -> Result<T, ResponseError> {
-    let response = broker.groups().ask(group, request).await?;
+    let is_member = match &request {
+        GroupRequest::ConsumerGroupHeartbeat(_, request) => request.member_epoch > 0,
+        GroupRequest::ShareGroupHeartbeat(_, request) => request.member_epoch > 0,
+        GroupRequest::StreamsGroupHeartbeat(_, request) => request.member_epoch > 0,
+        _ => false,
+    };
+    let mut response = broker.groups().ask(group, request).await?;
+    if is_member {
+        rejoin_lost_group(broker, &mut response);
+    }
     take(response).ok_or(ResponseError::UnknownServerError)
+}
+
+/// Have a member join again whose group is younger than a restored backup. GROUP_ID_NOT_FOUND would end the client.
+fn rejoin_lost_group(broker: &Broker, response: &mut GroupResponse) {
+    let code = match response {
+        GroupResponse::ConsumerGroupHeartbeat(response) => &mut response.error_code,
+        GroupResponse::ShareGroupHeartbeat(response, _) => &mut response.error_code,
+        GroupResponse::StreamsGroupHeartbeat(heartbeat) => &mut heartbeat.response.error_code,
+        _ => return,
+    };
+    if *code == ResponseError::GroupIdNotFound.code() && was_restored(&broker.metadata().image()) {
+        *code = ResponseError::UnknownMemberId.code();
+    }
 }
 
 /// The topics whose offsets a request changes. The error for a topic that the client may not read does not reveal

@@ -1,4 +1,5 @@
-//! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from configs of topics, groups and brokers.
+//! IncrementalAlterConfigs: sets, deletes, appends to and subtracts from configs of topics, groups and brokers, and
+//! changes the log levels of this broker.
 //!
 //! Versions 0-1, which differ only in encoding. Handled by the controller; the response is sent once the new values are
 //! in effect. The config `ottla.topic.undelete` brings a deleted topic back.
@@ -6,10 +7,12 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::{Errors, Handler, ThrottleTime, denied, undelete_topic};
+use super::alter_configs::preprocess::Preprocess;
+use super::{Errors, Handler, ThrottleTime, undelete_topic};
 use crate::broker::Broker;
 use crate::metadata::controller::{ApiError, RequestedConfig};
 use crate::request::RequestContext;
@@ -32,53 +35,54 @@ impl Handler for IncrementalAlterConfigs {
         _: i16,
         mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        let refused = |(resource_type, name), error: &ApiError| {
+        let result = |(resource_type, name), result: Result<(), ApiError>| {
+            let error = result.err();
             AlterConfigsResourceResponse::default()
                 .with_resource_type(resource_type)
                 .with_resource_name(name)
-                .with_error_code(error.error.code())
-                .with_error_message(error.text())
+                .with_error_code(error.as_ref().map_or(0, |error| error.error.code()))
+                .with_error_message(error.and_then(|error| error.text()))
         };
-        let mut denied = Vec::new();
+        let key = |resource: &AlterConfigsResource| {
+            (resource.resource_type, resource.resource_name.clone())
+        };
+        let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
+        let preprocess = Preprocess::new(broker, context, keys, validate_only);
+        let mut responses = Vec::new();
         for resource in undelete_topic::take_resources(&mut request) {
-            let validate_only = request.validate_only;
             let undeleted = undelete_topic::alter(broker, context, &resource, validate_only).await;
-            let key = (resource.resource_type, resource.resource_name);
-            denied.push(match undeleted {
-                Ok(()) => AlterConfigsResourceResponse::default()
-                    .with_resource_type(key.0)
-                    .with_resource_name(key.1),
-                Err(error) => refused(key, &error),
-            });
+            responses.push(result(key(&resource), undeleted));
         }
-        let keys = request.resources.iter();
-        let keys = keys.map(|resource| (resource.resource_type, resource.resource_name.clone()));
-        let once = denied::named_once(keys);
         request.resources.retain(|resource| {
-            let key = (resource.resource_type, resource.resource_name.clone());
-            let is_repeated = !once.contains(&key);
-            let configs = resource.configs.iter().map(RequestedConfig::from);
-            let named = (key.0, key.1.as_str());
-            let error = denied::config_change(broker, context, named, is_repeated, configs);
-            let is_allowed = error.is_none();
-            denied.extend(error.map(|error| refused(key, &error)));
-            is_allowed
+            let configs: Vec<_> = resource.configs.iter().map(RequestedConfig::from).collect();
+            let own = preprocess.result(&key(resource), &configs, true);
+            let is_forwarded = own.is_none();
+            responses.extend(own.map(|own| result(key(resource), own)));
+            is_forwarded
         });
-        let resources = request.resources.iter();
-        let named: Vec<_> = resources
-            .map(|resource| (resource.resource_type, resource.resource_name.clone()))
-            .collect();
-        let altered = broker
-            .controller(context)
-            .incremental_alter_configs(request)
-            .await;
-        let mut response = altered.unwrap_or_else(|_| {
-            let named = named.into_iter();
-            let stopped = ApiError::with_default_message(ResponseError::NotController);
-            let stopped = named.map(|key| refused(key, &stopped));
-            IncrementalAlterConfigsResponse::default().with_responses(stopped.collect())
+        let forwarded: Vec<_> = request.resources.iter().map(key).collect();
+        let mut response = IncrementalAlterConfigsResponse::default();
+        if !forwarded.is_empty() {
+            match broker
+                .controller(context)
+                .incremental_alter_configs(request)
+                .await
+            {
+                Ok(answered) => response = answered,
+                Err(_) => {
+                    let stopped = ApiError::with_default_message(ResponseError::NotController);
+                    responses.extend(
+                        forwarded
+                            .into_iter()
+                            .map(|key| result(key, Err(stopped.clone()))),
+                    );
+                }
+            }
+        }
+        response.responses.append(&mut responses);
+        (response.responses).sort_by_cached_key(|one| {
+            preprocess.place(&(one.resource_type, one.resource_name.clone()))
         });
-        response.responses.append(&mut denied);
         response
     }
 }

@@ -416,7 +416,7 @@ fn log_error(error: impl std::error::Error + Send + Sync + 'static) -> MetadataE
 
 /// A random (version 4) id. Ids that start with `-` are skipped, because Kafka's tools take them for an option. The
 /// first hundred ids are reserved, but none of them is a version 4 id.
-pub(super) fn new_id() -> Uuid {
+pub(crate) fn new_id() -> Uuid {
     loop {
         let id = Uuid::new_v4();
         // The first base64 character encodes the upper six bits; `-` stands for 62.

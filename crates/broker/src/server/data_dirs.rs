@@ -15,11 +15,10 @@ use uuid::Uuid;
 use crate::config::environment::NEW_CLUSTER_ID;
 use crate::config::{BrokerConfig, Origin};
 use crate::metadata::format::{self, FormatError, METADATA_DIR};
+use crate::metadata::publisher::new_id;
 use crate::metadata::quorum::Identity;
 use crate::metadata::record::control::VoterEndpoint;
-use crate::metadata::record::{
-    MetadataRecord, MetadataVersion, UserScramCredentialRecord, is_directory_id,
-};
+use crate::metadata::record::{MetadataRecord, MetadataVersion, UserScramCredentialRecord};
 
 /// What a new cluster starts with.
 #[derive(Debug, Clone)]
@@ -283,6 +282,11 @@ impl DataDirs {
         }
     }
 
+    /// The opened directories.
+    pub(super) fn log_dirs(&self) -> &[LogDir] {
+        &self.dirs
+    }
+
     /// The opened directories, and the paths of failed ones.
     pub(super) fn into_log_dirs(self) -> (Vec<LogDir>, Vec<PathBuf>) {
         (self.dirs, self.failed)
@@ -367,7 +371,7 @@ fn common_identity(dirs: &[LogDir], config: &BrokerConfig) -> Result<Option<Stri
 fn new_cluster_id(config: &BrokerConfig) -> Result<String, DataDirError> {
     match config.ottla.ottla_cluster_id.as_str() {
         "" if config.joins_cluster() => Err(DataDirError::NoClusterId),
-        "" => Ok(TopicId(Uuid::new_v4()).to_string()),
+        "" => Ok(TopicId(new_id()).to_string()),
         configured => Ok(configured.to_owned()),
     }
 }
@@ -418,11 +422,25 @@ fn identity(config: &BrokerConfig, directory_id: Uuid) -> Identity {
 
 /// An id for a new data directory.
 pub(super) fn new_directory_id() -> Uuid {
-    loop {
-        let id = Uuid::new_v4();
-        // Kafka's command line tools take an id that starts with `-` for an option.
-        if is_directory_id(id) && !TopicId(id).to_string().starts_with('-') {
-            return id;
+    new_id()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_new_id_begins_with_a_dash() {
+        let config = BrokerConfig::default();
+        for _ in 0..2000 {
+            let directory = new_directory_id();
+            assert!(crate::metadata::record::is_directory_id(directory));
+            for id in [
+                new_cluster_id(&config).unwrap(),
+                TopicId(directory).to_string(),
+            ] {
+                assert!(!id.starts_with('-'), "{id}");
+            }
         }
     }
 }

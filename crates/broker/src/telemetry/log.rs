@@ -14,6 +14,9 @@ use tracing_subscriber::fmt::{FmtContext, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use crate::clock::{Clock, SystemClock};
+use loggers::SetFilter;
+
+pub(crate) mod loggers;
 
 /// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,29 +28,22 @@ pub enum LogFormat {
 }
 
 /// The log of this process.
-pub struct Log {
-    set_filter: Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
-}
+pub struct Log(());
 
 impl Log {
     /// Starts logging with these levels, unless `RUST_LOG` is set. Only the first call in a process has an effect.
     pub fn start(format: LogFormat, levels: &str) -> Self {
-        let filter =
-            EnvFilter::builder().parse_lossy(from_environment().as_deref().unwrap_or(levels));
+        let levels = from_environment().unwrap_or_else(|| levels.to_owned());
         let builder = tracing_subscriber::fmt()
-            .with_env_filter(filter)
+            .with_env_filter(EnvFilter::builder().parse_lossy(&levels))
             .with_writer(std::io::stderr)
             .with_ansi(std::io::stderr().is_terminal());
-        // Only tests start a second log, so this error is ignored.
-        match format {
+        let (started, set_filter): (_, SetFilter) = match format {
             LogFormat::Text => {
                 let builder = builder.event_format(Line).with_filter_reloading();
                 let handle = builder.reload_handle();
-                let _ = builder.try_init();
                 let set = move |filter| handle.reload(filter).map_err(|error| error.to_string());
-                Self {
-                    set_filter: Box::new(set),
-                }
+                (builder.try_init(), Box::new(set))
             }
             LogFormat::Json => {
                 let builder = builder
@@ -56,16 +52,18 @@ impl Log {
                     .with_timer(Millis)
                     .with_filter_reloading();
                 let handle = builder.reload_handle();
-                let _ = builder.try_init();
                 let set = move |filter| handle.reload(filter).map_err(|error| error.to_string());
-                Self {
-                    set_filter: Box::new(set),
-                }
+                (builder.try_init(), Box::new(set))
             }
+        };
+        // Only tests start a second log.
+        if started.is_ok() {
+            loggers::start(&levels, set_filter);
         }
+        Self(())
     }
 
-    /// Changes the levels of the running log.
+    /// Changes the levels of the running log. They replace those that clients have set.
     ///
     /// # Errors
     /// If `levels` is invalid, or `RUST_LOG` is set.
@@ -73,10 +71,9 @@ impl Log {
         if from_environment().is_some() {
             return Err("RUST_LOG is set and takes precedence".to_owned());
         }
-        let filter = EnvFilter::builder()
-            .parse(levels)
-            .map_err(|error| error.to_string())?;
-        (self.set_filter)(filter)
+        let checked = EnvFilter::builder().parse(levels);
+        checked.map_err(|error| error.to_string())?;
+        loggers::replace(levels)
     }
 }
 

@@ -187,7 +187,7 @@ fn sync_tree(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
 }
 
 /// Whether this is the name of a backup: it begins with a time such as `2026-12-22T22-50-00Z`.
-fn is_backup(name: &str) -> bool {
+pub(super) fn is_backup(name: &str) -> bool {
     let pattern = b"0000-00-00T00-00-00Z";
     let fits = |(byte, expected): (u8, &u8)| match expected {
         b'0' => byte.is_ascii_digit(),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::files::{OF_DATA_DIR, is_metadata, is_of_no_segment};
-use super::{DirImage, LogImage, read_error};
+use super::{DirImage, LogImage, read_error, restored};
 use crate::checkpoint::{self, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, partition_metadata};
 use crate::fs::{
     EntryKind, Fs, OpenMode, Source, Stat, is_no_space, read_small, remove_if_exists, write_all_at,
@@ -79,6 +79,7 @@ impl<'a> Store<'a> {
                 self.copy(&from, &to.join(name), stat.len)?;
             }
         }
+        self.create(&to.join(restored::FILE_NAME), &[])?;
         let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
         for log in &image.logs {
             let to = to.join(&log.name);

@@ -417,3 +417,39 @@ fn appends_are_held_for_a_limited_time() {
     });
     assert!(hold(&list).is_some());
 }
+
+fn is_restored(dir: &Path) -> bool {
+    let dirs = [LogDir::open(Arc::new(OsFs), dir).unwrap()];
+    restored::recognize(&OsFs, &dirs).unwrap()
+}
+
+#[test]
+fn a_backup_is_recognized_until_its_restore_is_complete() {
+    for is_marked in [true, false] {
+        let (home, data, backups) = home();
+        let mut logs = Logs::open(&data);
+        append(&mut logs.metadata, 10);
+        logs.append(0, 5, 10);
+        drop(logs.log(1));
+        let (backup, _) = logs.back_up(&backups);
+        drop(logs);
+        assert!(!is_restored(&data), "a killed broker");
+        if !is_marked {
+            fs::remove_file(backup.join(restored::FILE_NAME)).unwrap();
+        }
+        assert!(is_restored(&backup));
+        // A start is interrupted after it has written metadata.
+        append(&mut Logs::open(&backup).metadata, 10);
+        assert!(is_restored(&backup));
+
+        // A broker has run on the backup itself, which is restored later.
+        restored::complete(&OsFs, &backup).unwrap();
+        assert!(!is_restored(&backup));
+        let copy = home.path().join("copy");
+        fs::rename(&backup, &copy).unwrap();
+        assert!(is_restored(&copy));
+        restored::complete(&OsFs, &copy).unwrap();
+        fs::rename(&copy, home.path().join("moved")).unwrap();
+        assert!(!is_restored(&home.path().join("moved")));
+    }
+}

@@ -182,3 +182,36 @@ fn dynamic_broker_configs_are_validated() {
             .contains("not supported")
     );
 }
+
+#[test]
+fn stored_values_that_cannot_take_effect_are_neither_used_nor_shown() {
+    let fixed = BrokerConfig::default();
+    let broker = map(&[
+        ("max.connections", "many"),
+        ("log.retention.ms", "7d"),
+        ("log.retention.hours", "1"),
+        ("auto.create.topics.enable", "false"),
+    ]);
+    let cluster = map(&[("max.connections", "20"), ("cordoned.log.dirs", "/data")]);
+    let layers = Layers {
+        broker: &broker,
+        cluster: &cluster,
+        ..Layers::of(&fixed)
+    };
+    let describe = |name, layers| describe_broker(crate::config::key(name).unwrap(), layers);
+    let plain = Layers::of(&fixed);
+    for name in [
+        "log.retention.ms",
+        "auto.create.topics.enable",
+        "cordoned.log.dirs",
+    ] {
+        assert_eq!(describe(name, &layers), describe(name, &plain));
+    }
+    assert_eq!(
+        topic_config(&layers).retention_ms,
+        topic_config(&plain).retention_ms
+    );
+    assert_eq!(broker_config(&layers).network.max_connections, 20);
+    let source = describe("max.connections", &layers).source;
+    assert_eq!(source, ConfigSource::DynamicDefaultBroker);
+}

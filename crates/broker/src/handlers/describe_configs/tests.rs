@@ -222,7 +222,12 @@ async fn invalid_resources_get_an_error() {
             42,
             Some("Broker id must be an integer, but it is: x"),
         ),
-        (8, "1", 42, Some("Unsupported resource type: 8")),
+        (
+            8,
+            "2",
+            42,
+            Some("Unexpected broker id, expected 1 but received 2"),
+        ),
     ];
     for (resource_type, name, code, message) in table {
         let result = only(&broker, &ask(resource_type, name, None)).await;

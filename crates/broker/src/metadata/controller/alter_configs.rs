@@ -33,6 +33,7 @@ pub struct RequestedConfig<'a> {
     value: Option<&'a str>,
     /// It needs no value then.
     is_deletion: bool,
+    operation: i8,
 }
 
 impl<'a> From<&'a AlterableConfig> for RequestedConfig<'a> {
@@ -41,6 +42,7 @@ impl<'a> From<&'a AlterableConfig> for RequestedConfig<'a> {
             name: &config.name,
             value: config.value.as_deref(),
             is_deletion: config.config_operation == operation::DELETE,
+            operation: config.config_operation,
         }
     }
 }
@@ -51,18 +53,82 @@ impl<'a> From<&'a alter_configs_request::AlterableConfig> for RequestedConfig<'a
             name: &config.name,
             value: config.value.as_deref(),
             is_deletion: false,
+            operation: operation::SET,
         }
     }
 }
 
-/// What is wrong with a change of configs whoever asks for it. Apache Kafka looks for that before it asks for ACLs
-/// (`ConfigAdminManager.preprocess`). `is_repeated`: whether the request has the resource more than once.
+impl<'a> RequestedConfig<'a> {
+    /// The name, and the new value or `None` for a deletion. The error is the name of another operation.
+    pub(crate) fn as_assignment(&self) -> Result<(&'a str, Option<&'a str>), String> {
+        match self.operation {
+            operation::SET => Ok((self.name, self.value)),
+            operation::DELETE => Ok((self.name, None)),
+            operation::APPEND => Err("APPEND operation".to_owned()),
+            operation::SUBTRACT => Err("SUBTRACT operation".to_owned()),
+            unknown => Err(format!("Unknown operation type {unknown}")),
+        }
+    }
+
+    /// The value after the operation, if the resource has the configs `current`.
+    fn new_value(
+        &self,
+        resource: &ConfigResource,
+        current: &BTreeMap<String, String>,
+    ) -> Result<Option<String>, ApiError> {
+        match (self.operation, self.value) {
+            (operation::DELETE, _) => Ok(None),
+            (operation::SET, Some(value)) => Ok(Some(value.to_owned())),
+            (operation @ (operation::APPEND | operation::SUBTRACT), Some(value)) => edited_list(
+                resource,
+                self.name,
+                current.get(self.name),
+                operation,
+                value,
+            )
+            .map(Some),
+            (unknown, _) => Err(invalid_request(format!("Unknown operation type {unknown}"))),
+        }
+    }
+}
+
+/// What is wrong with a change of configs whoever asks for it, and whatever the resource has now. `is_repeated`: whether
+/// the request has the resource more than once.
 pub fn config_fault(
     own: BrokerId,
     (resource_type, name): (i8, &str),
     is_repeated: bool,
     configs: &[RequestedConfig<'_>],
 ) -> Option<ApiError> {
+    let of_broker = || broker_fault(own, name, &BTreeMap::new(), configs, |_| false);
+    let is_broker = ConfigResourceType(resource_type) == ConfigResourceType::BROKER;
+    form_fault(is_repeated, configs).or_else(|| is_broker.then(of_broker).flatten())
+}
+
+/// What is wrong with a change of the configs of broker `own`, or of all brokers if `name` is empty, which are `current`.
+/// The controllers of a cluster leave this check to the broker. Configs for which `is_foreign` holds are not checked.
+pub(crate) fn broker_fault(
+    own: BrokerId,
+    name: &str,
+    current: &BTreeMap<String, String>,
+    configs: &[RequestedConfig<'_>],
+    is_foreign: impl Fn(&str) -> bool,
+) -> Option<ApiError> {
+    let resource = resource_id(ConfigResourceType::BROKER.0, name);
+    let check = |config: &RequestedConfig<'_>| match config.new_value(&resource, current)? {
+        Some(value) if !is_foreign(config.name) => {
+            dynamic::validate_broker_value(config.name, &value, name.is_empty())
+                .map_err(invalid_request)
+        }
+        _ => Ok(()),
+    };
+    let checked = check_broker_name(own, name).and_then(|()| configs.iter().try_for_each(check));
+    checked.err()
+}
+
+/// What is wrong with the form of a change. Apache Kafka looks for that before it asks for ACLs
+/// (`ConfigAdminManager.preprocess`).
+pub(crate) fn form_fault(is_repeated: bool, configs: &[RequestedConfig<'_>]) -> Option<ApiError> {
     if is_repeated {
         return Some(repeated_resource());
     }
@@ -73,20 +139,7 @@ pub fn config_fault(
     let nulls = configs.iter();
     let nulls = nulls.filter(|config| config.value.is_none() && !config.is_deletion);
     let nulls: Vec<_> = nulls.map(|config| config.name).collect();
-    let check_broker = || {
-        check_broker_name(own, name)?;
-        let set = configs.iter().filter(|config| !config.is_deletion);
-        set.filter_map(|config| Some((config.name, config.value?)))
-            .try_for_each(|(key, value)| {
-                dynamic::validate_broker_value(key, value, name.is_empty())
-            })
-            .map_err(invalid_request)
-    };
-    let checked = check_nulls(&nulls).and_then(|()| match ConfigResourceType(resource_type) {
-        ConfigResourceType::BROKER => check_broker(),
-        _ => Ok(()),
-    });
-    checked.err()
+    check_nulls(&nulls).err()
 }
 
 /// Operations of IncrementalAlterConfigs (`AlterConfigOp.OpType`).
@@ -234,33 +287,15 @@ impl Controller<'_> {
         resource: &ConfigResource,
         configs: &[AlterableConfig],
     ) -> Result<Changes, ApiError> {
-        let unique: HashSet<_> = configs.iter().map(|config| &config.name).collect();
-        if unique.len() != configs.len() {
-            return Err(duplicate_keys());
+        let configs: Vec<_> = configs.iter().map(RequestedConfig::from).collect();
+        if let Some(fault) = form_fault(false, &configs) {
+            return Err(fault);
         }
-        let is_null = |config: &&AlterableConfig| {
-            config.value.is_none() && config.config_operation != operation::DELETE
-        };
-        let nulls: Vec<_> = configs.iter().filter(is_null).collect();
-        check_nulls(&nulls.iter().map(|config| &*config.name).collect::<Vec<_>>())?;
         let current = self.image.configs.get(resource);
-        let mut changes = Changes::new();
-        for config in configs {
-            let name = config.name.as_str();
-            let value = config.value.as_ref().map(|value| value.as_str());
-            let value = match (config.config_operation, value) {
-                (operation::DELETE, _) => None,
-                (operation::SET, Some(value)) => Some(value.to_owned()),
-                (operation @ (operation::APPEND | operation::SUBTRACT), Some(value)) => Some(
-                    edited_list(resource, name, current.get(name), operation, value)?,
-                ),
-                (unknown, _) => {
-                    return Err(invalid_request(format!("Unknown operation type {unknown}")));
-                }
-            };
-            changes.insert(name.to_owned(), value);
-        }
-        Ok(changes)
+        let change = |config: &RequestedConfig<'_>| {
+            Ok((config.name.to_owned(), config.new_value(resource, current)?))
+        };
+        configs.iter().map(change).collect()
     }
 
     /// Check that the configs of the resource can be altered on this broker.
@@ -389,7 +424,7 @@ fn check_nulls(nulls: &[&str]) -> Result<(), ApiError> {
     }
     Err(invalid_request(format!(
         "Null value not supported for : {}",
-        nulls.join(",")
+        nulls.join(", ")
     )))
 }
 

@@ -8,8 +8,8 @@ use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
 
-use super::{ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, ids};
-use crate::metadata::record::MetadataRecord;
+use super::{ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, ids, restore};
+use crate::metadata::record::{MetadataRecord, PartitionRecord};
 
 impl Controller<'_> {
     /// Handle CreatePartitions. Each topic has its own result; a topic that occurs twice has a single one.
@@ -131,9 +131,13 @@ impl Controller<'_> {
                 .collect::<Result<Vec<_>, _>>()?,
         };
         let indexes = (i32::try_from(count).unwrap_or(i32::MAX)..).map(PartitionIndex);
-        let records = indexes
-            .zip(&partitions)
-            .map(|(index, partition)| partition.to_record(topic.id(), index).into());
+        let leader_epoch = restore::first_leader_epoch(self.image, topic);
+        let records = indexes.zip(&partitions).map(|(index, partition)| {
+            MetadataRecord::from(PartitionRecord {
+                leader_epoch,
+                ..partition.to_record(topic.id(), index)
+            })
+        });
         Ok(records.collect())
     }
 }

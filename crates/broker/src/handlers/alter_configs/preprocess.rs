@@ -1,0 +1,218 @@
+//! What a broker does with a request to change configs before it asks the controller (`ConfigAdminManager.preprocess`).
+//!
+//! The controllers of a cluster store any config of a broker, so only this check keeps out invalid and read-only ones. Log
+//! levels never reach a controller: they belong to this process.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+
+use crate::broker::Broker;
+use crate::config;
+use crate::handlers::denied;
+use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
+use crate::metadata::image::ConfigResourceType;
+use crate::request::RequestContext;
+use crate::security::Operation;
+use crate::telemetry::log::loggers::{self, LoggerError};
+
+/// The type and name of a resource.
+pub(in crate::handlers) type ResourceKey = (i8, StrBytes);
+
+/// The checks for the resources of one request.
+pub(in crate::handlers) struct Preprocess<'a> {
+    broker: &'a Broker,
+    context: &'a RequestContext<'a>,
+    validate_only: bool,
+    /// Where the request has each resource first, and whether it has it again.
+    places: BTreeMap<ResourceKey, (usize, bool)>,
+}
+
+impl<'a> Preprocess<'a> {
+    /// For a request with these resources.
+    pub(in crate::handlers) fn new(
+        broker: &'a Broker,
+        context: &'a RequestContext<'a>,
+        resources: impl Iterator<Item = ResourceKey>,
+        validate_only: bool,
+    ) -> Self {
+        let mut places = BTreeMap::<ResourceKey, (usize, bool)>::new();
+        for (at, key) in resources.enumerate() {
+            let place = places.entry(key).and_modify(|place| place.1 = true);
+            place.or_insert((at, false));
+        }
+        Self {
+            broker,
+            context,
+            validate_only,
+            places,
+        }
+    }
+
+    /// The result for a resource, or `None` if the controller decides. Only `is_incremental` requests change log levels.
+    pub(in crate::handlers) fn result(
+        &self,
+        key: &ResourceKey,
+        configs: &[RequestedConfig<'_>],
+        is_incremental: bool,
+    ) -> Option<Result<(), ApiError>> {
+        let is_repeated = self.places.get(key).is_some_and(|place| place.1);
+        if let Some(fault) = form_fault(is_repeated, configs) {
+            return Some(Err(fault));
+        }
+        let (kind, name) = (ConfigResourceType(key.0), key.1.as_str());
+        let is_known = match kind {
+            ConfigResourceType::BROKER_LOGGER => is_incremental,
+            ConfigResourceType::TOPIC
+            | ConfigResourceType::BROKER
+            | ConfigResourceType::CLIENT_METRICS
+            | ConfigResourceType::GROUP => true,
+            _ => false,
+        };
+        if !is_known {
+            return Some(Err(invalid(format!("Unknown resource type {}", kind.0))));
+        }
+        let (operation, named) = (Operation::AlterConfigs, (kind.0, name));
+        if let Some(error) = denied::config_resource(self.broker, self.context, operation, named) {
+            return Some(Err(ApiError::with_default_message(error)));
+        }
+        match kind {
+            ConfigResourceType::BROKER => self.check_broker(name, configs).map(Err),
+            ConfigResourceType::BROKER_LOGGER => Some(self.alter_loggers(name, configs)),
+            _ => None,
+        }
+    }
+
+    /// Where the result for a resource belongs in the response.
+    pub(in crate::handlers) fn place(&self, key: &ResourceKey) -> usize {
+        self.places.get(key).map_or(usize::MAX, |place| place.0)
+    }
+
+    fn check_broker(&self, name: &str, configs: &[RequestedConfig<'_>]) -> Option<ApiError> {
+        let metadata = self.broker.metadata();
+        let (image, own) = (metadata.image(), metadata.node_id());
+        let current = match name {
+            "" => image.configs.all_brokers(),
+            _ => image.configs.broker(own),
+        };
+        // Apache Kafka accepts keys that it does not know: plugins of its brokers in the cluster may read them.
+        let joins_cluster = metadata.config.joins_cluster();
+        let is_foreign =
+            |key: &str| joins_cluster && config::key(key).is_none() && !key.starts_with("ottla.");
+        broker_fault(own, name, current, configs, is_foreign)
+    }
+
+    /// `RuntimeLoggerManager.applyChangesForResource`.
+    fn alter_loggers(&self, name: &str, configs: &[RequestedConfig<'_>]) -> Result<(), ApiError> {
+        let own = self.broker.metadata().node_id();
+        match name.parse::<i32>() {
+            Ok(id) if id == own.0 => {}
+            Ok(id) => {
+                let message = format!("Unexpected node id. Expected {own}, but received {id}");
+                return Err(invalid(message));
+            }
+            Err(_) => {
+                return Err(invalid(format!(
+                    "Node id must be an integer, but it is: {name}"
+                )));
+            }
+        }
+        let changes = configs.iter().map(RequestedConfig::as_assignment);
+        let changes = changes
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|operation| {
+                invalid(format!(
+                    "{operation} is not allowed for the BROKER_LOGGER resource"
+                ))
+            })?;
+        loggers::alter(&changes, self.validate_only).map_err(|error| ApiError {
+            error: match error {
+                LoggerError::Unknown(_) | LoggerError::Level { .. } => ResponseError::InvalidConfig,
+                LoggerError::RootRemoved | LoggerError::NotChanged(_) => {
+                    ResponseError::InvalidRequest
+                }
+            },
+            message: Some(error.to_string()),
+        })
+    }
+}
+
+fn invalid(message: String) -> ApiError {
+    ApiError {
+        error: ResponseError::InvalidRequest,
+        message: Some(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::messages::incremental_alter_configs_request::AlterableConfig;
+
+    use super::*;
+    use crate::handlers::testing::{broker, connection, context};
+    use crate::metadata::testing::service;
+
+    /// The error code with which the broker answers by itself.
+    fn answer(
+        broker: &Broker,
+        resource: (i8, &'static str),
+        change: (&'static str, i8, &'static str),
+    ) -> Option<i16> {
+        let connection = connection("PLAINTEXT", "127.0.0.1:9092");
+        let context = context(&connection, "IncrementalAlterConfigs");
+        let key = (resource.0, StrBytes::from_static_str(resource.1));
+        let config = AlterableConfig::default()
+            .with_name(StrBytes::from_static_str(change.0))
+            .with_config_operation(change.1)
+            .with_value(Some(StrBytes::from_static_str(change.2)));
+        let preprocess = Preprocess::new(broker, &context, [key.clone()].into_iter(), true);
+        let result = preprocess.result(&key, &[RequestedConfig::from(&config)], true)?;
+        Some(result.map_or_else(|error| error.error.code(), |()| 0))
+    }
+
+    #[tokio::test]
+    async fn no_config_that_cannot_take_effect_reaches_the_controller() {
+        let broker = broker(service(&[]));
+        for (change, expected) in [
+            (("log.retention.ms", 0, "7"), None),
+            (("log.retention.ms", 0, "7d"), Some(42)),
+            (("compression.type", 0, "zip"), Some(42)),
+            (("auto.create.topics.enable", 0, "false"), Some(42)),
+            (("auto.create.topics.enable", 1, ""), None),
+            (("ssl.keystore.location", 0, "/a"), Some(42)),
+            (("log.cleanup.policy", 2, "compact"), None),
+            (("log.cleanup.policy", 2, "shred"), Some(42)),
+            (("log.cleanup.policy", 3, "shred"), None),
+            (("log.retention.ms", 2, "7"), Some(40)),
+            (("log.retention.ms", 9, "7"), Some(42)),
+        ] {
+            for name in ["", "1"] {
+                assert_eq!(answer(&broker, (4, name), change), expected, "{change:?}");
+            }
+        }
+        let per_broker = ("listener.name.a.ssl.keystore.location", 0, "/a");
+        assert_eq!(answer(&broker, (4, "1"), per_broker), None);
+        assert_eq!(answer(&broker, (4, ""), per_broker), Some(42));
+        assert_eq!(answer(&broker, (4, "2"), per_broker), Some(42));
+    }
+
+    #[tokio::test]
+    async fn wrong_changes_of_loggers_are_refused() {
+        let broker = broker(service(&[]));
+        for (name, change, expected) in [
+            ("", ("root", 0, "WARN"), 42),
+            ("2", ("root", 0, "WARN"), 42),
+            ("1", ("root", 0, "warn"), 40),
+            ("1", ("none", 0, "WARN"), 40),
+            ("1", ("root", 1, ""), 42),
+            ("1", ("root", 2, "WARN"), 42),
+        ] {
+            assert_eq!(
+                answer(&broker, (8, name), change),
+                Some(expected),
+                "{change:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! After a restore from a backup, producer ids and leader epochs continue above all that clients may remember.
+//!
+//! What was handed out after the backup is lost with the old data directory, and the same backup may be restored again.
+//! So both continue from the time of day, which no restore sets back: 1,000 producer ids for each millisecond since 1970,
+//! and one leader epoch for each second since 2020. Ids are never used up that fast. Epochs can be, by starts in quick
+//! succession, so a start waits for the clock ([`leader_epoch_wait`]).
+
+use std::time::Duration;
+
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerId, Timestamp};
+
+use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use crate::metadata::record::{MetadataRecord, ProducerIdsRecord};
+
+const PRODUCER_IDS_PER_MS: i64 = 1000;
+/// 2020-01-01, in ms.
+const EPOCHS_SINCE: i64 = 1_577_836_800_000;
+/// Leaves room for later epochs, whatever the clock says.
+const MAX_LEADER_EPOCH: i64 = i32::MAX as i64 - (1 << 24);
+/// Leader epochs that are further ahead of the clock mean that it was set back.
+const MAX_EPOCHS_AHEAD: i64 = 5;
+/// How many ids and epochs are skipped if the clock was set back.
+const SKIPPED_IDS: i64 = 1 << 32;
+const SKIPPED_EPOCHS: i64 = 10_000;
+
+/// Whether this cluster has ever been restored: no other one gets to such producer ids.
+pub fn was_restored(image: &MetadataImage) -> bool {
+    image.producer_ids.next_producer_id().0 >= EPOCHS_SINCE * PRODUCER_IDS_PER_MS
+}
+
+/// The records with which `broker`, which has just registered, continues after a restore.
+pub fn records(image: &MetadataImage, broker: BrokerId, now: Timestamp) -> Vec<MetadataRecord> {
+    let next = image.producer_ids.next_producer_id().0;
+    let by_time = now
+        .0
+        .clamp(EPOCHS_SINCE, i64::MAX / 2 / PRODUCER_IDS_PER_MS)
+        * PRODUCER_IDS_PER_MS;
+    let next = match by_time > next {
+        true => by_time,
+        false => next.saturating_add(SKIPPED_IDS),
+    };
+    let mut records = vec![next_producer_id(image, broker, ProducerId(next))];
+    for topic in image.topics.iter() {
+        records.extend(topic.partitions().map(|(index, old)| {
+            let new = PartitionRegistration {
+                leader_epoch: leader_epoch(old.leader_epoch, now),
+                partition_epoch: old.partition_epoch.saturating_add(1),
+                ..old.clone()
+            };
+            MetadataRecord::from(new.to_record(topic.id(), index))
+        }));
+    }
+    records
+}
+
+/// The record that takes all producer ids below `next` for `broker`.
+pub fn next_producer_id(
+    image: &MetadataImage,
+    broker: BrokerId,
+    next: ProducerId,
+) -> MetadataRecord {
+    let registration = image.cluster.broker(broker);
+    MetadataRecord::from(ProducerIdsRecord {
+        broker_id: broker,
+        broker_epoch: registration.map_or(-1, |registration| registration.epoch()),
+        next_producer_id: next,
+    })
+}
+
+/// How long a start has to wait until the clock has reached all leader epochs, so that those of the next restore are
+/// higher. Zero, except in the first seconds after a restore.
+pub fn leader_epoch_wait(image: &MetadataImage, now: Timestamp) -> Duration {
+    if !was_restored(image) {
+        return Duration::ZERO;
+    }
+    let highest = image.topics.iter().map(highest_epoch).max();
+    let due = EPOCHS_SINCE + i64::from(highest.map_or(0, |epoch| epoch.0)) * 1000;
+    match due.saturating_sub(now.0) {
+        ms if ms <= MAX_EPOCHS_AHEAD * 1000 => {
+            Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+        }
+        _ => Duration::ZERO,
+    }
+}
+
+/// The first leader epoch of partitions that are added to `topic`. Clients may remember partitions with these indexes
+/// from before a restore.
+pub(super) fn first_leader_epoch(image: &MetadataImage, topic: &TopicImage) -> LeaderEpoch {
+    match was_restored(image) {
+        true => highest_epoch(topic),
+        false => LeaderEpoch(0),
+    }
+}
+
+fn highest_epoch(topic: &TopicImage) -> LeaderEpoch {
+    let epochs = topic
+        .partitions()
+        .map(|(_, partition)| partition.leader_epoch);
+    epochs.max().unwrap_or(LeaderEpoch(0))
+}
+
+/// The leader epoch after a restore, for a partition that is in epoch `old`.
+fn leader_epoch(old: LeaderEpoch, now: Timestamp) -> LeaderEpoch {
+    let old = i64::from(old.0);
+    let by_time = (now.0.saturating_sub(EPOCHS_SINCE) / 1000 + 1).min(MAX_LEADER_EPOCH);
+    let new = match old > by_time + MAX_EPOCHS_AHEAD {
+        true => old + SKIPPED_EPOCHS,
+        false => by_time.max(old),
+    };
+    LeaderEpoch(i32::try_from(new).unwrap_or(i32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ids::{PartitionIndex, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::metadata::record::TopicRecord;
+
+    const NOW: i64 = 1_800_000_000_000;
+    const NODE: BrokerId = BrokerId(1);
+    const TOPIC: TopicId = TopicId(Uuid::from_u128(500));
+
+    fn new_cluster() -> MetadataImage {
+        let mut image = MetadataImage::default();
+        let topic = TopicRecord {
+            name: "t".to_owned(),
+            topic_id: TOPIC,
+        };
+        image.replay(&topic.into()).unwrap();
+        set_epoch(&mut image, 0);
+        image
+    }
+
+    fn set_epoch(image: &mut MetadataImage, epoch: i32) {
+        let partition = PartitionRegistration {
+            leader_epoch: LeaderEpoch(epoch),
+            ..PartitionRegistration::new(vec![NODE], Vec::new(), vec![NODE])
+        };
+        let record = partition.to_record(TOPIC, PartitionIndex(0));
+        image.replay(&record.into()).unwrap();
+    }
+
+    /// The next producer id, and the leader epoch.
+    fn state(image: &MetadataImage) -> (i64, i32) {
+        let epoch = highest_epoch(image.topics.get(TOPIC).unwrap());
+        (image.producer_ids.next_producer_id().0, epoch.0)
+    }
+
+    fn restore(image: &mut MetadataImage, now: i64) {
+        for record in records(image, NODE, Timestamp(now)) {
+            image.replay(&record).unwrap();
+        }
+    }
+
+    #[test]
+    fn no_sequence_of_backups_restarts_and_restores_repeats_an_id_or_an_epoch() {
+        for seed in 1..200_u64 {
+            let mut bits = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let mut random = |below: usize| {
+                bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                (bits >> 33) as usize % below
+            };
+            let (mut image, mut now) = (new_cluster(), NOW);
+            let mut backups = vec![image.clone()];
+            for _ in 0..30 {
+                let seen = state(&image);
+                now += 2 + [0, 0, 300, 1500][random(4)];
+                let is_restore = random(2) == 0;
+                if is_restore {
+                    image = backups[random(backups.len())].clone();
+                }
+                // Each start takes two epochs.
+                let epoch = state(&image).1 + 2;
+                set_epoch(&mut image, epoch);
+                if is_restore {
+                    restore(&mut image, now);
+                }
+                now += leader_epoch_wait(&image, Timestamp(now)).as_millis() as i64;
+                let (id, epoch) = state(&image);
+                assert!(id >= seen.0 && epoch > seen.1, "seed {seed}");
+                let block = next_producer_id(&image, NODE, ProducerId(id + 1000));
+                image.replay(&block).unwrap();
+                backups.push(image.clone());
+            }
+        }
+    }
+
+    #[test]
+    fn a_clock_that_was_set_back_neither_lowers_anything_nor_delays_the_start() {
+        let mut image = new_cluster();
+        assert!(!was_restored(&image));
+        restore(&mut image, NOW);
+        for now in [NOW - 3_600_000, 0] {
+            let before = state(&image);
+            restore(&mut image, now);
+            assert_eq!(state(&image), (before.0 + SKIPPED_IDS, before.1 + 10_000));
+            assert_eq!(leader_epoch_wait(&image, Timestamp(now)), Duration::ZERO);
+        }
+        assert!(was_restored(&image));
+    }
+}
