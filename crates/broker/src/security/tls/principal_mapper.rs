@@ -4,6 +4,9 @@
 //! Rules are separated by commas: `DEFAULT` takes the name as it is, and `RULE:pattern/replacement/[LU]` replaces a name
 //! that matches as a whole. The first rule that applies wins.
 
+mod java_class;
+mod java_pattern;
+
 use regex::{Captures, Regex};
 
 /// The rules of a listener.
@@ -160,20 +163,14 @@ impl Rule {
 
 impl Replace {
     fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, RuleError> {
-        if is_possessive(pattern) {
-            return Err(RuleError::Pattern {
-                pattern: pattern.to_owned(),
-                reason: "possessive quantifiers such as `*+` are not supported".into(),
-            });
-        }
-        let java = ascii_classes(pattern);
+        let refused = |reason| RuleError::Pattern {
+            pattern: pattern.to_owned(),
+            reason,
+        };
+        let java = java_pattern::translate(pattern).map_err(refused)?;
         let compile = |expression: &str| {
-            // In Java, a dot matches neither line feeds nor carriage returns.
-            let compiled = regex::RegexBuilder::new(expression).crlf(true).build();
-            compiled.map_err(|error| RuleError::Pattern {
-                pattern: pattern.to_owned(),
-                reason: error.to_string().lines().last().unwrap_or_default().into(),
-            })
+            let last_line = |text: String| text.lines().last().unwrap_or_default().to_owned();
+            Regex::new(expression).map_err(|error| refused(last_line(error.to_string())))
         };
         let whole = compile(&format!("\\A(?:{java})\\z"))?;
         let pattern = compile(&java)?;
@@ -276,49 +273,6 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
     }
     pieces.push(Piece::Text(text));
     Some(pieces)
-}
-
-/// Whether `pattern` has a `+` behind another quantifier, which forbids backtracking in Java, but repeats the repetition in
-/// the `regex` crate.
-fn is_possessive(pattern: &str) -> bool {
-    let (mut in_class, mut after_quantifier) = (false, false);
-    let mut rest = pattern.chars();
-    while let Some(next) = rest.next() {
-        if next == '+' && after_quantifier {
-            return true;
-        }
-        after_quantifier = !in_class && matches!(next, '*' | '+' | '?' | '}');
-        match next {
-            '\\' => drop(rest.next()),
-            '[' => in_class = true,
-            ']' => in_class = false,
-            _ => {}
-        }
-    }
-    false
-}
-
-/// In Java, `\d`, `\s` and `\w` are ASCII only.
-fn ascii_classes(pattern: &str) -> String {
-    let mut rewritten = String::with_capacity(pattern.len());
-    let mut rest = pattern.chars();
-    while let Some(next) = rest.next() {
-        if next != '\\' {
-            rewritten.push(next);
-            continue;
-        }
-        match rest.next() {
-            Some('d') => rewritten.push_str("[0-9]"),
-            Some('D') => rewritten.push_str("[^0-9]"),
-            Some('s') => rewritten.push_str("[ \\t-\\r]"),
-            Some('S') => rewritten.push_str("[^ \\t-\\r]"),
-            Some('w') => rewritten.push_str("[0-9A-Z_a-z]"),
-            Some('W') => rewritten.push_str("[^0-9A-Z_a-z]"),
-            Some(other) => rewritten.extend(['\\', other]),
-            None => rewritten.push('\\'),
-        }
-    }
-    rewritten
 }
 
 #[cfg(test)]

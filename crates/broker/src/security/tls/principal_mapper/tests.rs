@@ -35,6 +35,40 @@ fn names_are_mapped_as_in_kafka() {
     }
 }
 
+/// What `Pattern.matches` returns in Java 17.
+#[test]
+fn patterns_mean_what_they_mean_in_java() {
+    for (pattern, matching, other) in [
+        (r"\p{L}+", "Jürgen", "R2"),
+        (r"\pL\P{L}{2}", "é12", "é1a"),
+        (r"\p{Alpha}+", "Jo", "Jö"),
+        (r"(?U)\p{Alpha}\w+", "öß", "ö-"),
+        (r"\p{IsAlphabetic}\p{IsLatin}\p{IsLu}", "яéÄ", "яяÄ"),
+        (r"\p{InGreek}\p{sc=Han}", "α中", "a中"),
+        (r"\p{Punct}\p{XDigit}", "$f", "¿f"),
+        (r"\p{javaLowerCase}\p{javaWhitespace}", "é ", "é\u{a0}"),
+        (r"\h\V\R", "\u{a0}a\r\n", "\na\n"),
+        ("(?i)kafka", "KAFKA", "\u{212a}afka"),
+        ("(?i)[a-c]é", "Bé", "BÉ"),
+        ("(?iu)é", "É", "e"),
+        ("(?i)[^a]", "b", "A"),
+        ("((?i)a)b", "Ab", "AB"),
+        (r"\Qa.+\E+", "a.++", "ab+"),
+        (r"\<a\>", "<a>", "a"),
+        ("[[:alpha:]]", ":", "b"),
+        (r"[]\w-.]+", "]a-.", ","),
+        ("[+--~~]", ",", "a"),
+        ("[a-z&&[^b]]", "a", "b"),
+        (r"\x41\u00e9\0101\cI\uD83D\uDE00", "AéA\t😀", "A"),
+        ("(?x) a b # c", "ab", "a b"),
+        ("a}+.", "a}}b", "a}\u{2028}"),
+    ] {
+        let rules = format!("RULE:{pattern}/x/");
+        assert!(user(&rules, matching).is_some(), "{pattern} {matching}");
+        assert!(user(&rules, other).is_none(), "{pattern} {other}");
+    }
+}
+
 #[test]
 fn invalid_rules_are_rejected_at_the_start() {
     for rules in [
@@ -49,6 +83,10 @@ fn invalid_rules_are_rejected_at_the_start() {
         "RULE:(/b/",
         "RULE:a(?=b)/b/",
         "RULE:a*+/b/",
+        r"RULE:\p{L}{2}+/b/",
+        r"RULE:(a)\1/b/",
+        r"RULE:\p{Nothing}/b/",
+        "RULE:[a/b/",
         // Kafka accepts these, and then rejects every client.
         "RULE:CN=.*/$1/",
         "RULE:CN=(.*)/a$b/",
@@ -69,6 +107,13 @@ proptest! {
             // The result does not matter, only that there is one.
             let _ = mapper.user(&name);
         }
+    }
+
+    #[test]
+    fn quoted_text_matches_only_itself(text in "[ -.0-\\[\\]-~é]{1,8}") {
+        let rules = format!(r"RULE:(?x)\Q{text}\E/x/");
+        prop_assert_eq!(user(&rules, &text), Some("x".to_owned()));
+        prop_assert_eq!(user(&rules, &format!("{text}a")), None);
     }
 
     #[test]
