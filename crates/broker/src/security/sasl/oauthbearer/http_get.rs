@@ -1,22 +1,38 @@
-//! A GET request, with TLS for `https:`.
+//! A GET request, with TLS for `https:`, through proxies and along redirects.
+
+mod abrupt_end;
+mod proxy;
+mod tunnel;
+mod url;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, HOST, USER_AGENT};
+use hyper::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+
+use self::abrupt_end::AbruptEnd;
+pub(super) use self::proxy::Proxies;
+use self::proxy::{Protocol, Proxy, Route};
+use self::url::Target;
 
 /// Largest body, bytes.
 const MAX_BODY: usize = 1024 * 1024;
+/// Most redirects, as in Java.
+const MAX_REDIRECTS: usize = 20;
+/// The time for an answer through a proxy that is optional.
+const OPTIONAL_PROXY_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -36,6 +52,20 @@ pub enum HttpError {
     /// The answer broke off or is no HTTP.
     #[error("no valid answer: {0}")]
     Answer(Box<dyn std::error::Error + Send + Sync>),
+    /// A redirect is not followed.
+    #[error("the server redirects {0}")]
+    Redirect(String),
+    /// There is no answer through the proxy.
+    #[error("{0}")]
+    Proxy(String),
+}
+
+/// What a server has said.
+#[derive(Debug)]
+enum Answer {
+    Body(Bytes),
+    /// With the `Location`.
+    Redirect(String),
 }
 
 impl From<hyper::Error> for HttpError {
@@ -44,36 +74,103 @@ impl From<hyper::Error> for HttpError {
     }
 }
 
-/// The body at `url`. Without `tls` the connection is not encrypted.
-pub(super) async fn get(url: &Uri, tls: Option<&Arc<ClientConfig>>) -> Result<Bytes, HttpError> {
-    let host = url.host().unwrap_or_default();
-    let name = host.trim_matches(['[', ']']);
-    let port = url
-        .port_u16()
-        .unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let connected = TcpStream::connect((name, port)).await;
-    let stream = connected.map_err(HttpError::Connect)?;
-    let Some(tls) = tls else {
-        return request(url, host, stream).await;
-    };
-    let name = ServerName::try_from(name.to_owned());
-    let name = name.map_err(|error| HttpError::Connect(io::Error::other(error)))?;
-    let shaken = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
-    request(url, host, shaken.await.map_err(HttpError::Tls)?).await
+/// The body at `url`. `tls` is for `https:` addresses; `None` if no certificate is trusted.
+pub(super) async fn get(
+    url: &Uri,
+    tls: Option<&Arc<ClientConfig>>,
+    proxies: &Proxies,
+) -> Result<Bytes, HttpError> {
+    let invalid = || HttpError::Connect(io::ErrorKind::InvalidInput.into());
+    let mut target = Target::new(url).ok_or_else(invalid)?;
+    for _ in 0..=MAX_REDIRECTS {
+        let location = match ask_by(proxies.route(&target), &target, tls).await? {
+            Answer::Body(body) => return Ok(body),
+            Answer::Redirect(location) => location,
+        };
+        target = match target.resolve(&location) {
+            Some(next) if next.is_https || !target.is_https => next,
+            Some(next) => {
+                let to = format!("to http://{}, which is not encrypted", next.authority());
+                return Err(HttpError::Redirect(to));
+            }
+            None => return Err(HttpError::Redirect("to no http: or https: address".into())),
+        };
+    }
+    let endless = format!("on and on: there are more than {MAX_REDIRECTS} redirects");
+    Err(HttpError::Redirect(endless))
 }
 
-async fn request(
-    url: &Uri,
-    host: &str,
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> Result<Bytes, HttpError> {
-    let path = url.path_and_query().map_or("/", |path| path.as_str());
-    let host = match url.port() {
-        Some(port) => format!("{host}:{port}"),
-        None => host.to_owned(),
+async fn ask_by(
+    route: Route,
+    target: &Target,
+    tls: Option<&Arc<ClientConfig>>,
+) -> Result<Answer, HttpError> {
+    let through = async |proxy: &Proxy| {
+        let asked = ask(Some(proxy), target, tls).await;
+        asked.map_err(|error| format!("through the proxy {proxy}: {error}"))
     };
-    let request = Request::get(path)
-        .header(HOST, host)
+    let failure = match route {
+        Route::Direct => return ask(None, target, tls).await,
+        Route::Through(proxy) => return through(&proxy).await.map_err(HttpError::Proxy),
+        Route::Preferably(Err(invalid)) => invalid.to_string(),
+        Route::Preferably(Ok(proxy)) => {
+            match timeout(OPTIONAL_PROXY_LIMIT, through(&proxy)).await {
+                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Err(failure)) => failure,
+                Err(_) => format!("the proxy {proxy} does not answer"),
+            }
+        }
+    };
+    let direct = ask(None, target, tls).await;
+    direct.map_err(|error| HttpError::Proxy(format!("{failure}; without a proxy: {error}")))
+}
+
+async fn ask(
+    proxy: Option<&Proxy>,
+    target: &Target,
+    tls: Option<&Arc<ClientConfig>>,
+) -> Result<Answer, HttpError> {
+    let address = proxy.map_or((target.name(), target.port), |it| (&it.host, it.port));
+    let mut stream = (TcpStream::connect(address).await).map_err(HttpError::Connect)?;
+    match proxy {
+        Some(proxy) if proxy.protocol == Protocol::Http && !target.is_https => {
+            return request(target, Some(proxy), stream).await;
+        }
+        Some(proxy) => {
+            (tunnel::open(&mut stream, proxy, target).await).map_err(HttpError::Connect)?
+        }
+        None => {}
+    }
+    if !target.is_https {
+        return request(target, None, stream).await;
+    }
+    let tls = tls.ok_or_else(|| HttpError::Tls(io::Error::other("no certificate is trusted")))?;
+    let name = ServerName::try_from(target.name().to_owned());
+    let name = name.map_err(|error| HttpError::Connect(io::Error::other(error)))?;
+    let shaken = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
+    request(
+        target,
+        None,
+        AbruptEnd(shaken.await.map_err(HttpError::Tls)?),
+    )
+    .await
+}
+
+/// `proxy` is at the other end of `stream`, and passes the request on.
+async fn request(
+    target: &Target,
+    proxy: Option<&Proxy>,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> Result<Answer, HttpError> {
+    let mut request = Request::get(match proxy {
+        Some(_) => format!("http://{}{}", target.authority(), target.path),
+        None => target.path.clone(),
+    });
+    if let Some(login) = proxy.and_then(|proxy| proxy.authorization.as_ref()) {
+        request = request.header(PROXY_AUTHORIZATION, login.reveal());
+    }
+    let request = request
+        .header(HOST, target.authority())
         .header(ACCEPT, "application/json, */*")
         .header(USER_AGENT, "ottla")
         .body(Empty::<Bytes>::new())
@@ -81,11 +178,16 @@ async fn request(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let answer = async {
         let response = sender.send_request(request).await?;
-        if response.status() != StatusCode::OK {
-            return Err(HttpError::Status(response.status()));
+        let location = response.headers().get(LOCATION);
+        match (response.status().as_u16(), location.map(|it| it.to_str())) {
+            (200, _) => {}
+            (300..=303 | 307 | 308, Some(Ok(to))) => return Ok(Answer::Redirect(to.to_owned())),
+            _ => return Err(HttpError::Status(response.status())),
         }
         let body = Limited::new(response.into_body(), MAX_BODY).collect();
-        Ok(body.await.map_err(HttpError::Answer)?.to_bytes())
+        Ok(Answer::Body(
+            body.await.map_err(HttpError::Answer)?.to_bytes(),
+        ))
     };
     tokio::pin!(answer);
     // The connection has to be driven until the answer is there.
@@ -95,3 +197,6 @@ async fn request(
         _ = connection => answer.await,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -17,7 +17,7 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::http_get::{self, HttpError};
+use super::http_get::{self, HttpError, Proxies};
 use super::jwk_set::JwkSet;
 use crate::config::{BrokerConfig, JwksConfig, JwksUrl, OAuthBearerConfig, StoreConfig};
 use crate::security::tls::{StoreError, truststore};
@@ -78,6 +78,7 @@ impl SigningKeys {
     /// The name of the listener whose keys cannot be used, and the reason. An address that does not answer is none.
     pub fn open(config: &BrokerConfig) -> Result<Self, (String, JwksError)> {
         let mut all = BTreeMap::new();
+        let proxies = Proxies::new(config.system_properties(), &|name| std::env::var(name).ok());
         for listener in config.listeners.for_clients() {
             let sasl = config.sasl_listener(&listener.name);
             let oauthbearer = sasl.and_then(|sasl| sasl.oauthbearer.as_ref());
@@ -85,7 +86,7 @@ impl SigningKeys {
                 None => {}
                 Some(OAuthBearerConfig::Signed(jwt)) => {
                     let name = listener.name.clone();
-                    let keys = RefreshingJwks::open(&name, &jwt.jwks);
+                    let keys = RefreshingJwks::open(&name, &jwt.jwks, &proxies);
                     let keys = keys.map_err(|error| (name.clone(), error))?;
                     all.insert(name, Arc::new(keys));
                 }
@@ -132,6 +133,7 @@ pub struct RefreshingJwks {
     config: JwksConfig,
     /// For an `https:` address.
     tls: Option<Arc<ClientConfig>>,
+    proxies: Proxies,
     keys: ArcSwap<JwkSet>,
     /// Signalled by a token with an unknown key.
     wanted: Notify,
@@ -140,7 +142,7 @@ pub struct RefreshingJwks {
 }
 
 impl RefreshingJwks {
-    fn open(listener: &str, config: &JwksConfig) -> Result<Self, JwksError> {
+    fn open(listener: &str, config: &JwksConfig, proxies: &Proxies) -> Result<Self, JwksError> {
         let (mut tls, mut keys) = (None, JwkSet::default());
         match &config.url {
             JwksUrl::File(path) => {
@@ -151,6 +153,8 @@ impl RefreshingJwks {
                 tls = Some(client_config(&config.truststore)?);
             }
             JwksUrl::Http(_) => {
+                // It may redirect to `https:`.
+                tls = client_config(&config.truststore).ok();
                 tracing::warn!(
                     %listener,
                     "sasl.oauthbearer.jwks.endpoint.url is not encrypted: who can change the answers can log in as any user. Use https:"
@@ -161,6 +165,7 @@ impl RefreshingJwks {
             listener: listener.to_owned(),
             config: config.clone(),
             tls,
+            proxies: proxies.clone(),
             keys: ArcSwap::from_pointee(keys),
             wanted: Notify::new(),
             asked: Notify::new(),
@@ -234,7 +239,7 @@ impl RefreshingJwks {
                 Bytes::from(read.map_err(|error| unreadable(path, error))?)
             }
             JwksUrl::Http(url) => {
-                let get = http_get::get(url, self.tls.as_ref());
+                let get = http_get::get(url, self.tls.as_ref(), &self.proxies);
                 timeout(FETCH_LIMIT, get)
                     .await
                     .map_err(|_| JwksError::Timeout)??
