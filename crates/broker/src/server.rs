@@ -206,7 +206,7 @@ impl RunningBroker {
             client,
             broker_epoch,
         );
-        let others = opening.other_brokers(&metadata.cache)?;
+        let others = opening.other_brokers(&metadata.cache, &controller, &certificates)?;
         let brokers = others.as_ref().map(|others| Arc::clone(&others.brokers));
         let transactions = TransactionCoordinator::new(Dependencies {
             config: Arc::new(transaction_config(&config.transactions)),

@@ -2,13 +2,15 @@
 //!
 //! As in Apache Kafka, the broker is a client with the settings of that listener: `ssl.*` with its keystore as client
 //! certificate, and for SASL the options `username` and `password` in the JAAS configuration
-//! (`ChannelBuilders.clientChannelBuilder`). A value with the prefix `listener.name.NAME.` takes precedence.
+//! (`ChannelBuilders.clientChannelBuilder`). A value with the prefix `listener.name.NAME.` takes precedence, and a dynamic
+//! config over that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::config::{ClientConfig, ConfigFileError, credentials};
-use crate::config::{BrokerConfig, Endpoint, NodeListener, SecurityProtocol, SslConfig, Value};
-use crate::security::tls::ClientTls;
+use crate::config::{BrokerConfig, Endpoint, NodeListener, SecurityProtocol, Value};
+use crate::security::tls::{ClientTls, SslContexts};
 
 impl ClientConfig {
     /// For connections to other brokers, on the listener of `inter.broker.listener.name`. There are no bootstrap
@@ -17,9 +19,20 @@ impl ClientConfig {
     /// # Errors
     /// The security settings of the listener cannot be used.
     pub fn for_brokers(config: &BrokerConfig) -> Result<Self, ConfigFileError> {
+        Self::for_brokers_with(config, &BTreeMap::new())
+    }
+
+    /// As [`Self::for_brokers`], with the dynamic configs of this broker.
+    ///
+    /// # Errors
+    /// The security settings of the listener cannot be used.
+    pub fn for_brokers_with(
+        config: &BrokerConfig,
+        overrides: &BTreeMap<String, String>,
+    ) -> Result<Self, ConfigFileError> {
         let listener = config.inter_broker_listener().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.inter.broker.protocol";
-        of_listener(config, &listener, mechanism, Vec::new())
+        of_listener(config, overrides, &listener, mechanism, Vec::new())
     }
 
     /// For connections to the controllers, on the first of `controller.listener.names`.
@@ -27,15 +40,34 @@ impl ClientConfig {
     /// # Errors
     /// The security settings of the listener cannot be used.
     pub fn for_controllers(config: &BrokerConfig) -> Result<Self, ConfigFileError> {
+        Self::for_controllers_with(config, &BTreeMap::new())
+    }
+
+    /// As [`Self::for_controllers`], with the dynamic configs of this broker.
+    ///
+    /// # Errors
+    /// The security settings of the listener cannot be used.
+    pub fn for_controllers_with(
+        config: &BrokerConfig,
+        overrides: &BTreeMap<String, String>,
+    ) -> Result<Self, ConfigFileError> {
         let listener = config.controller_listener().map_err(ConfigFileError)?;
         let controllers = config.controllers().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.controller.protocol";
-        of_listener(config, &listener, mechanism, controllers)
+        of_listener(config, overrides, &listener, mechanism, controllers)
+    }
+
+    /// Let `certificates` keep those of these connections up to date.
+    pub fn renew_with(&self, certificates: &SslContexts) {
+        if let Some(tls) = &self.tls {
+            certificates.add_client(Arc::clone(tls));
+        }
     }
 }
 
 fn of_listener(
     config: &BrokerConfig,
+    overrides: &BTreeMap<String, String>,
     NodeListener { name, protocol }: &NodeListener,
     mechanism_key: &str,
     bootstrap: Vec<Endpoint>,
@@ -45,11 +77,7 @@ fn of_listener(
         |error: &dyn std::fmt::Display| ConfigFileError(format!("listener {name}: {error}"));
     let tls = match protocol {
         SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => {
-            let algorithm = value("ssl.endpoint.identification.algorithm");
-            // An empty value turns the check off.
-            let checks_host =
-                !matches!(algorithm, Some(Value::String(name)) if name.trim().is_empty());
-            let tls = ClientTls::new(SslConfig::new(value), checks_host);
+            let tls = ClientTls::of_listener(config, overrides, name);
             Some(Arc::new(tls.map_err(|error| failed(&error))?))
         }
         SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,

@@ -4,6 +4,7 @@
 //! that the broker has caught up, its parts start with the image; they then follow the changes; and when all logs are open,
 //! the broker asks to be unfenced.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
@@ -31,15 +32,16 @@ use super::remote_controller::RemoteController;
 use super::status::MemberStatus;
 use crate::client::{ClientConfig, ClientError, Connection, check};
 use crate::clock::Clock;
-use crate::config::{BrokerConfig, Endpoint};
+use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::lock::lock;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::controller_client::ControllerCall;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::{MetadataError, MetadataPublisher};
 use crate::metadata::quorum::Identity;
 use crate::metadata::raft_log::{LogReplay, MetadataLogConfig, MetadataLogError};
+use crate::metadata::record::MetadataRecord;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Health;
 
@@ -88,9 +90,43 @@ pub struct Joining<'a> {
     pub shutdown: &'a Shutdown,
 }
 
+impl Joining<'_> {
+    fn open_log(&self) -> Result<LogReplay, MetadataLogError> {
+        let (fs, identity) = (Arc::clone(self.fs), self.identity.clone());
+        LogReplay::open(fs, &self.dir, identity, self.limits, self.clock.now())
+    }
+
+    /// The dynamic configs of this broker in its own copy of the metadata, if the controllers use TLS: these may no longer accept
+    /// the certificates of the static configuration. Errors of the log are left to the observer, which reads it next.
+    fn saved_configs(&self) -> BTreeMap<String, String> {
+        let mut configs = BTreeMap::new();
+        let protocol = self.config.controller_listener().map(|it| it.protocol);
+        if !matches!(
+            protocol,
+            Ok(SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
+        ) {
+            return configs;
+        }
+        let own = ConfigResource::broker(self.config.node_id());
+        for replayed in self.open_log().into_iter().flatten().map_while(Result::ok) {
+            if let MetadataRecord::Config(record) = replayed.record
+                && record.resource_type == own.resource_type.0
+                && record.resource_name == own.name
+            {
+                match record.value {
+                    Some(value) => configs.insert(record.name, value),
+                    None => configs.remove(&record.name),
+                };
+            }
+        }
+        configs
+    }
+}
+
 /// A broker that has caught up with the metadata of its cluster, and whose parts can start.
 pub struct ClusterMember {
     observer: Observer,
+    client: Arc<ClientConfig>,
     membership: Membership,
     forwarding: ControllerChannel,
     own: ControllerChannel,
@@ -130,20 +166,14 @@ impl ClusterMember {
     /// See [`JoinError`].
     pub async fn join(joining: Joining<'_>) -> Result<Self, JoinError> {
         let Joining { config, clock, .. } = joining;
-        let client = ClientConfig::for_controllers(config);
+        let client = ClientConfig::for_controllers_with(config, &joining.saved_configs());
         let client = Arc::new(client.map_err(|error| JoinError::Config(error.to_string()))?);
         let status = Arc::new(MemberStatus::default());
         let [verdict, warning] = [&status, &status].map(Arc::clone);
         joining.health.add("cluster", move || verdict.verdict());
         (joining.health).add_warning("controllers", move || warning.warning());
-        let log = LogReplay::open(
-            Arc::clone(joining.fs),
-            &joining.dir,
-            joining.identity.clone(),
-            joining.limits,
-            clock.now(),
-        );
-        let log = log
+        let log = joining
+            .open_log()
             .and_then(LogReplay::follow)
             .map_err(|error| match error {
                 error @ MetadataLogError::OwnQuorum(_) => JoinError::OwnQuorum(error),
@@ -185,6 +215,7 @@ impl ClusterMember {
         });
         let member = Self {
             observer,
+            client: Arc::clone(&client),
             membership: Membership { lifecycle, epoch },
             forwarding: channel(),
             own: channel(),
@@ -232,6 +263,11 @@ impl ClusterMember {
     /// The files of the metadata log, for a backup.
     pub fn files(&self) -> MetadataLogFiles {
         self.observer.files()
+    }
+
+    /// The settings of the connections to the controllers.
+    pub fn client(&self) -> &ClientConfig {
+        &self.client
     }
 
     /// The connection to the controllers.

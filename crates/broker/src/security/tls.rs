@@ -1,7 +1,7 @@
 //! TLS for listeners, with Apache Kafka's `ssl.*` keys.
 //!
 //! `store.rs` reads keystores and truststores, `engine.rs` makes a configuration for rustls of them, and `context.rs` holds
-//! it for a listener and replaces it when files or configs change.
+//! it for a listener and replaces it when files or configs change, by the rules of `renewal.rs`.
 
 mod certificate;
 mod cipher_suite;
@@ -13,6 +13,7 @@ mod distinguished_name;
 mod engine;
 mod pem;
 mod principal_mapper;
+mod renewal;
 mod store;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -26,6 +27,6 @@ pub use contexts::SslContexts;
 pub use engine::SslError;
 pub use pem::PemError;
 pub use principal_mapper::{NoMatchingRule, PrincipalMapper, RuleError};
-pub use store::StoreError;
 pub(in crate::security) use store::truststore;
+pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
 pub use trial::TrialCertificates;

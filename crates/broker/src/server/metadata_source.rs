@@ -23,6 +23,7 @@ use crate::metadata::format::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::{EmbeddedController, MetadataError, MetadataPublisher};
 use crate::metadata::raft_log::MetadataLog;
+use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
 
@@ -88,16 +89,22 @@ impl Opening<'_> {
         Ok(MetadataSource::Cluster(Box::new(member)))
     }
 
-    /// The other brokers of the cluster in `metadata`; `None` for a single node.
+    /// The other brokers of the cluster in `metadata`; `None` for a single node. From now on `certificates` renews those
+    /// of the connections to them and to the controllers.
     pub(super) fn other_brokers(
         &self,
         metadata: &Arc<MetadataCache>,
+        source: &MetadataSource,
+        certificates: &SslContexts,
     ) -> Result<Option<OtherBrokers>, StartError> {
-        if !self.config.joins_cluster() {
+        let MetadataSource::Cluster(member) = source else {
             return Ok(None);
-        }
-        let client = ClientConfig::for_brokers(self.config);
+        };
+        let overrides = member.image().configs.broker(self.config.node_id());
+        let client = ClientConfig::for_brokers_with(self.config, overrides);
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
+        client.renew_with(certificates);
+        member.client().renew_with(certificates);
         let listener = self.config.inter_broker_listener();
         let listener = listener.map_err(JoinError::Config)?.name;
         Ok(Some(OtherBrokers {

@@ -20,17 +20,26 @@ use rustls::{
 
 use super::certificate::Certificate;
 use super::cipher_suite;
-use super::context::{Files, files};
-use super::engine::{SslError, certified_key};
+use super::engine::{Chains, SslError, certified_key};
+use super::renewal::{self, Overrides, Reread, Source};
 use super::store;
-use crate::config::SslConfig;
+use crate::clock::{Clock, SystemClock};
+use crate::config::{BrokerConfig, SslConfig, Value};
 use crate::lock::lock;
 
-/// The certificates and rules of a client that connects again and again. They are replaced when their files change.
+/// The certificates and rules of a client that connects again and again. They are replaced when their files change, and
+/// for a broker also when the dynamic configs of its listener do.
 pub struct ClientTls {
-    settings: SslConfig,
+    /// The listener whose settings a broker uses.
+    listener: Option<String>,
     checks_host: bool,
-    current: Mutex<(Files, Arc<ClientConfig>)>,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    source: Source,
+    config: Arc<ClientConfig>,
+    chains: Chains,
 }
 
 impl fmt::Debug for ClientTls {
@@ -47,12 +56,41 @@ impl ClientTls {
     /// # Errors
     /// See [`SslError`].
     pub fn new(settings: SslConfig, checks_host: bool) -> Result<Self, SslError> {
-        let files = files(&settings);
-        let config = client_config(&settings, checks_host)?;
+        let source = Source::new(settings);
+        let (config, chains) = client_config(&source.config, checks_host)?;
         Ok(Self {
-            settings,
+            listener: None,
             checks_host,
-            current: Mutex::new((files, config)),
+            current: Mutex::new(Current {
+                source,
+                config,
+                chains,
+            }),
+        })
+    }
+
+    /// For the connections of a broker to `listener` of other nodes. `overrides` are the dynamic configs of this broker.
+    ///
+    /// # Errors
+    /// See [`SslError`].
+    pub fn of_listener(
+        config: &BrokerConfig,
+        overrides: &Overrides,
+        listener: &str,
+    ) -> Result<Self, SslError> {
+        let algorithm =
+            config.value_for_listener(listener, "ssl.endpoint.identification.algorithm");
+        // An empty value turns the check off.
+        let checks_host = !matches!(algorithm, Some(Value::String(name)) if name.trim().is_empty());
+        let opened = renewal::open_or_static(listener, overrides, |overrides| {
+            Self::new(
+                renewal::listener_config(config, overrides, listener),
+                checks_host,
+            )
+        })?;
+        Ok(Self {
+            listener: Some(listener.to_owned()),
+            ..opened
         })
     }
 
@@ -60,23 +98,48 @@ impl ClientTls {
     /// the disk.
     pub fn config(&self) -> Arc<ClientConfig> {
         let mut current = lock(&self.current);
-        let files = files(&self.settings);
-        if current.0 != files {
-            current.0 = files;
-            match client_config(&self.settings, self.checks_host) {
-                Ok(config) => current.1 = config,
-                Err(error) => {
-                    tracing::warn!(
-                        "cannot use the new certificates for connections to other nodes, the previous ones stay in use: {error}"
-                    );
-                }
-            }
+        let settings = current.source.config.clone();
+        self.renew(&mut current, settings, SystemClock.now(), Reread::Changed);
+        Arc::clone(&current.config)
+    }
+
+    /// Read the certificates of a broker again if files or configs have changed.
+    pub(super) fn refresh(
+        &self,
+        config: &BrokerConfig,
+        overrides: &Overrides,
+        now: Timestamp,
+        reread: Reread,
+    ) {
+        if let Some(listener) = &self.listener {
+            let settings = renewal::listener_config(config, overrides, listener);
+            self.renew(&mut lock(&self.current), settings, now, reread);
         }
-        Arc::clone(&current.1)
+    }
+
+    fn renew(&self, current: &mut Current, settings: SslConfig, now: Timestamp, reread: Reread) {
+        let renewed = current.source.renew(settings, now, reread, |settings| {
+            let (config, chains) = client_config(settings, self.checks_host)?;
+            if self.listener.is_some() {
+                renewal::check_names(&current.chains, &chains, settings)?;
+            }
+            renewal::check_validity(&current.chains, &chains, now)?;
+            (current.config, current.chains) = (config, chains);
+            Ok(())
+        });
+        if let Some(Err(error)) = renewed {
+            tracing::warn!(
+                listener = self.listener,
+                "cannot use the new certificates for connections to other nodes, the previous ones stay in use: {error}"
+            );
+        }
     }
 }
 
-fn client_config(config: &SslConfig, checks_host: bool) -> Result<Arc<ClientConfig>, SslError> {
+fn client_config(
+    config: &SslConfig,
+    checks_host: bool,
+) -> Result<(Arc<ClientConfig>, Chains), SslError> {
     let versions = cipher_suite::versions(&config.enabled_protocols, &config.protocol)?;
     let mut provider = aws_lc_rs::default_provider();
     cipher_suite::select_suites(&mut provider, &config.cipher_suites, &versions)?;
@@ -106,13 +169,11 @@ fn client_config(config: &SslConfig, checks_host: bool) -> Result<Arc<ClientConf
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let has_key = config.keystore.location.is_some() || config.key.is_some();
-    Ok(Arc::new(match has_key {
-        true => {
-            let (certified, _) = certified_key(store::keystore(config)?)?;
-            builder.with_client_cert_resolver(certified)
-        }
-        false => builder.with_no_client_auth(),
-    }))
+    if !has_key {
+        return Ok((Arc::new(builder.with_no_client_auth()), Chains::new()));
+    }
+    let (keys, chains) = certified_key(store::keystore(config)?)?;
+    Ok((Arc::new(builder.with_client_cert_resolver(keys)), chains))
 }
 
 /// See the module's documentation.

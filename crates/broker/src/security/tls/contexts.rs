@@ -1,13 +1,15 @@
-//! The TLS contexts of all listeners, and the task that keeps their certificates up to date: when a file changes, when a
-//! config changes (KIP-226), and on request.
+//! The TLS contexts of all listeners, and the task that keeps their certificates up to date, and those of the connections to
+//! other nodes: when a file changes, when a config changes (KIP-226), and on request.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::context::{Overrides, SslContext};
+use super::client::ClientTls;
+use super::context::SslContext;
 use super::engine::SslError;
+use super::renewal::{self, Overrides, Reread};
 use crate::clock::Clock;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::lock::lock;
@@ -25,6 +27,7 @@ pub struct SslContexts {
     config: Arc<BrokerConfig>,
     clock: Arc<dyn Clock>,
     contexts: Vec<Arc<SslContext>>,
+    clients: Mutex<Vec<Arc<ClientTls>>>,
     overrides: Mutex<Overrides>,
     reload: Notify,
 }
@@ -43,25 +46,45 @@ impl SslContexts {
         let mut contexts = Vec::new();
         for (name, protocol) in tls_listeners(config) {
             let open = |overrides: &Overrides| SslContext::new(config, overrides, name, protocol);
-            // A dynamic config cannot be corrected while the broker does not run.
-            let context = open(overrides).or_else(|error| {
-                let Ok(context) = open(&Overrides::new()) else {
-                    return Err(error);
-                };
-                tracing::error!(listener = name, "cannot use the certificates of the dynamic configs, using those of the static configuration: {error}");
-                Ok(context)
-            });
+            let context = renewal::open_or_static(name, overrides, open);
             let context = context.map_err(|error| (name.to_owned(), error))?;
             context.warn_if_not_valid(clock.now());
             contexts.push(Arc::new(context));
         }
-        Ok(Self {
+        Ok(Self::new(config, clock, contexts, overrides.clone()))
+    }
+
+    /// Read the certificates of the HTTP listener, which has the name `HTTP`. As with SASL, `ssl.client.auth` counts only
+    /// with the prefix of this listener.
+    ///
+    /// # Errors
+    /// See [`SslError`].
+    pub fn of_http(config: &Arc<BrokerConfig>, clock: &Arc<dyn Clock>) -> Result<Self, SslError> {
+        let overrides = Overrides::new();
+        let context = SslContext::new(config, &overrides, "HTTP", SecurityProtocol::SaslSsl)?;
+        context.warn_if_not_valid(clock.now());
+        Ok(Self::new(config, clock, vec![Arc::new(context)], overrides))
+    }
+
+    fn new(
+        config: &Arc<BrokerConfig>,
+        clock: &Arc<dyn Clock>,
+        contexts: Vec<Arc<SslContext>>,
+        overrides: Overrides,
+    ) -> Self {
+        Self {
             config: Arc::clone(config),
             clock: Arc::clone(clock),
             contexts,
-            overrides: Mutex::new(overrides.clone()),
+            clients: Mutex::default(),
+            overrides: Mutex::new(overrides),
             reload: Notify::new(),
-        })
+        }
+    }
+
+    /// Also keep the certificates of these connections to other nodes up to date. Call this before [`Self::watch`].
+    pub fn add_client(&self, client: Arc<ClientTls>) {
+        lock(&self.clients).push(client);
     }
 
     /// Whether a broker with this static configuration can read its certificates.
@@ -94,20 +117,19 @@ impl SslContexts {
 
     /// Keep the certificates up to date until the broker shuts down.
     pub fn watch(self: &Arc<Self>, shutdown: &Shutdown) {
-        if self.contexts.is_empty() {
+        if self.contexts.is_empty() && lock(&self.clients).is_empty() {
             return;
         }
         let (contexts, shutdown) = (Arc::clone(self), shutdown.clone());
         tokio::spawn(async move {
             loop {
-                let is_forced = tokio::select! {
+                let reread = tokio::select! {
                     () = shutdown.requested() => return,
-                    () = contexts.reload.notified() => true,
-                    () = tokio::time::sleep(CHECK_EVERY) => false,
+                    () = contexts.reload.notified() => Reread::Always,
+                    () = tokio::time::sleep(CHECK_EVERY) => Reread::Settled,
                 };
                 let contexts = Arc::clone(&contexts);
-                let refreshed =
-                    tokio::task::spawn_blocking(move || contexts.refresh(is_forced)).await;
+                let refreshed = tokio::task::spawn_blocking(move || contexts.refresh(reread)).await;
                 if let Err(error) = refreshed {
                     tracing::error!(%error, "reading the certificates again failed");
                 }
@@ -115,10 +137,13 @@ impl SslContexts {
         });
     }
 
-    fn refresh(&self, is_forced: bool) {
+    fn refresh(&self, reread: Reread) {
         let overrides = lock(&self.overrides).clone();
         for context in &self.contexts {
-            context.refresh(&self.config, &overrides, self.clock.now(), is_forced);
+            context.refresh(&self.config, &overrides, self.clock.now(), reread);
+        }
+        for client in lock(&self.clients).iter() {
+            client.refresh(&self.config, &overrides, self.clock.now(), reread);
         }
     }
 }

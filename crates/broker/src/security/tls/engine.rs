@@ -1,17 +1,20 @@
 //! Builds the configuration of rustls from Kafka's keys.
 
+mod key_manager;
+
 use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::server::WebPkiClientVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::CertifiedKey;
 
+use self::key_manager::{Identity, KeyManager};
 use super::certificate::{Certificate, chain};
 use super::cipher_suite::{self, ProtocolError};
 use super::client_auth::ClientVerifier;
 use super::principal_mapper::{PrincipalMapper, RuleError};
-use super::store::{self, Keystore, StoreError};
+use super::store::{self, KeyEntry, StoreError};
 use crate::config::{ClientAuth, SslConfig};
 
 /// Why the TLS configuration of a listener is invalid. The messages say how to fix it.
@@ -59,9 +62,11 @@ pub enum SslError {
 pub(super) struct SslEngine {
     pub(super) server: Arc<ServerConfig>,
     pub(super) mapper: PrincipalMapper,
-    /// The certificates that are sent to clients; that of the server is the first.
-    pub(super) chain: Vec<Certificate>,
+    pub(super) chains: Chains,
 }
+
+/// For each key the certificates that are sent to peers; that of the key is the first.
+pub(super) type Chains = Vec<Vec<Certificate>>;
 
 impl SslEngine {
     /// Read all files that `config` names.
@@ -78,8 +83,14 @@ impl SslEngine {
         cipher_suite::select_suites(&mut provider, &config.cipher_suites, &versions)?;
         let provider = Arc::new(provider);
         let mapper = PrincipalMapper::new(&config.principal_mapping_rules)?;
-        let (certified, chain) = certified_key(store::keystore(config)?)?;
-        let trusted = store::truststore(&config.truststore)?;
+        let (certified, chains) = certified_key(store::keystore(config)?)?;
+        let trusted = match store::truststore(&config.truststore) {
+            // Kafka starts with such a truststore, and without client certificates nobody looks into it.
+            Err(StoreError::NothingTrusted { .. }) if config.client_auth == ClientAuth::None => {
+                None
+            }
+            trusted => trusted?,
+        };
         let verifier = match (config.client_auth, trusted) {
             (ClientAuth::None, _) => WebPkiClientVerifier::no_client_auth(),
             (ClientAuth::Required, None) => return Err(SslError::NoTruststore("required")),
@@ -94,23 +105,41 @@ impl SslEngine {
             .with_protocol_versions(&versions)?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(certified);
+        server.ignore_client_order = !config.cipher_suites.is_empty();
         // The kernel needs the keys of the connections that it encrypts.
         server.enable_secret_extraction = true;
         Ok(Self {
             server: Arc::new(server),
             mapper,
-            chain,
+            chains,
         })
     }
 }
 
-/// The key with the certificates that belong to it.
-pub(super) fn certified_key(
-    keystore: Keystore,
-) -> Result<(Arc<SingleCertAndKey>, Vec<Certificate>), SslError> {
-    let key = aws_lc_rs::sign::any_supported_type(&keystore.key).map_err(SslError::Key)?;
+/// The keys with the certificates that belong to them. One that cannot be used, such as a DSA key that was left in the
+/// keystore, is skipped if there are others.
+pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<(Arc<KeyManager>, Chains), SslError> {
+    let (mut identities, mut errors) = (Vec::new(), Vec::new());
+    for entry in keys {
+        match identity(entry) {
+            Ok(identity) => identities.push(identity),
+            Err(error) => errors.push(error),
+        }
+    }
+    for error in errors {
+        if identities.is_empty() {
+            return Err(error);
+        }
+        tracing::warn!("one of the keys in the keystore is skipped: {error}");
+    }
+    let chains = identities.iter().map(|one| one.chain.clone()).collect();
+    Ok((Arc::new(KeyManager(identities)), chains))
+}
+
+fn identity(entry: KeyEntry) -> Result<Identity, SslError> {
+    let key = aws_lc_rs::sign::any_supported_type(&entry.key).map_err(SslError::Key)?;
     let mut certificates = Vec::new();
-    for der in keystore.certificates {
+    for der in entry.certificates {
         let certificate = Certificate::parse(&der).ok_or(SslError::Certificate)?;
         certificates.push((der, certificate));
     }
@@ -121,6 +150,6 @@ pub(super) fn certified_key(
         subject: first.unwrap_or_default(),
     })?;
     let (ders, chain) = chain.into_iter().unzip();
-    let certified = CertifiedKey::new(ders, key);
-    Ok((Arc::new(SingleCertAndKey::from(certified)), chain))
+    let certified = Arc::new(CertifiedKey::new(ders, key));
+    Ok(Identity { certified, chain })
 }

@@ -6,8 +6,9 @@
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+
+use super::store::{Budget, KeyStoreError, ber, pbe};
 
 /// Some programs omit the padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -41,6 +42,14 @@ pub enum PemError {
         "contains a private key in an old encrypted format: convert it with `openssl pkcs8 -topk8 -in OLD.key -out NEW.key`"
     )]
     OldEncryption,
+    /// The key is encrypted with a rare algorithm.
+    #[error(
+        "contains a private key whose encryption is not supported: convert it with `openssl pkcs8 -topk8 -in OLD.key -out NEW.key`"
+    )]
+    UnknownEncryption,
+    /// Decrypting the key would take too long.
+    #[error("contains a private key that {}", KeyStoreError::Effort)]
+    Effort,
 }
 
 /// The certificates in `text`, in order; at least one.
@@ -48,9 +57,15 @@ pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, P
     let mut certificates = Vec::new();
     for block in blocks(text) {
         let block = block?;
-        // `TRUSTED CERTIFICATE` has data behind the certificate, which only OpenSSL understands.
-        if matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE") {
-            certificates.push(block.der()?.into());
+        match block.label {
+            "CERTIFICATE" | "X509 CERTIFICATE" => certificates.push(block.der()?.into()),
+            // OpenSSL's settings follow the certificate. Kafka ignores them.
+            "TRUSTED CERTIFICATE" => {
+                let der = block.der()?;
+                let certificate = ber::Reader(&der).encoded();
+                certificates.push(certificate.map_err(|_| PemError::Damaged)?.to_vec().into());
+            }
+            _ => {}
         }
     }
     match certificates.is_empty() {
@@ -74,18 +89,21 @@ pub(super) fn private_key(
         [key] => key,
         several => return Err(PemError::Keys(several.len())),
     };
-    if key.body.contains("ENCRYPTED") {
+    if key.body.contains(",ENCRYPTED") {
         return Err(PemError::OldEncryption);
     }
     let der = key.der()?;
     Ok(match key.label {
-        "ENCRYPTED PRIVATE KEY" => {
-            let password = password.ok_or(PemError::NoPassword)?;
-            let encrypted =
-                EncryptedPrivateKeyInfoRef::try_from(&der[..]).map_err(|_| PemError::Damaged)?;
-            let key = encrypted.decrypt(password);
-            let key = key.map_err(|_| PemError::WrongPassword)?;
-            PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into()
+        label if label.starts_with("ENCRYPTED") || pbe::is_encrypted_key(&der) => {
+            let key = pbe::decrypt_key(&der, password.unwrap_or_default(), &mut Budget::default());
+            let key = key.map_err(|error| match error {
+                KeyStoreError::WrongPassword if password.is_none() => PemError::NoPassword,
+                KeyStoreError::WrongPassword => PemError::WrongPassword,
+                KeyStoreError::Unsupported(_) => PemError::UnknownEncryption,
+                KeyStoreError::Effort => PemError::Effort,
+                _ => PemError::Damaged,
+            })?;
+            PrivatePkcs8KeyDer::from(key).into()
         }
         "RSA PRIVATE KEY" => PrivateKeyDer::Pkcs1(der.into()),
         "EC PRIVATE KEY" => PrivateKeyDer::Sec1(der.into()),
@@ -103,13 +121,15 @@ impl Block<'_> {
     fn der(&self) -> Result<Vec<u8>, PemError> {
         // Headers such as `Bag Attributes` or `friendlyName: broker`.
         let lines = self.body.lines().filter(|line| !line.contains(':'));
-        let base64: String = lines.flat_map(str::split_whitespace).collect();
-        let der = BASE64.decode(base64).map_err(|_| PemError::Damaged)?;
-        match der.is_empty() {
-            true => Err(PemError::Damaged),
-            false => Ok(der),
-        }
+        let der = base64(&lines.collect::<String>());
+        der.filter(|der| !der.is_empty()).ok_or(PemError::Damaged)
     }
+}
+
+/// Decode Base64 with any white space.
+pub(super) fn base64(text: &str) -> Option<Vec<u8>> {
+    let text: String = text.split_whitespace().collect();
+    BASE64.decode(text).ok()
 }
 
 fn blocks(text: &str) -> impl Iterator<Item = Result<Block<'_>, PemError>> {

@@ -1,18 +1,27 @@
-//! Reads keystores and truststores: PEM and PKCS#12 files, and PEM text in the configuration
+//! Reads keystores and truststores: JKS, JCEKS, PKCS#12 and PEM files, and PEM text in the configuration
 //! (`DefaultSslEngineFactory`).
 
-use std::io;
+pub(super) mod ber;
+mod jks;
+mod key_store;
+pub(super) mod pbe;
+mod pkcs12;
+
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use p12_keystore::Pkcs12Archive;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::CertificateDer;
 
+use self::key_store::Format;
+pub use self::key_store::{KeyEntry, KeyStore, KeyStoreError};
+pub use self::pbe::Budget;
+use super::certificate::Certificate;
 use super::pem::{self, PemError};
 use crate::config::{Password, SslConfig, StoreConfig};
 
-/// The first bytes of Java's own keystore formats.
-const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-const JCEKS: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
+/// Largest file, bytes. All public CAs together take 200 KB.
+const MAX_FILE_SIZE: u64 = 16 << 20;
 
 /// Why a keystore or truststore cannot be used. The messages say how to fix it.
 #[derive(Debug, thiserror::Error)]
@@ -44,16 +53,16 @@ pub enum StoreError {
         /// The key with the wrong type.
         key: String,
     },
-    /// A keystore in a format of Java.
+    /// A store with entries that are Java objects.
     #[error(
-        "{} is a {kind} file, a format that only Java reads. Convert it with `keytool -importkeystore -srckeystore {} \
+        "{} is a {kind} file with secret keys, which only Java reads. Convert it with `keytool -importkeystore -srckeystore {} \
          -srcstoretype {kind} -destkeystore {} -deststoretype PKCS12` and set {key}={}",
         path.display(), path.display(), converted.display(), converted.display()
     )]
     Java {
         /// The file.
         path: PathBuf,
-        /// `JKS` or `JCEKS`.
+        /// The type of the file.
         kind: &'static str,
         /// The file that the command writes.
         converted: PathBuf,
@@ -68,16 +77,26 @@ pub enum StoreError {
         /// What is wrong, beginning with a verb.
         reason: String,
     },
+    /// Another file cannot be read.
+    #[error("{} {reason}", path.display())]
+    Contents {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong, beginning with a verb.
+        reason: String,
+    },
+    /// A valid store has no trusted certificate that can be read.
+    #[error("{} {reason}", path.display())]
+    NothingTrusted {
+        /// The file.
+        path: PathBuf,
+        /// Why, beginning with a verb.
+        reason: &'static str,
+    },
 }
 
-/// A private key and the certificates that were stored with it.
-pub(super) struct Keystore {
-    pub(super) key: PrivateKeyDer<'static>,
-    pub(super) certificates: Vec<CertificateDer<'static>>,
-}
-
-/// Read the keystore of a listener.
-pub(super) fn keystore(config: &SslConfig) -> Result<Keystore, StoreError> {
+/// Read the keys of a keystore; at least one.
+pub(super) fn keystore(config: &SslConfig) -> Result<Vec<KeyEntry>, StoreError> {
     let store = &config.keystore;
     let key_password = config.key_password.as_ref().map(Password::reveal);
     match (&store.location, &config.key, &store.certificates) {
@@ -85,23 +104,20 @@ pub(super) fn keystore(config: &SslConfig) -> Result<Keystore, StoreError> {
             check_pem(store, "ssl.keystore")?;
             let of_key = |error| pem_error("ssl.keystore.key", error);
             let of_chain = |error| pem_error("ssl.keystore.certificate.chain", error);
-            Ok(Keystore {
+            Ok(vec![KeyEntry {
                 key: pem::private_key(key.reveal(), key_password).map_err(of_key)?,
                 certificates: pem::certificates(chain.reveal()).map_err(of_chain)?,
-            })
+            }])
         }
         (Some(_), None, None) => match read(store, "ssl.keystore")? {
             Contents::Pem { path, text } => {
                 let failed = |error| pem_error(&path.display().to_string(), error);
-                Ok(Keystore {
+                Ok(vec![KeyEntry {
                     key: pem::private_key(&text, key_password).map_err(failed)?,
                     certificates: pem::certificates(&text).map_err(failed)?,
-                })
+                }])
             }
-            Contents::Pkcs12 { path, archive } => key_entry(archive).ok_or(StoreError::Pkcs12 {
-                path,
-                reason: "contains no private key: it looks like a truststore".into(),
-            }),
+            Contents::Binary(file) => file.keys(store, key_password),
         },
         (Some(_), _, _) => combination(
             "ssl.keystore.location cannot be combined with ssl.keystore.key and ssl.keystore.certificate.chain: remove one of them",
@@ -113,7 +129,7 @@ pub(super) fn keystore(config: &SslConfig) -> Result<Keystore, StoreError> {
             combination("ssl.keystore.certificate.chain also needs ssl.keystore.key")
         }
         (None, None, None) => combination(
-            "there is no certificate: set ssl.keystore.location and ssl.keystore.type (PEM or PKCS12); `ottla certificates` makes one for a trial",
+            "there is no certificate: set ssl.keystore.location and ssl.keystore.type (JKS, PKCS12 or PEM); `ottla certificates` makes one for a trial",
         ),
     }
 }
@@ -141,113 +157,144 @@ pub(in crate::security) fn truststore(
                 let failed = |error| pem_error(&path.display().to_string(), error);
                 pem::certificates(&text).map(Some).map_err(failed)
             }
-            Contents::Pkcs12 { path, archive } => {
-                let trusted = trusted_entries(&archive);
-                match trusted.is_empty() {
-                    false => Ok(Some(trusted)),
-                    true => Err(StoreError::Pkcs12 {
-                        path,
-                        reason: "contains no certificate".into(),
-                    }),
-                }
-            }
+            Contents::Binary(file) => file.trusted(store).map(Some),
         },
     }
 }
 
 /// What a store's file holds.
 enum Contents {
-    Pem {
-        path: PathBuf,
-        text: String,
-    },
-    Pkcs12 {
-        path: PathBuf,
-        archive: Pkcs12Archive,
-    },
+    Pem { path: PathBuf, text: String },
+    Binary(Binary),
+}
+
+/// A file in one of Java's formats.
+struct Binary {
+    path: PathBuf,
+    bytes: Vec<u8>,
+    format: Format,
+    /// `ssl.keystore` or `ssl.truststore`.
+    prefix: &'static str,
 }
 
 /// Read the file of `store`; `prefix` is `ssl.keystore` or `ssl.truststore`.
-fn read(store: &StoreConfig, prefix: &str) -> Result<Contents, StoreError> {
+fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreError> {
     let path = PathBuf::from(store.location.as_deref().unwrap_or_default());
-    let bytes = std::fs::read(&path).map_err(|error| StoreError::Read {
-        path: path.clone(),
-        error,
-    })?;
-    let is_pem = store.kind.eq_ignore_ascii_case("PEM");
-    if is_pem {
-        check_pem(store, prefix)?;
-        let text = text(&bytes);
-        return Ok(Contents::Pem { path, text });
+    let mut bytes = Vec::new();
+    let file = File::open(&path);
+    if let Err(error) = file.and_then(|file| file.take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes)) {
+        return Err(StoreError::Read { path, error });
     }
-    if !["PKCS12", "JKS"].contains(&store.kind.to_ascii_uppercase().as_str()) {
+    let kind = store.kind.to_ascii_uppercase();
+    if !["JKS", "PKCS12", "JCEKS", "PEM"].contains(&kind.as_str()) {
         return combination(&format!(
-            "{prefix}.type={} is not supported: use PEM or PKCS12",
+            "{prefix}.type={} is not supported: use JKS, PKCS12, JCEKS or PEM",
             store.kind
         ));
     }
-    // As in Java, the contents decide: since Java 9, keytool writes PKCS#12 even where the type is JKS.
-    match bytes.first_chunk() {
-        Some(&JKS) => return Err(java(path, "JKS", prefix)),
-        Some(&JCEKS) => return Err(java(path, "JCEKS", prefix)),
-        _ if text(&bytes).contains("-----BEGIN ") => {
+    let reason = match Format::of(&bytes) {
+        _ if bytes.is_empty() => "is empty".to_owned(),
+        _ if bytes.len() as u64 > MAX_FILE_SIZE => {
+            format!("is larger than {} MiB", MAX_FILE_SIZE >> 20)
+        }
+        Some(format) if kind == "PEM" => {
+            format!("is a {0} file: set {prefix}.type={0}", format.name())
+        }
+        // As in Java, the contents decide: since Java 9, keytool writes PKCS#12 into files that are called JKS.
+        Some(format) => {
+            return Ok(Contents::Binary(Binary {
+                path,
+                bytes,
+                format,
+                prefix,
+            }));
+        }
+        None if Certificate::parse(&bytes[..].into()).is_some() => format!(
+            "is a single certificate in DER: convert it with `openssl x509 -inform DER` and set {prefix}.type=PEM"
+        ),
+        None if kind == "PEM" => {
+            check_pem(store, prefix)?;
+            let text = text(&bytes);
+            return Ok(Contents::Pem { path, text });
+        }
+        None if text(&bytes).contains("-----BEGIN ") => {
             let key = format!("{prefix}.type");
             return Err(StoreError::IsPem { path, key });
         }
-        _ => {}
-    }
-    let password = match &store.password {
-        Some(password) => password.reveal(),
-        None if prefix == "ssl.keystore" => {
-            return combination("ssl.keystore.location also needs ssl.keystore.password");
+        // A secret of Kubernetes that was encoded twice.
+        None if pem::base64(&text(&bytes)).is_some_and(|plain| Format::of(&plain).is_some()) => {
+            "is a store in Base64: decode it with `base64 -d`".to_owned()
         }
-        None => "",
+        None => KeyStoreError::Format.to_string(),
     };
-    match Pkcs12Archive::from_pkcs12(&bytes, password) {
-        Ok(archive) => Ok(Contents::Pkcs12 { path, archive }),
-        Err(error) => Err(StoreError::Pkcs12 {
-            path,
-            reason: pkcs12_reason(&error, prefix),
-        }),
-    }
+    Err(StoreError::Contents { path, reason })
 }
 
-/// The reason for `error`, beginning with a verb.
-fn pkcs12_reason(error: &p12_keystore::error::Error, prefix: &str) -> String {
-    use p12_keystore::error::Error;
-    match error {
-        Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) => {
-            format!("cannot be opened with {prefix}.password: the password is wrong")
+impl Binary {
+    fn keys(
+        &self,
+        config: &StoreConfig,
+        key_password: Option<&str>,
+    ) -> Result<Vec<KeyEntry>, StoreError> {
+        // The configuration does not tell an empty password from none.
+        let password = config.password.as_ref().map_or("", Password::reveal);
+        let budget = &mut Budget::default();
+        let store = match KeyStore::load(&self.bytes, Some(password), budget) {
+            Err(KeyStoreError::WrongPassword) if password.is_empty() => {
+                return combination("ssl.keystore.location also needs ssl.keystore.password");
+            }
+            loaded => loaded.map_err(|error| self.unreadable(&error))?,
+        };
+        if store.keys.is_empty() {
+            return Err(self.error("contains no private key: it looks like a truststore".into()));
         }
-        Error::DerError(_) => "is not a complete PKCS#12 file: it is damaged or cut off".into(),
-        other => format!("is not a PKCS#12 file that can be read: {other}"),
+        // keytool ignores `-keypass` for PKCS#12, so `ssl.key.password` may be set and not be the key's.
+        let mut passwords: Vec<_> = key_password.into_iter().chain([password, ""]).collect();
+        passwords.dedup();
+        match store.into_keys(&passwords, budget) {
+            Ok(keys) if keys.is_empty() => {
+                Err(self.error("contains no certificate for its private key".into()))
+            }
+            Ok(keys) => Ok(keys),
+            Err((alias, KeyStoreError::WrongPassword)) => Err(self.error(match key_password {
+                Some(_) => format!("contains the key {alias:?}, which ssl.key.password does not decrypt"),
+                None => format!("contains the key {alias:?}, which has a password of its own: set ssl.key.password"),
+            })),
+            Err((_, error)) => Err(self.unreadable(&error)),
+        }
     }
-}
 
-/// The first private key, with all certificates of the file.
-fn key_entry(archive: Pkcs12Archive) -> Option<Keystore> {
-    let key = archive.keys.into_iter().next()?;
-    let certificates = archive.certs.iter();
-    Some(Keystore {
-        key: PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into(),
-        certificates: certificates
-            .map(|bag| bag.cert.as_der().to_vec().into())
-            .collect(),
-    })
-}
+    fn trusted(self, config: &StoreConfig) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+        let password = config.password.as_ref().map(Password::reveal);
+        let store = KeyStore::load(&self.bytes, password, &mut Budget::default());
+        let store = store.map_err(|error| self.unreadable(&error))?;
+        let reason = match store.has_hidden_parts {
+            _ if !store.trusted.is_empty() => return Ok(store.trusted),
+            true => "has encrypted certificates: set ssl.truststore.password",
+            false => "contains no certificate",
+        };
+        let path = self.path;
+        Err(StoreError::NothingTrusted { path, reason })
+    }
 
-/// As in Java, certificates that are marked as trusted, and those of private keys. OpenSSL does not mark any: then all of
-/// them are meant.
-fn trusted_entries(archive: &Pkcs12Archive) -> Vec<CertificateDer<'static>> {
-    let is_entry = |bag: &&p12_keystore::CertificateBag| bag.trusted || bag.local_key_id.is_some();
-    let has_entries = archive.certs.iter().any(|bag| is_entry(&bag));
-    let trusted = archive
-        .certs
-        .iter()
-        .filter(|bag| !has_entries || is_entry(bag));
-    trusted
-        .map(|bag| bag.cert.as_der().to_vec().into())
-        .collect()
+    fn unreadable(&self, error: &KeyStoreError) -> StoreError {
+        let prefix = self.prefix;
+        match error {
+            KeyStoreError::SecretKeys => java(self.path.clone(), self.format.name(), prefix),
+            KeyStoreError::WrongPassword => self.error(format!(
+                "cannot be opened with {prefix}.password: the password is wrong"
+            )),
+            other => self.error(other.to_string()),
+        }
+    }
+
+    fn error(&self, reason: String) -> StoreError {
+        let path = self.path.clone();
+        match self.format {
+            Format::Pkcs12 => StoreError::Pkcs12 { path, reason },
+            Format::Jks | Format::Jceks => StoreError::Contents { path, reason },
+        }
+    }
 }
 
 /// PEM text in the configuration needs the type PEM, which has no password of its own.

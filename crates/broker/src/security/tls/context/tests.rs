@@ -2,6 +2,7 @@ use std::path::Path;
 
 use super::super::testing::{Made, NOW, ca, params, self_signed, server, signed_by, write};
 use super::*;
+use crate::security::tls::ClientTls;
 
 struct Listener {
     config: BrokerConfig,
@@ -31,12 +32,17 @@ impl Listener {
     }
 
     fn refresh(&self, overrides: &Overrides, is_forced: bool) {
-        (self.context).refresh(&self.config, overrides, NOW, is_forced);
+        let reread = if is_forced {
+            Reread::Always
+        } else {
+            Reread::Settled
+        };
+        (self.context).refresh(&self.config, overrides, NOW, reread);
     }
 
     fn serves(&self, made: &Made) -> bool {
         let wanted = Certificate::parse(&made.der()).unwrap();
-        self.context.engine.load().chain[0] == wanted
+        self.context.engine.load().chains[0][0] == wanted
     }
 }
 
@@ -93,6 +99,24 @@ fn unusable_certificates_do_not_replace_those_in_use() {
 }
 
 #[test]
+fn an_early_certificate_is_taken_when_it_becomes_valid() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = ca("ca");
+    let old = server(&ca);
+    let mut params = old.params.clone();
+    params.not_before = rcgen::date_time_ymd(2030, 1, 1);
+    let from = params.not_before.unix_timestamp() * 1000;
+    let new = signed_by(&ca, params);
+    let listener = Listener::new(&write(&dir, "broker.pem", old.pem()), &[]);
+    write(&dir, "broker.pem", format!("\n{}", new.pem()));
+    for (now, served) in [(NOW.0, &old), (NOW.0, &old), (from - 1, &old), (from, &new)] {
+        let (none, now) = (Overrides::new(), Timestamp(now));
+        (listener.context).refresh(&listener.config, &none, now, Reread::Settled);
+        assert!(listener.serves(served), "{now:?}");
+    }
+}
+
+#[test]
 fn dynamic_configs_of_the_listener_take_precedence() {
     let dir = tempfile::tempdir().unwrap();
     let ca = ca("ca");
@@ -110,6 +134,60 @@ fn dynamic_configs_of_the_listener_take_precedence() {
     assert!(listener.serves(&new));
     listener.refresh(&Overrides::new(), false);
     assert!(listener.serves(&old));
+}
+
+#[test]
+fn connections_to_other_nodes_follow_the_rules_of_their_listener() {
+    let dir = tempfile::tempdir().unwrap();
+    let ca = ca("ca");
+    let [old, new] = [server(&ca), server(&ca)];
+    let mut early = old.params.clone();
+    early.not_before = rcgen::date_time_ymd(2039, 1, 1);
+    let from = Timestamp(early.not_before.unix_timestamp() * 1000);
+    let (early, stranger) = (signed_by(&ca, early), signed_by(&ca, params("other")));
+    let trusted = write(&dir, "ca.pem", ca.certificate.pem());
+    let keys = [
+        ("ssl.truststore.type", "PEM"),
+        ("ssl.truststore.location", trusted.to_str().unwrap()),
+    ];
+    let config = Listener::new(&write(&dir, "old.pem", old.pem()), &keys).config;
+    let overrides = |name: &str, made: &Made| {
+        let path = write(&dir, name, made.pem()).display().to_string();
+        Overrides::from([("listener.name.ssl.ssl.keystore.location".to_owned(), path)])
+    };
+    let shown = |client: &ClientTls| {
+        let keys = &client.config().client_auth_cert_resolver;
+        keys.resolve(&[], &[]).unwrap().cert[0].clone()
+    };
+    let client = ClientTls::of_listener(&config, &overrides("new.pem", &new), "SSL").unwrap();
+    assert_eq!(shown(&client), new.der());
+    let too_early = overrides("early.pem", &early);
+    for (overrides, now, expected) in [
+        (&Overrides::new(), NOW, &old),
+        (&overrides("stranger.pem", &stranger), NOW, &old),
+        (&overrides("new.pem", &new), NOW, &new),
+        (&too_early, NOW, &new),
+        (&too_early, from, &early),
+    ] {
+        client.refresh(&config, overrides, now, Reread::Settled);
+        assert_eq!(shown(&client), expected.der());
+    }
+}
+
+#[test]
+fn the_order_of_cipher_suites_counts_if_they_are_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = write(&dir, "broker.pem", server(&ca("ca")).pem());
+    let usual = Listener::new(&path, &[]).context.server_config();
+    assert!(!usual.ignore_client_order);
+    let listed = [(
+        "ssl.cipher.suites",
+        "TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384",
+    )];
+    let listed = Listener::new(&path, &listed).context.server_config();
+    assert!(listed.ignore_client_order);
+    let first = listed.crypto_provider().cipher_suites[0].suite();
+    assert_eq!(first, rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
 }
 
 #[test]

@@ -66,4 +66,13 @@ fn encrypted_keys_need_their_password() {
         private_key(&text, Some("other")).unwrap_err(),
         PemError::WrongPassword
     );
+    // The same parameters with 6,000,000 iterations, and a block of zeros.
+    let slow = Parameters::generate_pbkdf2_sha256_aes256cbc(6_000_000, &[1; 16], [2; 16]).unwrap();
+    let slow = pkcs8::EncryptedPrivateKeyInfoRef {
+        encryption_algorithm: slow.into(),
+        encrypted_data: pkcs8::der::asn1::OctetStringRef::new(&[0; 16]).unwrap(),
+    };
+    let slow = BASE64.encode(pkcs8::der::Encode::to_der(&slow).unwrap());
+    let text = text.replace(&BASE64.encode(encrypted.as_bytes()), &slow);
+    assert_eq!(private_key(&text, Some("a")).unwrap_err(), PemError::Effort);
 }

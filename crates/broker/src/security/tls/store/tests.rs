@@ -1,6 +1,8 @@
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
+use proptest::prelude::*;
+use sha1::{Digest, Sha1};
 
-use super::super::testing::{ca, server, ssl_config, write};
+use super::super::testing::{Made, ca, server, ssl_config, write};
 use super::*;
 
 fn error(keys: &[(&str, &str)]) -> String {
@@ -30,7 +32,7 @@ fn pkcs12_stores_are_read_under_both_types() {
             ("ssl.keystore.type", kind),
             ("ssl.keystore.password", "changeit"),
         ];
-        let read = keystore(&ssl_config(&keys)).expect(kind);
+        let read = keystore(&ssl_config(&keys)).expect(kind).remove(0);
         assert_eq!(read.key.secret_der(), server.key.serialize_der());
         assert_eq!(read.certificates.len(), 2);
     }
@@ -63,21 +65,136 @@ fn pkcs12_stores_are_read_under_both_types() {
     assert!(error(&as_keystore).ends_with("contains no private key: it looks like a truststore"));
 }
 
+/// A JKS file with the key of `made` under each alias. Files of the real keytool are in the suite `key-stores`.
+fn jks(made: &Made, aliases: &[&str], password: &str, key_password: &str) -> Vec<u8> {
+    let sized = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes()[..], bytes].concat();
+    let der = |tag: u8, bytes: &[u8]| [&[tag, 0x84][..], &sized(bytes)].concat();
+    let hash = |bytes: &[u8]| Sha1::digest([&pbe::utf16(key_password), bytes].concat()).to_vec();
+    let (key, salt) = (made.key.serialize_der(), vec![7; 20]);
+    let masks = std::iter::successors(Some(hash(&salt)), |last| Some(hash(last)));
+    let masked = key.iter().zip(masks.flatten()).map(|(one, two)| one ^ two);
+    let protected = [salt.clone(), masked.collect(), hash(&key)].concat();
+    let algorithm = der(0x30, b"\x06\x0a\x2b\x06\x01\x04\x01\x2a\x02\x11\x01\x01");
+    let key = der(0x30, &[algorithm, der(4, &protected)].concat());
+    let mut file = b"\xfe\xed\xfe\xed\0\0\0\x02".to_vec();
+    file.extend((aliases.len() as u32).to_be_bytes());
+    for alias in aliases {
+        file.extend([0, 0, 0, 1, 0, alias.len() as u8]);
+        file.extend(
+            [
+                alias.as_bytes(),
+                &[0; 8],
+                &sized(&key),
+                b"\0\0\0\x01\0\x05X.509",
+            ]
+            .concat(),
+        );
+        file.extend(sized(&made.der()));
+    }
+    let checksum = Sha1::digest([&pbe::utf16(password)[..], b"Mighty Aphrodite", &file].concat());
+    [file, checksum.to_vec()].concat()
+}
+
+fn pkcs12_of(made: &Made, password: &str) -> Vec<u8> {
+    let key = PrivateKey::from_der(&made.key.serialize_der()).unwrap();
+    let entry = PrivateKeyChain::new("id", key, [Certificate::from_der(&made.der()).unwrap()]);
+    let mut store = KeyStore::new();
+    store.add_entry("broker", KeyStoreEntry::PrivateKeyChain(entry));
+    let writer = store.writer(password);
+    let writer = writer.encryption_iterations(10).mac_iterations(10);
+    writer.write().unwrap()
+}
+
+#[test]
+fn a_jks_store_has_two_passwords_and_needs_none_to_be_trusted() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = server(&ca("ca"));
+    let path = write(&dir, "k.jks", jks(&server, &["broker"], "störe", "key"));
+    let path = path.to_str().unwrap();
+    let keys = [
+        ("ssl.keystore.location", path),
+        ("ssl.keystore.password", "störe"),
+        ("ssl.key.password", "key"),
+    ];
+    let read = keystore(&ssl_config(&keys)).unwrap().remove(0);
+    assert_eq!(read.key.secret_der(), server.key.serialize_der());
+    assert_eq!(read.certificates, [server.der()]);
+    assert!(error(&keys[..2]).ends_with("a password of its own: set ssl.key.password"));
+    assert!(error(&[keys[0], ("ssl.keystore.password", "key")]).ends_with("is wrong"));
+    let config = ssl_config(&[("ssl.truststore.location", path)]);
+    assert_eq!(
+        truststore(&config.truststore).unwrap().unwrap(),
+        [server.der()]
+    );
+}
+
+#[test]
+fn the_work_for_a_file_is_limited() {
+    let made = ca("ca");
+    let read = |bytes: &[u8], iterations| {
+        let budget = &mut Budget(iterations);
+        let store = super::KeyStore::load(bytes, Some("a"), budget)?;
+        let keys = store
+            .into_keys(&["a"], budget)
+            .map_err(|(_, error)| error)?;
+        Ok(keys.len())
+    };
+    // The checksum, the certificates and the key take ten each.
+    let store = pkcs12_of(&made, "a");
+    assert_eq!(read(&store, 30), Ok(1));
+    assert_eq!(read(&store, 29), Err(KeyStoreError::Effort));
+    assert_eq!(read(&jks(&made, &["k"; 256], "a", "a"), 0), Ok(256));
+    let too_many = jks(&made, &["k"; 257], "a", "a");
+    assert_eq!(read(&too_many, 0), Err(KeyStoreError::TooManyKeys));
+    let nested = [&b"\x30\x80\x02\x01\x03"[..], &b"\x30\x80".repeat(100_000)].concat();
+    assert_eq!(read(&nested, 0), Err(KeyStoreError::Damaged));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 200,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_changed_store_gives_its_own_key_or_an_error(
+        is_jks: bool, at: prop::sample::Index, byte: u8, has_password: bool
+    ) {
+        let made = ca("ca");
+        let mut bytes = if is_jks { jks(&made, &["k"], "", "") } else { pkcs12_of(&made, "") };
+        *at.get_mut(&mut bytes) = byte;
+        let budget = &mut Budget(1000);
+        let store = super::KeyStore::load(&bytes, has_password.then_some(""), budget);
+        let keys = store.ok().and_then(|store| store.into_keys(&[""], budget).ok());
+        for entry in keys.into_iter().flatten().filter(|_| has_password) {
+            prop_assert_eq!(entry.key.secret_der(), made.key.serialize_der());
+            prop_assert_eq!(entry.certificates, [made.der()]);
+        }
+    }
+}
+
 #[test]
 fn other_formats_are_explained() {
     let dir = tempfile::tempdir().unwrap();
-    let jks = write(&dir, "broker.jks", [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2]);
-    let jks = jks.to_str().unwrap();
-    let p12 = jks.replace(".jks", ".p12");
-    let message = error(&[("ssl.keystore.location", jks)]);
-    assert!(message.contains(&format!(
-        "`keytool -importkeystore -srckeystore {jks} -srcstoretype JKS -destkeystore {p12} -deststoretype PKCS12`"
-    )));
-    assert!(message.ends_with(&format!("set ssl.keystore.location={p12}")));
+    let secret = b"\xce\xce\xce\xce\0\0\0\x02\0\0\0\x01\0\0\0\x03\0\0\0\0\0\0\0\0\0\0";
+    for (bytes, words) in [
+        (&secret[..], "-srcstoretype JCEKS -destkeystore"),
+        (&secret[..10], "is damaged or cut off"),
+        (b"", "is empty"),
+        (b"/u3+7QAAAAI=\n", "is a store in Base64"),
+        (b"<html>", "is neither a JKS, a JCEKS nor a PKCS#12 file"),
+        (&ca("ca").der()[..], "is a single certificate in DER"),
+        (&vec![0; (16 << 20) + 1][..], "is larger than 16 MiB"),
+    ] {
+        let path = write(&dir, "store", bytes);
+        let message = error(&[("ssl.keystore.location", path.to_str().unwrap())]);
+        assert!(message.contains(words), "{message}");
+    }
     let pem = write(&dir, "broker.pem", server(&ca("ca")).pem());
     let pem = ("ssl.keystore.location", pem.to_str().unwrap());
     assert!(error(&[pem]).ends_with("is a PEM file: set ssl.keystore.type=PEM"));
-    assert!(error(&[pem, ("ssl.keystore.type", "BKS")]).contains("use PEM or PKCS12"));
+    assert!(error(&[pem, ("ssl.keystore.type", "BKS")]).contains("use JKS, PKCS12, JCEKS or PEM"));
 }
 
 #[test]
@@ -103,7 +220,7 @@ fn pem_comes_from_files_and_from_the_configuration() {
     let wide = ("ssl.keystore.location", wide.to_str().unwrap());
     for keys in [&inline[..], &[pem, file], &[pem, wide]] {
         let read = keystore(&ssl_config(keys)).unwrap();
-        assert_eq!(read.certificates, [server.der()]);
+        assert_eq!(read[0].certificates, [server.der()]);
     }
     for (keys, message) in [
         (&inline[1..], "set ssl.keystore.type=PEM"),
