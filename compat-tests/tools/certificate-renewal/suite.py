@@ -52,12 +52,17 @@ def new_authority(context: Context) -> None:
     controller.settings |= stores(new_key, new.certificate)
     controller.start()
 
-    def replicates(topic: str) -> None:
-        kcat.kcat("-b", brokers[1].bootstrap, "-P", "-t", context.topic(topic), "-X", "acks=all", "-X",
-                  f"topic.metadata.propagation.max.ms={PATIENCE_S * 1000}", input=b"record\n")
+    def is_replicated(topic: str) -> bool:
+        """Not at once: the topic needs both brokers, and the controller fences one that it has not heard of for a while."""
+        try:
+            kcat.kcat("-b", brokers[1].bootstrap, "-P", "-t", context.topic(topic), "-X", "acks=all", input=b"record\n")
+        except RuntimeError as error:
+            context.note(str(error))
+            return False
+        return True
 
-    replicates("running")
+    session.wait_until(lambda: is_replicated("running"), "a record on both brokers", PATIENCE_S)
     for file in (old_key, old.certificate):
         file.unlink()
     brokers[2].restart()
-    replicates("restarted")
+    session.wait_until(lambda: is_replicated("restarted"), "a record on both brokers after a restart", PATIENCE_S)
