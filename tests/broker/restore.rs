@@ -166,6 +166,7 @@ async fn no_transactional_producer_outlives_a_restore() {
         let successor = begin(&broker, &old[at].id, old[at].version).await;
         old.push(successor);
     }
+    old.push(begin(&broker, "younger than the backup", Version::V2).await);
     backup.restore(&mut broker).await;
     for zombie in &mut old {
         zombie.client = broker.client().await;

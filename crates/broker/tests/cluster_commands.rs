@@ -4,6 +4,14 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
+use ottla_broker::client::{Client, ClientConfig};
+use ottla_broker::config::Endpoint;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::IncrementalAlterConfigsRequest;
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+
 /// A broker for one test.
 struct Broker {
     process: Child,
@@ -12,13 +20,14 @@ struct Broker {
 
 impl Broker {
     fn start() -> Self {
-        Self::start_with(&[])
+        Self::start_with(&[], Stdio::inherit())
     }
 
-    fn start_with(options: &[&str]) -> Self {
+    fn start_with(options: &[&str], log: Stdio) -> Self {
         let mut process = Command::new(env!("CARGO_BIN_EXE_ottla"))
             .args(["serve", "--ephemeral", "--stop-with-stdin"])
             .args(options)
+            .stderr(log)
             .env_clear()
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -160,7 +169,10 @@ fn mistakes_have_one_sentence_and_an_exit_code() {
 
 #[test]
 fn undelete_names_the_topics_in_the_trash_and_does_not_guess() {
-    let broker = Broker::start_with(&["--override", "ottla.topic.trash.retention.ms=3600000"]);
+    let broker = Broker::start_with(
+        &["--override", "ottla.topic.trash.retention.ms=3600000"],
+        Stdio::inherit(),
+    );
     broker.output(&["produce", "orders"], b"precious\n");
     let described = broker.output(&["topic", "describe", "orders", "--json"], b"");
     let described: serde_json::Value = serde_json::from_str(&described).unwrap();
@@ -188,4 +200,39 @@ fn a_cluster_id_may_begin_with_a_dash() {
         String::from_utf8_lossy(&output.stdout).contains(id),
         "{output:?}"
     );
+}
+
+#[tokio::test]
+async fn a_client_changes_the_log_level() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let broker = Broker::start_with(&[], log.reopen().unwrap().into());
+    let address: std::net::SocketAddr = broker.address.parse().unwrap();
+    let endpoint = Endpoint {
+        host: address.ip().to_string(),
+        port: address.port(),
+    };
+    let client = Client::connect(ClientConfig::plaintext(vec![endpoint]))
+        .await
+        .unwrap();
+    let level = AlterableConfig::default()
+        .with_name(StrBytes::from_static_str("ottla_broker.partition"))
+        .with_value(Some(StrBytes::from_static_str("DEBUG")));
+    let loggers = AlterConfigsResource::default()
+        .with_resource_type(8)
+        .with_resource_name(StrBytes::from_static_str("1"))
+        .with_configs(vec![level]);
+    for (validate_only, topic) in [(true, "quiet"), (false, "loud")] {
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![loggers.clone()])
+            .with_validate_only(validate_only);
+        let response = client.to_controller(&request, 1).await.unwrap();
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+        broker.output(&["topic", "create", topic], b"");
+        let logged = std::fs::read_to_string(log.path()).unwrap();
+        assert_eq!(
+            logged.contains(" DEBUG partition: "),
+            !validate_only,
+            "{logged}"
+        );
+    }
 }

@@ -14,6 +14,7 @@ use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::transaction_request::fenced_before;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::metadata::controller::restore::was_restored_within;
 use crate::metadata::service::MetadataService;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource, ResourceType};
@@ -47,7 +48,11 @@ impl Handler for InitProducerId {
         let Some(id) = transactional_id.filter(|id| !id.is_empty()) else {
             return respond(producer_id(broker.metadata(), &request).await);
         };
-        let initialized = match previous_producer(&request) {
+        let previous = match previous_producer(&request) {
+            Ok(Some(previous)) => check_not_lost(broker, id).await.map(|()| Some(previous)),
+            other => other,
+        };
+        let initialized = match previous {
             Ok(expected) => {
                 let timeout_ms = request.transaction_timeout_ms;
                 let transactions = broker.transactions();
@@ -59,6 +64,21 @@ impl Handler for InitProducerId {
         };
         respond(initialized.map_err(|error| fenced_before(error, version, FENCED_FROM)))
     }
+}
+
+/// A producer may continue with a transactional id that has expired. But until the first one can expire after a restore,
+/// an unknown id is younger than the backup, and its producer may have been fenced since.
+async fn check_not_lost(broker: &Broker, id: &str) -> Result<(), ResponseError> {
+    let expiration_ms = broker.config().transactions.transactional_id_expiration_ms;
+    if !was_restored_within(
+        &broker.metadata().image(),
+        expiration_ms.into(),
+        broker.now(),
+    ) {
+        return Ok(());
+    }
+    let known = broker.transactions().describe(id.into()).await?;
+    known.map(drop).ok_or(ResponseError::ProducerFenced)
 }
 
 /// An idempotent producer without a transactional id needs permission to write to at least one topic (KIP-679).

@@ -28,6 +28,12 @@ pub fn was_restored(image: &MetadataImage) -> bool {
     image.producer_ids.next_producer_id().0 >= EPOCHS_SINCE * PRODUCER_IDS_PER_MS
 }
 
+/// Whether the last restore was less than `ms` ago. The next producer id tells its time, since it hardly grows.
+pub fn was_restored_within(image: &MetadataImage, ms: i64, now: Timestamp) -> bool {
+    let restored_at = image.producer_ids.next_producer_id().0 / PRODUCER_IDS_PER_MS;
+    was_restored(image) && now.0.saturating_sub(restored_at) < ms
+}
+
 /// The records with which `broker`, which has just registered, continues after a restore.
 pub fn records(image: &MetadataImage, broker: BrokerId, now: Timestamp) -> Vec<MetadataRecord> {
     let next = image.producer_ids.next_producer_id().0;
@@ -199,5 +205,14 @@ mod tests {
             assert_eq!(leader_epoch_wait(&image, Timestamp(now)), Duration::ZERO);
         }
         assert!(was_restored(&image));
+    }
+
+    #[test]
+    fn the_time_of_the_last_restore_is_known() {
+        let mut image = new_cluster();
+        assert!(!was_restored_within(&image, i64::MAX, Timestamp(NOW)));
+        restore(&mut image, NOW);
+        let within = |later| was_restored_within(&image, 1000, Timestamp(NOW + later));
+        assert_eq!([0, 999, 1000].map(within), [true, true, false]);
     }
 }
