@@ -136,8 +136,20 @@ impl From<Compression> for Codec {
 /// # Errors
 /// The data is malformed or larger.
 pub fn decompress(compression: Compression, compressed: &[u8], max: usize) -> io::Result<Vec<u8>> {
+    read_all(Decompressor::new(compression, compressed, max)?, max)
+}
+
+/// As [`decompress`], for LZ4 in a message of format v0. Kafka computed the checksum of the frame's header wrongly
+/// then, and some clients did not, so it is ignored (KIP-57).
+pub(crate) fn decompress_lz4_of_v0(compressed: &[u8], max: usize) -> io::Result<Vec<u8>> {
+    read_all(
+        BlockReader::new(lz4::Decoder::begin(compressed, false)?),
+        max,
+    )
+}
+
+fn read_all(stream: impl Read, max: usize) -> io::Result<Vec<u8>> {
     let mut plain = Vec::new();
-    let stream = Decompressor::new(compression, compressed, max)?;
     let limit = u64::try_from(max).unwrap_or(u64::MAX).saturating_add(1);
     stream.take(limit).read_to_end(&mut plain)?;
     match plain.len() <= max {

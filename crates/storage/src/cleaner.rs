@@ -4,7 +4,7 @@
 //! last run, are added to an `offset_map` with the offset of their last record. Then all segments below the end of that
 //! map are copied, group by group, without the records that have a later one for the same key. Copying needs no lock.
 //! Batches that keep all their records are copied byte for byte; others are rebuilt with the same offsets, timestamps,
-//! producer and codec.
+//! producer and codec. Messages of the formats v0 and v1 are always rebuilt, as batches of the current format.
 //!
 //! Records keep their offsets, so compacted logs have gaps. Some batches are kept without their records: the last batch
 //! of every producer, because of its sequence, and the last batch of the run, because of its offset. A transaction

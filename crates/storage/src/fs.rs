@@ -142,6 +142,10 @@ pub trait File: Send + Sync {
     }
     /// Preallocate disk space for `len` bytes at position `at`, without changing the length.
     fn reserve(&self, at: u64, len: u64) -> io::Result<()>;
+    /// Set the modification time, if the file system has one.
+    fn set_modified(&self, _at: Timestamp) -> io::Result<()> {
+        Ok(())
+    }
     /// The file descriptor, for `sendfile`. `None` if this is not a file of the operating system.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 }

@@ -8,15 +8,16 @@ use std::io;
 use std::path::Path;
 
 use ottla_protocol::ids::Offset;
-use ottla_protocol::record::batch::{HEADER_LEN, MAGIC_V2};
+use ottla_protocol::record::batch::HEADER_LEN;
+use ottla_protocol::record::stored::Prefix;
 use ottla_protocol::record::{BatchHeader, EndTxnMarker};
 
 use crate::checkpoint::{self, partition_metadata};
-use crate::fs::{File, read_up_to};
+use crate::fs::{File, Source, read_up_to};
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
 use crate::log_dir::{self, meta_properties};
-use crate::segment::batch_scan::{BatchScan, FoundBatch};
+use crate::segment::batch_scan::{BatchScan, FoundBatch, later_format};
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, parse_offset};
 
 pub mod entries;
@@ -96,7 +97,7 @@ pub struct Batch {
     pub position: u64,
     /// Size of the whole batch in bytes.
     pub size: u64,
-    /// The batch header.
+    /// The batch header; for a message of format v0 or v1, the one that describes it.
     pub header: BatchHeader,
 }
 
@@ -128,7 +129,8 @@ impl<'a> BatchWalk<'a> {
     /// The next batch, or `None` at the end of the file and if the following data is not a whole, valid batch.
     pub fn next_batch(&mut self) -> io::Result<Option<Batch>> {
         let found = self.scan.next()?;
-        Ok(found.map(|found| {
+        let found = found.map(|found| found.exact(self.file, Source::Disk));
+        Ok(found.transpose()?.map(|found| {
             self.next_offset = found.header.next_offset();
             Batch {
                 position: found.position,
@@ -148,12 +150,20 @@ impl<'a> BatchWalk<'a> {
         self.scan.marker(&batch.found())
     }
 
-    /// Everything after the header of `batch`. Its size is limited by the file.
+    /// Everything after the header of `batch`. Its size is limited by the file. A message of format v0 or v1 is returned
+    /// whole.
     pub fn body(&self, batch: &Batch) -> io::Result<Vec<u8>> {
-        let mut body = vec![0; batch.size as usize - HEADER_LEN];
-        let read = read_up_to(self.file, &mut body, batch.position + HEADER_LEN as u64)?;
-        body.truncate(read);
-        Ok(body)
+        let skip = if batch.header.is_legacy() {
+            0
+        } else {
+            HEADER_LEN
+        };
+        batch.found().read(self.file, skip)
+    }
+
+    /// Whether the walk has ended at a batch of a later format than this release knows.
+    pub fn is_at_later_format(&self) -> io::Result<bool> {
+        Ok(later_format(self.file, self.position(), self.next_offset)?.is_some())
     }
 
     /// Position of the next batch.
@@ -174,22 +184,30 @@ impl<'a> BatchWalk<'a> {
         }
         let mut bytes = [0; HEADER_LEN];
         let read = read_up_to(self.file, &mut bytes, self.position())?;
-        let Some(header) = BatchHeader::read(&bytes[..read]) else {
-            return Ok(Some(format!("{left} bytes are too few for a batch")));
+        let too_few = Ok(Some(format!("{left} bytes are too few for a batch")));
+        let Some(prefix) = Prefix::read(&bytes[..read]) else {
+            return too_few;
         };
-        let what = match header.size() {
+        let what = match (prefix.size(), BatchHeader::read_stored(&bytes[..read])) {
             _ if bytes.iter().all(|byte| *byte == 0) => "zeros instead of a batch".to_owned(),
-            None => format!("a batch cannot have a length of {}", header.batch_length()),
-            Some(_) if header.magic() != MAGIC_V2 => format!("magic {}", header.magic()),
-            Some(size) if size as u64 > left => {
+            _ if self.is_at_later_format()? => format!(
+                "a batch with magic {}, a format that this release does not know",
+                prefix.magic
+            ),
+            (None, _) => format!("a batch cannot have a length of {}", prefix.length),
+            _ if !prefix.is_known() => format!("magic {}", prefix.magic),
+            (_, None) => return too_few,
+            (Some(size), _) if size as u64 > left => {
                 format!("a batch of {size} bytes, of which only {left} exist")
             }
-            Some(_) if header.base_offset() < self.next_offset => format!(
+            _ if prefix.offset < self.next_offset => format!(
                 "a batch with base offset {}, but at least {} is expected",
-                header.base_offset(),
-                self.next_offset
+                prefix.offset, self.next_offset
             ),
-            Some(_) => format!("a last offset delta of {}", header.last_offset_delta()),
+            (_, Some(header)) if header.is_legacy() => {
+                format!("a damaged message with magic {}", prefix.magic)
+            }
+            (_, Some(header)) => format!("a last offset delta of {}", header.last_offset_delta()),
         };
         Ok(Some(what))
     }

@@ -213,9 +213,17 @@ impl Segment {
     ) -> Result<FoundBatch, ReadError> {
         let mut bytes = [0; HEADER_LEN];
         let read = read_up_to_via(source, file, &mut bytes, position.into())?;
-        BatchHeader::read(&bytes[..read])
-            .and_then(|header| plausible(header, position.into(), size.into(), self.base))
-            .ok_or_else(|| self.corrupt(position.into(), "no valid batch where one is expected"))
+        let found = match BatchHeader::read_stored(&bytes[..read]) {
+            // A scan looks more closely at old messages.
+            Some(header) if header.is_legacy() => {
+                let scan = BatchScan::headers(file, position.into(), size.into());
+                scan.reading_via(source).not_below(self.base).next()?
+            }
+            header => {
+                header.and_then(|header| plausible(header, position.into(), size.into(), self.base))
+            }
+        };
+        found.ok_or_else(|| self.corrupt(position.into(), "no valid batch where one is expected"))
     }
 
     /// The offset up to which all batches have timestamps of `at` or before, as far as the time index knows. Indexes
@@ -239,6 +247,16 @@ impl Segment {
     /// The largest timestamp, and the last offset of the first batch that has it.
     pub(crate) fn max_timestamp(&self) -> io::Result<TimestampOffset> {
         self.max_timestamp_via(Source::Disk)
+    }
+
+    /// The time by which the segment as a whole expires or may be compacted: its largest timestamp, or the modification
+    /// time of the file if its records have no timestamps.
+    pub(crate) fn newest_timestamp(&self) -> io::Result<Timestamp> {
+        let largest = self.max_timestamp()?.timestamp;
+        match largest.0 {
+            ..0 if self.size() > 0 => self.log.modified(),
+            _ => Ok(largest),
+        }
     }
 
     /// As [`Self::max_timestamp`], but reads from `source` only.
@@ -350,6 +368,8 @@ impl Segment {
         }
         match self.header_at(file, position, size, source) {
             Ok(batch) if batch.header.base_offset() <= target => Ok(position),
+            // Old releases of Kafka indexed a wrapper by its first offset.
+            Ok(batch) if batch.exact(file, source)?.header.base_offset() <= target => Ok(position),
             Err(ReadError::Io(error)) => Err(error.into()),
             _ => Ok(0),
         }

@@ -274,7 +274,7 @@ impl<'a> Consumer<'a> {
                 let part = part(partition, position, data);
                 if part.is_unreadable() {
                     return Err(ClientError::Invalid(format!(
-                        "{} has records in a format of before Kafka 0.11, which cannot be read",
+                        "{} has records that are damaged or in an unknown format",
                         part.partition
                     )));
                 }

@@ -7,9 +7,11 @@ use std::io;
 
 use bytes::Bytes;
 use ottla_protocol::ids::{Offset, ProducerId};
+use ottla_protocol::record::LegacyBatch;
 use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
 use ottla_protocol::record::control::EndTxnMarker;
 use ottla_protocol::record::record::{Record, RecordError, RecordReader};
+use ottla_protocol::record::stored::split_stored;
 use ottla_protocol::schema::DecodeError;
 use ottla_storage::error::ReadError;
 use ottla_storage::read::FileRange;
@@ -121,19 +123,31 @@ pub fn read_range(range: &FileRange) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// The batches in these bytes: header and body. Ends with the first error.
+/// The batches in these bytes: header and body. Messages of the formats v0 and v1 are converted to batches. Ends with
+/// the first error.
 pub fn batches(mut bytes: Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes), LoadError>> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {
             return None;
         }
-        let header = BatchHeader::read(&bytes);
-        let sized = header.and_then(|header| Some((header, header.size()?)));
-        let Some((header, size)) = sized.filter(|(_, size)| *size <= bytes.len()) else {
+        let sized = split_stored(&bytes).map(|(header, batch, _)| (header, batch.len()));
+        let Some((header, size)) = sized else {
             bytes.clear();
             return Some(Err(LoadError::Torn));
         };
-        Some(Ok((header, bytes.split_to(size).slice(HEADER_LEN..))))
+        let batch = bytes.split_to(size);
+        if !header.is_legacy() {
+            return Some(Ok((header, batch.slice(HEADER_LEN..))));
+        }
+        let converted = LegacyBatch::parse(&batch).and_then(|message| message.up_convert());
+        Some(match converted {
+            Ok(new) => Ok((*new.header(), new.body().clone())),
+            Err(reason) => {
+                bytes.clear();
+                let offset = header.base_offset();
+                Err(LoadError::Batch { offset, reason })
+            }
+        })
     })
 }
 

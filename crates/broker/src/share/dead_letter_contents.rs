@@ -53,7 +53,7 @@ impl Contents {
             end: from.max(partition.offsets().log_start.0),
         };
         let mut bytes = 0;
-        while contents.end <= last {
+        'read: while contents.end <= last {
             let next = Offset(contents.end);
             let slice = partition.read(
                 next,
@@ -67,11 +67,20 @@ impl Contents {
             }
             for range in &slice.ranges {
                 for batch in batches(read_range(range)?) {
-                    let (header, body) = batch?;
+                    let (header, body) = match batch {
+                        Err(LoadError::Batch { offset, reason }) => {
+                            tracing::warn!(partition = %partition.id, %offset, error = %reason, "dead letters have no keys and values of a corrupt batch");
+                            contents.end = offset.0 + 1;
+                            continue 'read;
+                        }
+                        batch => batch?,
+                    };
                     if bytes >= READ_BYTES as usize {
                         contents.end = header.base_offset().0;
                         return Ok(contents);
                     }
+                    // The slice's next offset may be within a compressed message of format v0 or v1.
+                    contents.end = header.next_offset().0;
                     match contents.copy(&header, &body, letters, max_content) {
                         Ok(copied) => bytes += copied,
                         Err(error) => {
@@ -81,7 +90,6 @@ impl Contents {
                     }
                 }
             }
-            contents.end = slice.next_offset.0;
         }
         contents.end = i64::MAX;
         Ok(contents)

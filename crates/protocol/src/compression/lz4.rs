@@ -59,6 +59,11 @@ pub(crate) struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     pub(super) fn new(compressed: &'a [u8]) -> io::Result<Self> {
+        Self::begin(compressed, true)
+    }
+
+    /// Read the header of the frame, and compare its checksum if `verifies_header`.
+    pub(super) fn begin(compressed: &'a [u8], verifies_header: bool) -> io::Result<Self> {
         let [m0, m1, m2, m3, flags, block_size, ref rest @ ..] = *compressed else {
             return Err(invalid_data("lz4 frame without header"));
         };
@@ -86,7 +91,8 @@ impl<'a> Decoder<'a> {
             .then(|| take(&mut left))
             .transpose()?;
         let descriptor = &compressed[MAGIC.len()..compressed.len() - left.len()];
-        if take(&mut left)? != [XxHash32::oneshot(0, descriptor).to_le_bytes()[1]] {
+        let [stored] = take(&mut left)?;
+        if verifies_header && stored != XxHash32::oneshot(0, descriptor).to_le_bytes()[1] {
             return Err(invalid_data("wrong checksum of the lz4 header"));
         }
         Ok(Self {

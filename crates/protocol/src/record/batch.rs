@@ -28,7 +28,7 @@ use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Times
 pub const HEADER_LEN: usize = 61;
 /// Size of base offset and batch length, which the batch length does not include (`Records.LOG_OVERHEAD`).
 pub const LOG_OVERHEAD: usize = 12;
-/// The only magic that the broker stores.
+/// The only magic that the broker writes.
 pub const MAGIC_V2: i8 = 2;
 pub(super) const MAGIC_AT: usize = 16;
 /// Position of the CRC, which covers everything from [`CRC_START`] on.
@@ -63,6 +63,15 @@ impl BatchHeader {
     pub(super) fn blank() -> Self {
         let mut header = Self([0; HEADER_LEN]);
         header.0[MAGIC_AT] = MAGIC_V2 as u8;
+        header
+    }
+
+    /// A header for a message of format v0 or v1, with zeros in all other fields.
+    pub(super) fn of_message(magic: i8, crc: u32, codec_id: u8) -> Self {
+        let mut header = Self([0; HEADER_LEN]);
+        header.0[MAGIC_AT] = magic as u8;
+        header.put(CRC_AT, crc.to_be_bytes());
+        header.put(21, i16::from(codec_id).to_be_bytes());
         header
     }
 

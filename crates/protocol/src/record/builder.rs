@@ -218,6 +218,17 @@ impl BatchBuilder {
         )
     }
 
+    /// Append a record without headers at this offset delta.
+    pub(super) fn append_at(
+        &mut self,
+        offset_delta: i32,
+        timestamp: Timestamp,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) {
+        self.append_encoded(offset_delta, timestamp, 0, key, value, (0, &[]));
+    }
+
     /// The default offset delta of the next record.
     pub(crate) fn next_offset_delta(&self) -> i32 {
         self.next_offset_delta

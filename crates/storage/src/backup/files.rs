@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::checkpoint::{CLEANER_FILE, partition_metadata};
 use crate::inspect::FileKind;
+pub(super) use crate::log::recovery::files::QUORUM_STATE;
 use crate::log_dir::{METADATA_TOPIC, meta_properties};
 
 /// Files of a data directory that a backup contains as they are. The recovery points and log start offsets are written
@@ -13,9 +14,6 @@ pub(super) const OF_DATA_DIR: [&str; 3] = [
     "bootstrap.checkpoint",
     CLEANER_FILE,
 ];
-
-/// The election state, which is next to the segments of the metadata log.
-pub(super) const QUORUM_STATE: &str = "quorum-state";
 
 /// Whether this is the name of the metadata log's directory.
 pub(super) fn is_metadata(log: &str) -> bool {

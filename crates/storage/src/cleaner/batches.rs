@@ -2,7 +2,7 @@
 
 use ottla_protocol::ids::Offset;
 use ottla_protocol::record::BatchHeader;
-use ottla_protocol::record::batch::{CRC_START, HEADER_LEN, crc32c};
+use ottla_protocol::record::batch::HEADER_LEN;
 
 use super::error::CleanError;
 use super::pace::Pace;
@@ -53,7 +53,7 @@ impl<'a> Batches<'a> {
         if self.position == self.end {
             return Ok(None);
         }
-        let header = BatchHeader::read(self.bytes(HEADER_LEN)?);
+        let header = BatchHeader::read_stored(self.bytes(HEADER_LEN)?);
         let found =
             header.and_then(|header| plausible(header, self.position, self.end, self.next_offset));
         let Some(batch) = found else {
@@ -61,7 +61,7 @@ impl<'a> Batches<'a> {
         };
         let is_valid = {
             let bytes = self.bytes(batch.size as usize)?;
-            bytes.len() as u64 == batch.size && crc32c(&bytes[CRC_START..]) == batch.header.crc()
+            bytes.len() as u64 == batch.size && batch.header.matches_crc(bytes)
         };
         if !is_valid {
             return Err(self.corrupt("the checksum of the batch does not match"));

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::record::RecordReader;
-use ottla_protocol::record::{BatchHeader, RecordError};
+use ottla_protocol::record::{BatchHeader, LegacyBatch, RecordError};
 
 use super::batches::Batches;
 use super::cleanable::Cleanable;
 use super::error::CleanError;
-use super::filter::{Filter, FilterError, Kept, last_records, marker};
+use super::filter::{Filter, FilterError, Kept, LegacyPlace, last_records, marker};
 use super::grouping::{SegmentSizes, SizeLimits, group};
 use super::offset_map::OffsetMap;
 use super::output::{Output, remove_leftovers};
@@ -192,16 +192,22 @@ impl Run<'_> {
         let mut batches = Batches::new(segment, &*file, first.position, chunk, self.pace);
         while let Some((batch, bytes)) = batches.next()? {
             self.stats.mapped_bytes += batch.size;
-            let is_complete = map_batch(
-                &batch.header,
-                &bytes[HEADER_LEN..],
-                map,
-                transactions,
-                &Dirty {
-                    from,
-                    max_content: self.limits.max_content,
-                },
-            );
+            let dirty = Dirty {
+                from,
+                max_content: self.limits.max_content,
+            };
+            let is_complete = match batch.header.is_legacy() {
+                true => LegacyBatch::parse(bytes)
+                    .and_then(|message| message.up_convert())
+                    .and_then(|new| map_batch(new.header(), new.body(), map, transactions, &dirty)),
+                false => map_batch(
+                    &batch.header,
+                    &bytes[HEADER_LEN..],
+                    map,
+                    transactions,
+                    &dirty,
+                ),
+            };
             if !is_complete.map_err(|error| records_error(segment, &batch, error))? {
                 return Ok(false);
             }
@@ -288,7 +294,29 @@ impl Run<'_> {
         self.stats.batches_copied += tally.copied;
         self.stats.batches_rebuilt += tally.rebuilt;
         self.stats.batches_removed += tally.removed;
-        output.finish(&transactions.take_kept())
+        let new = output.finish(&transactions.take_kept())?;
+        // Records without timestamps expire by the time of the file, so compaction must not renew it. It still has
+        // to differ, because backups recognize a file by its size and time.
+        if let Some((last, _)) = group.last()
+            && new.size() > 0
+            && new.max_timestamp()?.timestamp.0 < 0
+        {
+            let modified = Timestamp(last.log.modified()?.0.saturating_add(1));
+            new.log.get()?.set_modified(modified)?;
+        }
+        Ok(new)
+    }
+
+    /// Whether tombstones of the formats v0 and v1 are kept in a segment. They are until the last segment that an
+    /// earlier run has cleaned is `delete.retention.ms` newer than theirs (`legacyDeleteHorizonMs`).
+    fn keeps_legacy_tombstones(&self, segment: &Segment) -> Result<bool, CleanError> {
+        let first_dirty = self.target.first_dirty;
+        let last_clean = self.set.all().iter().rfind(|it| it.base() < first_dirty);
+        let Some(last_clean) = last_clean.filter(|last| segment.base() < last.base()) else {
+            return Ok(true);
+        };
+        let cleaned = last_clean.log.modified()?.0;
+        Ok(segment.log.modified()?.0 > cleaned.saturating_sub(self.config.delete_retention_ms))
     }
 
     fn filter_segment(
@@ -303,9 +331,22 @@ impl Run<'_> {
         let chunk = self.limits.io_buffer_bytes;
         let mut batches = Batches::new(segment, &*file, 0, chunk, self.pace);
         let mut retained = Vec::new();
+        let mut keeps_tombstones = None;
         while let Some((batch, bytes)) = batches.next()? {
-            let body = &bytes[HEADER_LEN..];
-            let kept = filter.filter(&batch.header, body, transactions, &mut retained);
+            let kept = if batch.header.is_legacy() {
+                let place = LegacyPlace {
+                    log_start: self.log.reader().log_start_offset(),
+                    lowest: output.next_offset(),
+                    keeps_tombstones: match keeps_tombstones {
+                        Some(keeps) => keeps,
+                        None => *keeps_tombstones.insert(self.keeps_legacy_tombstones(segment)?),
+                    },
+                };
+                filter.filter_legacy(bytes, &place)
+            } else {
+                let body = &bytes[HEADER_LEN..];
+                filter.filter(&batch.header, body, transactions, &mut retained)
+            };
             let kept = kept.map_err(|error| match error {
                 FilterError::Records(error) => records_error(segment, &batch, error),
                 FilterError::Build(error) => error.into(),

@@ -6,7 +6,7 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use ottla_protocol::record::builder::{BatchBuilder, BuildError};
 use ottla_protocol::record::record::{Record, RecordError, RecordReader};
-use ottla_protocol::record::{BatchHeader, EndTxnMarker, ValidBatch};
+use ottla_protocol::record::{BatchHeader, EndTxnMarker, LegacyBatch, LegacyRecord, ValidBatch};
 
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
@@ -48,6 +48,16 @@ pub(crate) fn last_records(producers: &ProducerState) -> HashMap<ProducerId, Las
         (id, LastRecord { data, epoch })
     });
     last.collect()
+}
+
+/// The place of a message of format v0 or v1 in the log.
+pub(crate) struct LegacyPlace {
+    /// Log start offset.
+    pub(crate) log_start: Offset,
+    /// The lowest base offset that the next batch in the new segment can have.
+    pub(crate) lowest: Offset,
+    /// Whether tombstones in its segment are kept. These formats have no delete horizon.
+    pub(crate) keeps_tombstones: bool,
 }
 
 /// Settings and state for filtering a group.
@@ -101,12 +111,48 @@ impl Filter<'_> {
         }
         let horizon = match header.has_delete_horizon() {
             true => Some(header.base_timestamp()),
-            false if needs_horizon => Some(Timestamp(
-                self.now.0.saturating_add(self.delete_retention_ms),
-            )),
+            false if needs_horizon => Some(self.new_horizon()),
             false => None,
         };
         Ok(Kept::Part(self.rebuild(header, body, retained, horizon)?))
+    }
+
+    /// Filter a message of format v0 or v1. As in Kafka 4, what is kept becomes a batch of the current format.
+    pub(crate) fn filter_legacy(
+        &self,
+        bytes: &[u8],
+        place: &LegacyPlace,
+    ) -> Result<Kept, FilterError> {
+        let message = LegacyBatch::parse(bytes)?;
+        let header = message.header();
+        let keeps = |record: &LegacyRecord<'_>| {
+            let may_stay = record.value.is_some() || place.keeps_tombstones;
+            // A follower that began within a wrapper has records below the base offset of its first segment.
+            record.offset >= place.lowest.min(place.log_start)
+                && self.keeps_at(record.offset, record.key, may_stay)
+        };
+        let kept = || message.records().filter(keeps);
+        let mut builder = match kept().next() {
+            // Only a wrapper can begin below the end of the batch before it.
+            Some(first) if first.offset < place.lowest => return Ok(Kept::Whole),
+            Some(_) => {
+                let has_tombstone = kept().any(|record| record.value.is_none());
+                message.builder_with(kept(), has_tombstone.then(|| self.new_horizon()))
+            }
+            None if header.next_offset() == self.run_end => {
+                let last = BatchBuilder::new().base_offset(header.last_offset());
+                last.last_offset_delta(0)
+                    .max_timestamp(header.max_timestamp())
+            }
+            None => return Ok(Kept::Nothing),
+        };
+        builder = builder.codec(codec(header)?);
+        Ok(Kept::Part(builder.build()?))
+    }
+
+    /// The delete horizon of tombstones and markers that get one in this run.
+    fn new_horizon(&self) -> Timestamp {
+        Timestamp(self.now.0.saturating_add(self.delete_retention_ms))
     }
 
     /// Whether the transaction makes the batch obsolete: its records were aborted, or it is a marker whose transaction
@@ -161,14 +207,23 @@ impl Filter<'_> {
 
     fn keeps(&self, header: &BatchHeader, record: &Record<'_>, keep_tombstones: bool) -> bool {
         let offset = header.base_offset().plus(record.offset_delta.into());
+        self.keeps_at(
+            offset,
+            record.key,
+            record.value.is_some() || keep_tombstones,
+        )
+    }
+
+    /// Whether the record at `offset` is kept. `may_stay`: it is not an expired tombstone.
+    fn keeps_at(&self, offset: Offset, key: Option<&[u8]>, may_stay: bool) -> bool {
         if offset > self.map.latest() {
             return true;
         }
-        let Some(key) = record.key else {
+        let Some(key) = key else {
             return false;
         };
         let is_latest = self.map.get(key).is_none_or(|latest| offset >= latest);
-        is_latest && (record.value.is_some() || keep_tombstones)
+        is_latest && may_stay
     }
 
     fn rebuild(
@@ -178,10 +233,8 @@ impl Filter<'_> {
         retained: &[bool],
         horizon: Option<Timestamp>,
     ) -> Result<ValidBatch, FilterError> {
-        let codec = Compression::from_id(header.codec_id())
-            .ok_or(RecordError::UnknownCodec(header.codec_id()))?;
         let mut builder = BatchBuilder::like(header)
-            .codec(codec)
+            .codec(codec(header)?)
             .last_offset_delta(header.last_offset_delta());
         if header.is_log_append_time() {
             builder = builder.log_append_time(header.max_timestamp());
@@ -217,6 +270,10 @@ pub(crate) fn marker(
 ) -> Result<Option<EndTxnMarker>, RecordError> {
     let mut records = RecordReader::new(header, body, max_content)?;
     Ok(records.next()?.as_ref().and_then(EndTxnMarker::parse))
+}
+
+fn codec(header: &BatchHeader) -> Result<Compression, RecordError> {
+    Compression::from_id(header.codec_id()).ok_or(RecordError::UnknownCodec(header.codec_id()))
 }
 
 fn timestamp(header: &BatchHeader, record: &Record<'_>) -> Timestamp {

@@ -74,6 +74,11 @@ impl<'a> Output<'a> {
         &self.segment
     }
 
+    /// The offset after the last batch.
+    pub(crate) fn next_offset(&self) -> Offset {
+        self.next
+    }
+
     /// Append a batch, and return its position.
     pub(crate) fn push(
         &mut self,

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
+use ottla_protocol::ids::Timestamp;
+
 use super::{Entry, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs};
 use crate::lock::lock;
 
@@ -341,6 +343,10 @@ impl File for FaultFile {
     fn len(&self) -> io::Result<u64> {
         self.plan.waits.fetch_add(1, Ordering::SeqCst);
         self.inner.len()
+    }
+
+    fn set_modified(&self, at: Timestamp) -> io::Result<()> {
+        self.inner.set_modified(at)
     }
 
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {

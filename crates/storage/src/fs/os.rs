@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use ottla_protocol::ids::Timestamp;
 use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags};
@@ -310,6 +310,11 @@ impl File for OsFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn set_modified(&self, at: Timestamp) -> io::Result<()> {
+        let since = Duration::from_millis(u64::try_from(at.0).unwrap_or(0));
+        self.file.set_modified(UNIX_EPOCH + since)
     }
 
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {

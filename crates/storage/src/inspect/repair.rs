@@ -13,17 +13,13 @@ use ottla_protocol::ids::Offset;
 
 use super::verify::{Finding, Remedy};
 use super::{BatchWalk, FileKind};
-use crate::fs::{File, Fs, OpenMode, read_up_to, write_all_at};
+use crate::fs::{File, Fs, OpenMode};
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::ProducerState;
+use crate::log::recovery::removed::{REMOVED_SUFFIX, copy};
 use crate::log_dir::CLEAN_SHUTDOWN_FILE;
 use crate::segment::transaction_index::AbortedTxn;
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, file_name, parse_offset};
-
-/// Suffix of removed files, and of files with removed batches.
-pub(crate) const REMOVED_SUFFIX: &str = ".removed";
-/// Number of bytes copied at once.
-const CHUNK: usize = 1 << 20;
 
 /// One step of a repair.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -251,21 +247,6 @@ fn save_removed(
     copy(file, position, len, &*out, 0)?;
     out.sync_data()?;
     fs.sync_dir(parent(path))
-}
-
-fn copy(file: &dyn File, from: u64, len: u64, out: &dyn File, to: u64) -> io::Result<u64> {
-    let mut buffer = vec![0; CHUNK.min(len as usize)];
-    let mut done = 0;
-    while done < len {
-        let chunk = buffer.len().min((len - done) as usize);
-        let read = read_up_to(file, &mut buffer[..chunk], from + done)?;
-        if read == 0 {
-            break;
-        }
-        write_all_at(out, &[&buffer[..read]], to + done)?;
-        done += read as u64;
-    }
-    Ok(done)
 }
 
 /// Rebuild the transaction index of one segment from all batches up to the end of that segment.

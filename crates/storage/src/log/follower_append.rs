@@ -1,12 +1,15 @@
 //! Appends the batches that a follower has fetched from its leader (`UnifiedLog.appendAsFollower`). They are stored as
-//! received, with the leader's offsets and leader epochs, so that all replicas have the same bytes.
+//! received, with the leader's offsets and leader epochs, so that all replicas have the same bytes. That includes
+//! messages of the formats v0 and v1.
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
-use ottla_protocol::record::batch::{CRC_START, HEADER_LEN, crc32c};
-use ottla_protocol::record::{BatchHeader, EndTxnMarker};
+use ottla_protocol::record::batch::HEADER_LEN;
+use ottla_protocol::record::stored::Prefix;
+use ottla_protocol::record::{BatchHeader, EndTxnMarker, LegacyBatch};
 
 use crate::error::AppendError;
 use crate::log::Log;
+use crate::log::leader_epoch::LeaderEpochs;
 use crate::segment::batch_scan::{parse_marker, plausible};
 
 /// A whole batch with a valid CRC.
@@ -18,6 +21,15 @@ struct FetchedBatch<'a> {
 impl FetchedBatch<'_> {
     fn size(&self) -> u32 {
         self.bytes.len() as u32
+    }
+
+    /// Base offset of a segment that begins with this batch, in a log with the end offset `end`.
+    fn segment_base(&self, end: Offset) -> Offset {
+        if !self.header.is_wrapper() {
+            return self.header.base_offset();
+        }
+        let lowest = end.max(self.header.last_offset().plus(-i64::from(i32::MAX)));
+        LegacyBatch::parse(self.bytes).map_or(lowest, |it| it.header().base_offset().max(lowest))
     }
 
     fn marker(&self) -> Option<EndTxnMarker> {
@@ -52,12 +64,17 @@ impl Log {
         while let Some(first) = next.first() {
             let is_roll_due = self.should_roll(&first.header, first.size(), 0, now);
             if is_roll_due.map_err(|error| self.io_error(error))? {
-                self.roll_for(first.header.base_offset(), now)?;
+                self.roll_for(first.segment_base(self.end), now)?;
             }
             let (together, later) = next.split_at(self.fitting(next, now)?);
             let size: usize = together.iter().map(|batch| batch.bytes.len()).sum();
             let mut at = self.write(&[&records[position..position + size]])?;
             for batch in together {
+                // As in Kafka: a leader that wrote an old format kept no epochs, so the last one has no known end.
+                if batch.header.is_legacy() && self.epochs.latest().is_some() {
+                    self.epochs = LeaderEpochs::default();
+                    self.publish_epochs();
+                }
                 self.after_write(&batch.header, batch.marker(), at, batch.size())
                     .map_err(|error| self.fail(error))?;
                 at += batch.size();
@@ -98,19 +115,20 @@ fn whole_batches(
 ) -> Result<Vec<FetchedBatch<'_>>, AppendError> {
     let mut found = Vec::new();
     let mut next_offset = end;
-    while let Some(header) = BatchHeader::read(records) {
+    while let Some(prefix) = Prefix::read(records) {
         let corrupt = AppendError::CorruptBatch { after: next_offset };
-        let Some(size) = header.size() else {
+        let Some(size) = prefix.size() else {
             return Err(corrupt);
         };
         let Some((bytes, rest)) = records.split_at_checked(size) else {
             break;
         };
-        let is_valid = plausible(header, 0, size as u64, Offset(0)).is_some()
-            && crc32c(&bytes[CRC_START..]) == header.crc();
-        if !is_valid {
+        let is_valid = |header: &BatchHeader| {
+            plausible(*header, 0, size as u64, Offset(0)).is_some() && header.matches_crc(bytes)
+        };
+        let Some(header) = BatchHeader::read_stored(bytes).filter(is_valid) else {
             return Err(corrupt);
-        }
+        };
         if header.leader_epoch() > epoch {
             tracing::info!(batch = %header.leader_epoch(), leader = %epoch, offset = %header.base_offset(), "fetched a batch of a newer leader epoch, leaving it out");
             break;

@@ -20,13 +20,15 @@ use super::Log;
 use crate::checkpoint::partition_metadata;
 use crate::error::ReadError;
 use crate::fs::{
-    File, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at, write_atomically,
+    EntryKind, File, Fs, OpenMode, Source, read_up_to, remove_if_exists, temporary, write_all_at,
+    write_atomically,
 };
 use crate::lock::lock;
 use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
 use crate::log::recovery::files::{CLEANED_SUFFIX, remove_segment};
+use crate::log::recovery::removed::is_removed;
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{
@@ -135,11 +137,28 @@ impl LogCopy {
                 self.copy_state(next.base(), reader)?;
             }
         }
+        self.copy_removed(pace)?;
         for index in self.complete.len()..segments.len() {
             self.copy_batches(&segments[index], pace)?;
             if let Some(next) = segments.get(index + 1) {
                 self.copy_state(next.base(), reader)?;
                 self.complete_segment(&segments[index], pace)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copy the files in which recovery or a repair has kept what it removed. They do not change while the log is open.
+    fn copy_removed(&self, pace: &Pace<'_>) -> io::Result<()> {
+        let entries = self.fs.list(&self.from.get())?;
+        let files = entries.iter().filter(|entry| entry.kind == EntryKind::File);
+        for entry in files.filter(|entry| is_removed(&entry.name)) {
+            let to = self.dir.join(&entry.name);
+            if self.fs.stat(&to)?.is_none() {
+                let file = self.fs.open(&self.from.join(&entry.name), OpenMode::Read)?;
+                let copy = self.fs.open(&temporary(&to), OpenMode::Truncate)?;
+                copy_range(&*file, &*copy, 0, file.len()?, pace)?;
+                self.fs.rename(&temporary(&to), &to)?;
             }
         }
         Ok(())
@@ -297,7 +316,13 @@ impl LogCopy {
             }
         }
         let path = self.dir.join(file_name(segment.base(), LOG_SUFFIX));
-        self.fs.rename(&self.unfinished(segment.base()), &path)?;
+        let unfinished = self.unfinished(segment.base());
+        // Records without timestamps expire by this time.
+        if segment.size() > 0 && segment.max_timestamp()?.timestamp.0 < 0 {
+            let copy = self.fs.open(&unfinished, OpenMode::Write)?;
+            copy.set_modified(segment.log.modified()?)?;
+        }
+        self.fs.rename(&unfinished, &path)?;
         self.fs.sync_dir(&self.dir)?;
         self.partial = None;
         self.complete.push(Arc::clone(segment));
@@ -351,7 +376,7 @@ impl LogCopy {
             names.insert(partition_metadata::FILE_NAME.to_owned());
         }
         for entry in self.fs.list(&self.dir)? {
-            if !names.contains(&entry.name) {
+            if !names.contains(&entry.name) && !is_removed(&entry.name) {
                 remove_if_exists(&*self.fs, &self.dir.join(&entry.name))?;
             }
         }

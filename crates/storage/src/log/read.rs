@@ -76,8 +76,9 @@ pub struct FileRange {
 pub struct LogSlice {
     /// The file ranges, in offset order. Empty if there is nothing to read within the limits.
     pub ranges: Vec<FileRange>,
-    /// Base offset of the first batch. It is not above the requested offset, unless compaction removed that record. The
-    /// requested offset if the slice is empty.
+    /// Base offset of the first batch. It is not above the requested offset, unless compaction removed that record, or
+    /// the batch is a compressed message of format v0 or v1, which only tells its last offset. The requested offset if
+    /// the slice is empty.
     pub first_batch_base_offset: Offset,
     /// All offsets in the slice are below this one, and every later batch ends at this offset or above.
     pub next_offset: Offset,

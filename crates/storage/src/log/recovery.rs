@@ -1,7 +1,8 @@
 //! Opens a log and recovers it if needed (`LogLoader.java`).
 //!
 //! After a clean shutdown, the files are used as they are. Otherwise all batches from the recovery point on are scanned
-//! and their CRC is checked. The log is truncated after the last valid batch, and segments after a gap are deleted.
+//! and their CRC is checked. The log is truncated after the last valid batch, and segments after a gap are removed;
+//! all but a torn tail is kept in files (`removed`). A log with a batch of an unknown format is not opened.
 //! Indexes, leader epochs and producer state are rebuilt up to the same offset.
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use crate::segment::{
 
 pub(crate) mod files;
 mod producers;
+pub(crate) mod removed;
 mod scan;
 
 use files::Files;
@@ -137,7 +139,7 @@ impl Log {
         loading.load_epochs().map_err(io)?;
         loading.load_segments(&files)?;
         let end = loading.recover().map_err(|error| read_error(dir, error))?;
-        let (start, end) = loading.resolve_start(end).map_err(io)?;
+        let (start, end) = loading.resolve_start(&files, end).map_err(io)?;
         let producers = loading
             .load_producers(&files, end, now)
             .map_err(|error| read_error(dir, error))?;
@@ -238,14 +240,7 @@ impl Loading<'_> {
             dir: dir.to_path_buf(),
             error,
         };
-        let start = self.opening.log_start_offset;
-        let first = files.logs.range(..=start).next_back().copied();
-        for &base in &files.logs {
-            // Segments below the log start offset were deleted, but their files may reappear after a power failure.
-            if first.is_some_and(|first| base < first) {
-                files::remove_segment(&**self.fs, &dir, base).map_err(io)?;
-                continue;
-            }
+        for &base in files.logs.range(self.first_base(files)..) {
             let name = file_name(base, LOG_SUFFIX);
             let stat = self.fs.stat(&dir.join(&name)).map_err(io)?;
             let len = stat.map_or(0, |stat| stat.len);
@@ -270,14 +265,31 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Return the log start and end offsets. If the log ends below its checkpointed start offset, it is replaced by an
-    /// empty log at that offset.
-    fn resolve_start(&mut self, end: Option<Offset>) -> io::Result<(Offset, Offset)> {
+    /// Base offset of the segment with the checkpointed log start offset, or 0 if all segments are above it.
+    fn first_base(&self, files: &Files) -> Offset {
+        let mut up_to_start = files.logs.range(..=self.opening.log_start_offset);
+        up_to_start.next_back().copied().unwrap_or(Offset(0))
+    }
+
+    /// Return the log start and end offsets, and remove the segments below the start. If the log ends below its
+    /// checkpointed start offset, it is replaced by an empty log at that offset.
+    fn resolve_start(
+        &mut self,
+        files: &Files,
+        end: Option<Offset>,
+    ) -> io::Result<(Offset, Offset)> {
         let checkpointed = self.opening.log_start_offset;
+        let below = files.logs.range(..self.first_base(files)).copied();
         let end = match end {
-            Some(end) if end >= checkpointed => end,
+            Some(end) if end >= checkpointed => {
+                // They were deleted, but their files may reappear after a power failure.
+                for base in below {
+                    files::remove_segment(&**self.fs, &self.dir.get(), base)?;
+                }
+                end
+            }
             _ => {
-                self.create_empty(checkpointed)?;
+                self.create_empty(below.collect(), checkpointed)?;
                 checkpointed
             }
         };
@@ -288,16 +300,19 @@ impl Loading<'_> {
         Ok((start, end))
     }
 
-    /// Delete all segments and create an empty one.
-    fn create_empty(&mut self, base: Offset) -> io::Result<()> {
+    /// Remove all segments, including those with the base offsets `unloaded`, and create an empty one. Their batches are
+    /// kept, because the checkpoint may be what is wrong.
+    fn create_empty(&mut self, mut unloaded: Vec<Offset>, base: Offset) -> io::Result<()> {
         for segment in std::mem::take(&mut self.segments) {
-            if segment.size() > 0 {
-                tracing::warn!(dir = %self.dir.get().display(), base = %segment.base(), start = %base, "deleting a segment below the log start offset");
-            }
             self.recovered.bytes_cut += u64::from(segment.size());
-            files::remove_segment(&**self.fs, &self.dir.get(), segment.base())?;
+            unloaded.push(segment.base());
         }
         let dir = self.dir.get();
+        for old in unloaded {
+            if let Some(kept) = removed::set_aside(&**self.fs, &dir, old)? {
+                tracing::warn!(dir = %dir.display(), base = %old, start = %base, kept = %kept.display(), "removed a segment, because the log ends below its start offset; its batches are kept in a file");
+            }
+        }
         for suffix in [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
             let path = dir.join(file_name(base, suffix));
             self.fs.open(&path, OpenMode::Truncate)?;

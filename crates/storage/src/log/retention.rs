@@ -17,7 +17,6 @@
 //! A check reads the time index or the offset index and a few batch headers. If nothing has expired, the first batch is
 //! cached, so that the next check reads nothing.
 
-use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
@@ -198,7 +197,7 @@ impl View {
             if segment.size() == 0 || end <= from {
                 continue;
             }
-            let newest = newest_timestamp(segment)?;
+            let newest = segment.newest_timestamp()?;
             if !policy.is_expired(newest, now) {
                 let (until, timestamp) = expired_in(segment, from, newest, policy, now)?;
                 // The newest batch may be below the log start offset.
@@ -222,16 +221,6 @@ impl View {
             excess -= size;
         }
         Ok(self.end)
-    }
-}
-
-/// The timestamp that decides when a whole segment expires: its largest one, or the modification time of the file if
-/// its records have no timestamps.
-fn newest_timestamp(segment: &Segment) -> io::Result<Timestamp> {
-    let largest = segment.max_timestamp()?.timestamp;
-    match largest.0 {
-        0.. => Ok(largest),
-        _ => segment.log.modified(),
     }
 }
 
@@ -273,7 +262,7 @@ fn first_ending_after(segment: &Segment, position: u32) -> Result<Offset, ReadEr
     );
     while let Some(batch) = scan.next()? {
         if batch.end() > position.into() {
-            return Ok(batch.header.base_offset());
+            return Ok(batch.exact(&*file, Source::Disk)?.header.base_offset());
         }
     }
     Err(segment.corrupt(scan.position(), "no valid batch where one is expected"))

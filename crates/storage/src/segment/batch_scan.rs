@@ -1,13 +1,18 @@
 //! Scans the batches of a segment file sequentially with a bounded buffer. Recovery checks the CRC of every batch;
 //! other callers only read the headers.
+//!
+//! A message of format v0 or v1 counts as a batch. A compressed one, a wrapper, appears to start at its last offset
+//! unless it is decompressed ([`FoundBatch::exact`]). That is enough to find it, to index it and to end a read at it.
 
 use std::io;
 
 use ottla_protocol::ids::Offset;
-use ottla_protocol::record::batch::{CRC_START, HEADER_LEN, MAGIC_V2};
-use ottla_protocol::record::{BatchHeader, EndTxnMarker, RecordReader};
+use ottla_protocol::record::batch::{HEADER_LEN, MAGIC_V2};
+use ottla_protocol::record::legacy_record::{MAX_WRAPPER_LEN, lengths_agree};
+use ottla_protocol::record::stored::{Checksum, Prefix};
+use ottla_protocol::record::{BatchHeader, EndTxnMarker, LegacyBatch, RecordReader};
 
-use crate::fs::{File, Source, read_up_to_via};
+use crate::fs::{File, Source, read_up_to, read_up_to_via};
 
 /// Number of bytes read at once if whole batches are needed.
 const CHUNK: usize = 1 << 20;
@@ -29,6 +34,27 @@ pub(crate) struct FoundBatch {
 impl FoundBatch {
     pub(crate) fn end(&self) -> u64 {
         self.position + self.size
+    }
+
+    /// Read the batch without its first `skip` bytes.
+    pub(crate) fn read(&self, file: &dyn File, skip: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; (self.size as usize).saturating_sub(skip)];
+        let read = read_up_to(file, &mut bytes, self.position + skip as u64)?;
+        bytes.truncate(read);
+        Ok(bytes)
+    }
+
+    /// The batch with its real base offset and number of records, for which a wrapper is decompressed. One that cannot
+    /// be is returned as it is.
+    pub(crate) fn exact(self, file: &dyn File, source: Source) -> io::Result<Self> {
+        if !self.header.is_wrapper() || self.size > MAX_WRAPPER_LEN as u64 {
+            return Ok(self);
+        }
+        // Decompressing takes too long for a thread that must not block.
+        source.needs_disk()?;
+        let bytes = self.read(file, 0)?;
+        let header = LegacyBatch::parse(&bytes).map_or(self.header, |batch| *batch.header());
+        Ok(Self { header, ..self })
     }
 }
 
@@ -92,15 +118,24 @@ impl<'a> BatchScan<'a> {
 
     /// The next batch, or `None` at the end and if the following data is not a whole, valid batch.
     pub(crate) fn next(&mut self) -> io::Result<Option<FoundBatch>> {
-        if self.end.saturating_sub(self.next) < HEADER_LEN as u64 {
+        let left = self.end.saturating_sub(self.next);
+        if left < Prefix::LEN as u64 {
             return Ok(None);
         }
-        let Some(header) = BatchHeader::read(self.bytes(self.next, HEADER_LEN)?) else {
+        let head = self.bytes(self.next, left.min(HEADER_LEN as u64) as usize)?;
+        let Some(header) = BatchHeader::read_stored(head) else {
             return Ok(None);
         };
+        let is_doubtful = header.is_legacy() && !lengths_agree(head);
         let Some(batch) = plausible(header, self.next, self.end, self.next_offset) else {
             return Ok(None);
         };
+        if is_doubtful {
+            self.source.needs_disk()?;
+            if !self.has_valid_crc(&batch)? {
+                return Ok(None);
+            }
+        }
         self.next = batch.end();
         self.next_offset = header.next_offset();
         // Read ahead only if this batch is so small that the read is likely to return several headers.
@@ -111,18 +146,18 @@ impl<'a> BatchScan<'a> {
 
     /// Whether the CRC of `batch` is valid.
     pub(crate) fn has_valid_crc(&mut self, batch: &FoundBatch) -> io::Result<bool> {
-        let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
-        let mut at = batch.position + CRC_START as u64;
+        let mut checksum = Checksum::new(&batch.header);
+        let mut at = batch.position + checksum.start() as u64;
         while at < batch.end() {
             let want = ((batch.end() - at) as usize).min(CHUNK);
             let piece = self.bytes(at, want)?;
             if piece.is_empty() {
                 return Ok(false);
             }
-            digest.update(piece);
+            checksum.update(piece);
             at += piece.len() as u64;
         }
-        Ok(digest.finalize() as u32 == batch.header.crc())
+        Ok(checksum.matches())
     }
 
     /// The transaction marker in a control batch, if it has one.
@@ -162,16 +197,29 @@ pub(crate) fn parse_marker(header: &BatchHeader, body: &[u8]) -> Option<EndTxnMa
     EndTxnMarker::parse(&records.next().ok()??)
 }
 
-/// Check that `header` is plausible for a batch at `position` in a file that ends at `end`.
+/// The magic of the batch at `position` if it has a later format than we know: the magic is above 2, the batch ends
+/// within the file, and its offset can follow `next`.
+pub(crate) fn later_format(file: &dyn File, position: u64, next: Offset) -> io::Result<Option<i8>> {
+    let mut bytes = [0; Prefix::LEN];
+    let read = read_up_to(file, &mut bytes, position)?;
+    let left = file.len()?.saturating_sub(position);
+    let prefix = Prefix::read(&bytes[..read]).filter(|prefix| {
+        prefix.magic > MAGIC_V2
+            && prefix.size().is_some_and(|size| size as u64 <= left)
+            && (next..=next.plus(i32::MAX.into())).contains(&prefix.offset)
+    });
+    Ok(prefix.map(|prefix| prefix.magic))
+}
+
+/// Check that `header`, a result of [`BatchHeader::read_stored`], is plausible for a batch at `position` in a file that ends at `end`.
 pub(crate) fn plausible(
     header: BatchHeader,
     position: u64,
     end: u64,
     not_below: Offset,
 ) -> Option<FoundBatch> {
-    let size = header.size()? as u64;
-    let sane = header.magic() == MAGIC_V2
-        && size <= end.saturating_sub(position)
+    let size = header.stored_size()? as u64;
+    let sane = size <= end.saturating_sub(position)
         && header.base_offset() >= not_below
         && header.last_offset_delta() >= 0
         && header

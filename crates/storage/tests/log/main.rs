@@ -27,11 +27,15 @@ mod inspect;
 #[cfg(test)]
 mod layout;
 #[cfg(test)]
+mod legacy;
+#[cfg(test)]
 mod manager;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
 mod recovery;
+#[cfg(test)]
+mod removed;
 #[cfg(test)]
 mod retention;
 #[cfg(test)]

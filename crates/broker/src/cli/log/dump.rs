@@ -148,6 +148,7 @@ impl Dump<'_> {
             FileKind::PartitionMetadata | FileKind::MetaProperties | FileKind::CleanShutdown => {
                 self.text_file(path)
             }
+            FileKind::Unknown if has_removed_batches(path) => self.log(path, Offset(0)),
             FileKind::Unknown => {
                 eprintln!("ottla: {}: not a log file", path.display());
                 self.damaged = true;
@@ -281,6 +282,12 @@ impl Dump<'_> {
     }
 }
 
+/// Whether recovery or a repair has kept batches in this file.
+fn has_removed_batches(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.contains(".log.") && name.contains(".removed")
+}
+
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     Ok(read_small(&OsFs, path, MAX_FILE)?.unwrap_or_default())
 }
@@ -309,7 +316,7 @@ fn batch_line(batch: &Batch, valid: bool) -> Line {
     let header = &batch.header;
     let horizon = header.has_delete_horizon();
     let codec = Compression::from_id(header.codec_id());
-    Line::default()
+    let line = Line::default()
         .with("baseOffset", header.base_offset().0)
         .with("lastOffset", header.last_offset().0)
         .with("count", header.records_count())
@@ -323,8 +330,12 @@ fn batch_line(batch: &Batch, valid: bool) -> Line {
         .with_optional(
             "deleteHorizonMs",
             horizon.then_some(header.base_timestamp().0),
-        )
-        .with("position", batch.position)
+        );
+    let line = match header.is_legacy() {
+        true => Line::default().with("offset", header.last_offset().0),
+        false => line,
+    };
+    line.with("position", batch.position)
         .with(timestamp_type(header), header.max_timestamp().0)
         .with("size", batch.size)
         .with("magic", header.magic())

@@ -1,8 +1,11 @@
 //! The records of a batch as lines. Keys and values are printed as text, or decoded in internal topics.
 
 use ottla_protocol::ids::Timestamp;
+use ottla_protocol::record::legacy_record::MAGIC_V0;
 use ottla_protocol::record::record::Record;
-use ottla_protocol::record::{BatchHeader, ControlType, EndTxnMarker, RecordReader};
+use ottla_protocol::record::{
+    BatchHeader, ControlType, EndTxnMarker, LegacyBatch, RecordError, RecordReader,
+};
 use serde_json::{Value, json};
 
 use super::line::Line;
@@ -29,10 +32,13 @@ pub(super) enum Content {
     ShareGroups,
 }
 
-/// One line per record; stops after the first error.
+/// One line per record; stops after the first error. For a message of format v0 or v1, `body` is all of it.
 pub(super) fn lines(header: &BatchHeader, body: &[u8], content: Content) -> Vec<Line> {
     let mut lines = Vec::new();
     let error = |error: &dyn std::fmt::Display| Line::default().with("error", error.to_string());
+    if header.is_legacy() {
+        return legacy_lines(body, content).unwrap_or_else(|cause| vec![error(&cause)]);
+    }
     let mut records = match RecordReader::new(header, body, MAX_CONTENT) {
         Ok(records) => records,
         Err(cause) => return vec![error(&cause)],
@@ -49,9 +55,31 @@ pub(super) fn lines(header: &BatchHeader, body: &[u8], content: Content) -> Vec<
     }
 }
 
+fn legacy_lines(bytes: &[u8], content: Content) -> Result<Vec<Line>, RecordError> {
+    let message = LegacyBatch::parse(bytes)?;
+    let converted = message.up_convert()?;
+    let mut records = converted.records(MAX_CONTENT)?;
+    let mut lines = Vec::new();
+    for old in message.records() {
+        let line = Line::default()
+            .with("offset", old.offset.0)
+            .with(timestamp_type(message.header()), old.timestamp.0)
+            .with("keySize", size(old.key))
+            .with("valueSize", size(old.value))
+            .with("isValid", old.is_valid())
+            .with("crc", old.crc());
+        let record = records.next()?;
+        lines.extend(record.map(|record| with_content(line, &record, content)));
+    }
+    Ok(lines)
+}
+
+fn size(bytes: Option<&[u8]>) -> i64 {
+    bytes.map_or(-1, |bytes| bytes.len() as i64)
+}
+
 fn line(header: &BatchHeader, record: &Record<'_>, content: Content) -> Line {
     let offset = header.base_offset().plus(record.offset_delta.into());
-    let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
     let keys = record.headers.map(|(key, _)| lossy(key)).collect();
     let line = Line::default()
         .with("offset", offset.0)
@@ -60,18 +88,25 @@ fn line(header: &BatchHeader, record: &Record<'_>, content: Content) -> Line {
         .with("valueSize", size(record.value))
         .with("sequence", sequence(header, record))
         .with_list("headerKeys", keys);
-    match (header.is_control(), content) {
-        (true, _) => control(line, record),
-        (false, Content::Plain) => plain(line, record),
-        (false, Content::Groups) => coordinator::<GroupRecord>(line, record),
-        (false, Content::Metadata) => metadata(line, record),
-        (false, Content::ShareGroups) => coordinator::<ShareRecord>(line, record),
+    match header.is_control() {
+        true => control(line, record),
+        false => with_content(line, record, content),
     }
 }
 
-/// `CreateTime` or `LogAppendTime`.
+fn with_content(line: Line, record: &Record<'_>, content: Content) -> Line {
+    match content {
+        Content::Plain => plain(line, record),
+        Content::Groups => coordinator::<GroupRecord>(line, record),
+        Content::Metadata => metadata(line, record),
+        Content::ShareGroups => coordinator::<ShareRecord>(line, record),
+    }
+}
+
+/// `CreateTime` or `LogAppendTime`; `NoTimestampType` for format v0.
 pub(super) fn timestamp_type(header: &BatchHeader) -> &'static str {
     match header.is_log_append_time() {
+        _ if header.magic() == MAGIC_V0 => "NoTimestampType",
         true => "LogAppendTime",
         false => "CreateTime",
     }

@@ -5,13 +5,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
-use ottla_protocol::record::batch::{CRC_START, MAGIC_V2, crc32c};
-use ottla_protocol::record::{BatchHeader, ControlType, Record, ValidBatch};
+use ottla_protocol::record::batch::HEADER_LEN;
+use ottla_protocol::record::stored::split_stored;
+use ottla_protocol::record::{ControlType, LegacyBatch, Record, ValidBatch};
 
 /// Decompressed records of a batch, bytes. They are read as a stream, so this is no matter of memory.
 const MAX_CONTENT: usize = 2 << 30;
-/// Position of the magic in every format.
-const MAGIC_AT: usize = 16;
 
 /// What one response has of a partition.
 #[derive(Clone, Debug)]
@@ -46,16 +45,16 @@ impl Fetched {
     pub fn next_offset(&self) -> Offset {
         let mut next = self.from;
         let mut rest = &self.batches[..];
-        while let Some((header, after)) = next_batch(rest) {
+        while let Some((header, _, after)) = split_stored(rest) {
             next = next.max(header.next_offset());
             rest = after;
         }
         next
     }
 
-    /// Whether there is no complete batch although there are bytes, as in a log with records of before Kafka 0.11.
+    /// Whether there is no complete batch although there are bytes.
     pub(super) fn is_unreadable(&self) -> bool {
-        !self.batches.is_empty() && next_batch(&self.batches).is_none()
+        !self.batches.is_empty() && split_stored(&self.batches).is_none()
     }
 
     /// Pass the records to `each` until it breaks.
@@ -71,22 +70,27 @@ impl Fetched {
         let mut aborted = aborted.into_iter().peekable();
         let mut aborting = HashSet::new();
         let mut rest = self.batches.clone();
-        while let Some((header, after)) = next_batch(&rest) {
-            let size = rest.len() - after.len();
+        while let Some((header, bytes, _)) = split_stored(&rest) {
+            let size = bytes.len();
             let bytes = rest.split_to(size);
+            let offset = header.base_offset();
             let failed = |reason: String| UnreadableBatch {
                 partition: self.partition.clone(),
-                offset: header.base_offset(),
+                offset,
                 reason,
             };
-            if crc32c(&bytes[CRC_START..]) != header.crc() {
+            if !header.matches_crc(&bytes) {
                 return Err(failed(
                     "the batch is damaged: its checksum is wrong".to_owned(),
                 ));
             }
-            let Some(batch) = ValidBatch::from_trusted_bytes(bytes) else {
-                break;
+            let batch = match header.is_legacy() {
+                true => LegacyBatch::parse(&bytes)
+                    .and_then(|message| message.up_convert())
+                    .map_err(|error| failed(error.to_string()))?,
+                false => ValidBatch::trusted(header, bytes.slice(HEADER_LEN..)),
             };
+            let header = batch.header();
             while let Some((producer, _)) =
                 aborted.next_if(|(_, first)| *first <= header.last_offset())
             {
@@ -132,16 +136,6 @@ impl Fetched {
         }
         Ok(ControlFlow::Continue(()))
     }
-}
-
-/// The header of the first batch, and the bytes after that batch; `None` if it is incomplete or in an old format.
-fn next_batch(bytes: &[u8]) -> Option<(BatchHeader, &[u8])> {
-    let is_current = bytes
-        .get(MAGIC_AT)
-        .is_some_and(|magic| *magic as i8 == MAGIC_V2);
-    let header = BatchHeader::read(bytes).filter(|_| is_current)?;
-    let after = bytes.get(header.size()?..)?;
-    Some((header, after))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::{Finding, LogCheck, Remedy, Severity};
 use crate::fs::File;
 use crate::inspect::entries::{self, Entries};
 use crate::inspect::{Batch, BatchWalk};
+use crate::log::leader_epoch;
 use crate::segment::offset_index::OffsetPosition;
 use crate::segment::time_index::TimestampOffset;
 use crate::segment::transaction_index::AbortedTxn;
@@ -49,6 +50,10 @@ pub(super) fn check(log: &mut LogCheck<'_>, base: Offset, active: bool) -> io::R
         &mut aborted,
         active,
     )?;
+    // The indexes may be right about batches that this release cannot read.
+    let Some(end) = end else {
+        return Ok(());
+    };
     if let Some(check) = positions {
         check.finish(log)?;
     }
@@ -58,7 +63,7 @@ pub(super) fn check(log: &mut LogCheck<'_>, base: Offset, active: bool) -> io::R
     aborted.map_or(Ok(()), |check| check.finish(log))
 }
 
-/// Check the batches of a segment. Returns their end offset.
+/// Check the batches of a segment. Returns their end offset, or `None` if one has an unknown format.
 fn check_batches(
     log: &mut LogCheck<'_>,
     base: Offset,
@@ -67,11 +72,12 @@ fn check_batches(
     times: &mut Option<TimeCheck<'_>>,
     aborted: &mut Option<TxnCheck<'_>>,
     active: bool,
-) -> io::Result<Offset> {
+) -> io::Result<Option<Offset>> {
     let path = log.dir.join(file_name(base, LOG_SUFFIX));
     let mut walk = BatchWalk::new(file, base)?;
     let mut end = base;
     let mut epoch_fault = None;
+    let mut has_cleared_epochs = false;
     while let Some(batch) = walk.next_batch()? {
         let header = &batch.header;
         log.report.batches += 1;
@@ -89,6 +95,15 @@ fn check_batches(
                 remedy: Some(Remedy::RemoveBatch(batch.size)),
             });
         }
+        // A message of format v0 or v1 clears the epochs, so the checkpoint need not have those before it. It may have
+        // become a batch without an epoch since.
+        if header.leader_epoch() == LeaderEpoch::NONE {
+            epoch_fault = None;
+            if !std::mem::replace(&mut has_cleared_epochs, true) && log.epochs.is_some() {
+                let findings = &mut log.report.findings;
+                findings.retain(|finding| !finding.path.ends_with(leader_epoch::FILE_NAME));
+            }
+        }
         epoch_fault = epoch_fault.or_else(|| check_epoch(log, &batch));
         if let Some(check) = positions {
             check.batch(log, &batch)?;
@@ -104,8 +119,10 @@ fn check_batches(
         end = header.next_offset();
     }
     log.report.end = log.report.end.max(end);
+    let is_damage = !walk.is_at_later_format()?;
     if let Some(what) = walk.fault()? {
-        let is_repaired_by_recovery = active && log.severity_at(end) == Severity::Warning;
+        let is_repaired_by_recovery =
+            is_damage && active && log.severity_at(end) == Severity::Warning;
         log.report.add(Finding {
             severity: if is_repaired_by_recovery {
                 Severity::Warning
@@ -118,11 +135,11 @@ fn check_batches(
                 "{what}; {} bytes from there to the end",
                 walk.file_len() - walk.position()
             ),
-            remedy: Some(Remedy::Truncate),
+            remedy: is_damage.then_some(Remedy::Truncate),
         });
     }
     log.report.findings.extend(epoch_fault);
-    Ok(end)
+    Ok(is_damage.then_some(end))
 }
 
 /// Compare the leader epoch of a batch with the leader epoch checkpoint.
@@ -132,7 +149,7 @@ fn check_epoch(log: &LogCheck<'_>, batch: &Batch) -> Option<Finding> {
     let visible = base >= log.opening.log_start_offset;
     (epoch != LeaderEpoch::NONE && checkpointed != Some(epoch) && visible).then(|| Finding {
         severity: log.severity_at(base),
-        path: log.dir.join(crate::log::leader_epoch::FILE_NAME),
+        path: log.dir.join(leader_epoch::FILE_NAME),
         position: None,
         what: format!(
             "leader epoch {} at offset {base}, but the batch has {epoch}",

@@ -109,8 +109,9 @@ fn first_in_segment(
             return Ok(None);
         }
         if header.is_log_append_time() && header.max_timestamp() > at {
+            let base_offset = batch.exact(&*file, source)?.header.base_offset();
             return Ok(Some(AppendedUntil {
-                end: header.base_offset().max(from),
+                end: base_offset.max(from),
                 next: Some(header.max_timestamp()),
             }));
         }

@@ -36,6 +36,7 @@ impl LogSlice {
             let mut scan =
                 BatchScan::headers(&*range.file, range.position, end).reading_via(source);
             while let Some(batch) = scan.next()? {
+                let batch = batch.exact(&*range.file, source)?;
                 if !found.is_empty() && batch.header.base_offset() >= below {
                     return Ok(found);
                 }

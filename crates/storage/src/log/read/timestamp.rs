@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::record::RecordReader;
 use ottla_protocol::record::batch::HEADER_LEN;
+use ottla_protocol::record::{LegacyBatch, RecordReader};
 
 use super::LogReader;
 use crate::error::ReadError;
-use crate::fs::{File, Source, read_up_to};
+use crate::fs::{File, Source};
 use crate::segment::Segment;
 use crate::segment::batch_scan::{BatchScan, FoundBatch};
 use crate::segment::segment_set::SegmentSet;
@@ -112,7 +111,7 @@ impl LogReader {
 
     /// The first timestamp of the batch that contains `offset`, or of the next batch if compaction removed it; `None`
     /// at the log end. Records from `offset` on in that batch are not older, unless the producer's timestamps decrease.
-    /// Reads only the batch header.
+    /// Reads only the batch header; that of a compressed message of format v1 has only the largest timestamp.
     pub fn timestamp_at(&self, offset: Offset) -> Result<Option<Timestamp>, ReadError> {
         self.retry_if_replaced(|set| {
             let Some(start) = self.start(set, offset, Source::Disk)? else {
@@ -189,12 +188,23 @@ fn first_in_batch(
         offset,
         leader_epoch: header.leader_epoch(),
     };
-    let body = read_body(file, batch)?;
+    // According to the header there is such a record. If the batch cannot be decompressed, return its start.
+    let unreadable = Some(found(
+        header.max_timestamp(),
+        header.base_offset().max(start),
+    ));
+    if header.is_legacy() {
+        let bytes = batch.read(file, 0)?;
+        let Ok(message) = LegacyBatch::parse(&bytes) else {
+            return Ok(unreadable);
+        };
+        let mut records = message.records();
+        let first = records.find(|record| record.timestamp >= at && record.offset >= start);
+        return Ok(first.map(|record| found(record.timestamp, record.offset)));
+    }
+    let body = batch.read(file, HEADER_LEN)?;
     let Ok(mut records) = RecordReader::new(header, &body, MAX_CONTENT) else {
-        return Ok(Some(found(
-            header.max_timestamp(),
-            header.base_offset().max(start),
-        )));
+        return Ok(unreadable);
     };
     loop {
         match records.next() {
@@ -211,20 +221,7 @@ fn first_in_batch(
                 }
             }
             Ok(None) => return Ok(None),
-            // According to the header there is such a record, but the batch cannot be decompressed: return its start.
-            Err(_) => {
-                return Ok(Some(found(
-                    header.max_timestamp(),
-                    header.base_offset().max(start),
-                )));
-            }
+            Err(_) => return Ok(unreadable),
         }
     }
-}
-
-fn read_body(file: &dyn File, batch: &FoundBatch) -> Result<Bytes, ReadError> {
-    let mut body = vec![0; batch.size as usize - HEADER_LEN];
-    let read = read_up_to(file, &mut body, batch.position + HEADER_LEN as u64)?;
-    body.truncate(read);
-    Ok(body.into())
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
+use super::removed::is_removed;
 use crate::checkpoint::partition_metadata;
 use crate::fs::{Entry, EntryKind, Fs, remove_if_exists, unreachable_link};
 use crate::log::dir_name::DirName;
@@ -23,6 +24,8 @@ pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 /// Suffix of a small file that is being written.
 const TEMPORARY_SUFFIX: &str = ".tmp";
+/// The election state, which is next to the segments of the metadata log.
+pub(crate) const QUORUM_STATE: &str = "quorum-state";
 /// Suffix of a snapshot of the metadata log renamed for deletion. The metadata log deletes it.
 const CHECKPOINT_DELETED_SUFFIX: &str = ".checkpoint.deleted";
 
@@ -158,7 +161,10 @@ pub(crate) fn is_of_a_log(name: &str) -> bool {
 /// Whether the file is always deleted when the log is opened.
 fn is_temporary(name: &str) -> bool {
     let deleted = name.ends_with(DELETED_SUFFIX) && !name.ends_with(CHECKPOINT_DELETED_SUFFIX);
-    deleted || name.ends_with(CLEANED_SUFFIX) || name.ends_with(TEMPORARY_SUFFIX)
+    // Apache Kafka leaves other files with this suffix alone.
+    let is_ours = |name| is_of_a_log(name) || is_removed(name) || name == QUORUM_STATE;
+    let unfinished = name.strip_suffix(TEMPORARY_SUFFIX).is_some_and(is_ours);
+    deleted || name.ends_with(CLEANED_SUFFIX) || unfinished
 }
 
 /// The base offset in the name of a segment file.

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
-use super::{Loading, files};
+use super::Loading;
+use super::removed::{Tail, set_aside};
 use crate::error::ReadError;
-use crate::fs::Source;
-use crate::segment::Segment;
-use crate::segment::batch_scan::{BatchScan, FoundBatch};
+use crate::fs::{Source, remove_if_exists};
+use crate::segment::batch_scan::{BatchScan, FoundBatch, later_format};
 use crate::segment::time_index::TimestampOffset;
+use crate::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, file_name};
 
 impl Loading<'_> {
     /// Recover the segments after an unclean shutdown. Returns the log end offset, or `None` if there are no segments.
@@ -38,26 +39,26 @@ impl Loading<'_> {
             let may_gap = |end| self.config.compact || end < recovery_point;
             let follows = expected.is_none_or(|end| end == base || (end < base && may_gap(end)));
             if !follows {
-                self.delete_from(index, expected.unwrap_or(base))?;
-                return Ok(());
+                return Ok(self.remove_from(index, expected.unwrap_or(base))?);
             }
-            let whole = self.recover_segment(&segment, recovery_point)?;
-            let (_, end) = segment.end(Source::Disk)?;
-            if !whole {
-                self.delete_from(index + 1, end)?;
-                return Ok(());
+            let size = segment.size();
+            self.recover_segment(&segment, recovery_point)?;
+            let (valid, end) = segment.end(Source::Disk)?;
+            if valid < size {
+                return self.cut(index, size.into(), recovery_point);
             }
             expected = Some(end);
         }
         Ok(())
     }
 
-    /// Scan one segment, starting at the last batch known to be on disk. False if the segment was truncated.
+    /// Scan one segment, starting at the last batch known to be on disk. The segment then ends after its last valid
+    /// batch; its file is not truncated yet.
     fn recover_segment(
         &mut self,
         segment: &Segment,
         recovery_point: Offset,
-    ) -> Result<bool, ReadError> {
+    ) -> Result<(), ReadError> {
         let size = u64::from(segment.size());
         let file = segment.log.get()?;
         let trusted = segment.offset_index.trust_below(recovery_point, size)?;
@@ -97,15 +98,40 @@ impl Loading<'_> {
         }
         self.recovered.segments_scanned += 1;
         self.recovered.bytes_scanned += size - from;
-        if end < size {
-            file.set_len(end)?;
-            self.recovered.bytes_cut += size - end;
-            self.recovered.cut_at = Some(next);
-            tracing::warn!(dir = %self.dir.get().display(), base = %segment.base(), position = end, bytes = size - end, "truncated the segment after the last valid batch");
-        }
         // The size was checked to fit in 31 bits when the segment was loaded.
         segment.publish(end as u32, next);
-        Ok(end == size)
+        Ok(())
+    }
+
+    /// End the log after the valid batches of the segment at `index`, whose file has `size` bytes. Nothing is removed
+    /// before everything but a torn tail is on disk under another name.
+    fn cut(&mut self, index: usize, size: u64, recovery_point: Offset) -> Result<(), ReadError> {
+        let (segment, dir) = (Arc::clone(&self.segments[index]), self.dir.get());
+        let (position, end) = segment.end(Source::Disk)?;
+        let (base, position) = (segment.base(), u64::from(position));
+        check_format(&segment, position, end)?;
+        let file = segment.log.get()?;
+        let tail = Tail::read(&*file, position, size)?;
+        // Below the recovery point everything was on disk.
+        let is_torn = tail.is_blank() || (end >= recovery_point && tail.is_torn(end)?);
+        let kept = (!is_torn).then(|| tail.keep(&**self.fs, &dir, base));
+        let kept = kept.transpose()?;
+        // The later segments go first. In a compacted log, the next recovery would not notice the gap before them.
+        self.remove_from(index + 1, end)?;
+        file.set_len(position)?;
+        file.sync_data()?;
+        let bytes = size - position;
+        match kept {
+            Some(kept) => {
+                tracing::error!(dir = %dir.display(), %base, position, bytes, %end, kept = %kept.display(), "truncated the segment at damage that is more than a torn tail; the removed bytes are kept in a file");
+            }
+            None => {
+                tracing::warn!(dir = %dir.display(), %base, position, bytes, "truncated the segment after the last valid batch");
+            }
+        }
+        self.recovered.bytes_cut += bytes;
+        self.recovered.cut_at = Some(end);
+        Ok(())
     }
 
     /// `position` if the batch there ends at `last_offset` as in the index, otherwise 0.
@@ -129,22 +155,36 @@ impl Loading<'_> {
         latest.is_none_or(|latest| epoch > latest.epoch) && self.epochs.assign(epoch, start)
     }
 
-    /// Delete the segments from `index` on, which are after the recovered end of the log.
-    fn delete_from(&mut self, index: usize, end: Offset) -> io::Result<()> {
-        for segment in self.segments.drain(index..) {
-            let (base, size) = (segment.base(), segment.size());
-            tracing::warn!(dir = %self.dir.get().display(), %base, size, %end, "deleting a segment after the end of the log");
-            files::remove_segment(&**self.fs, &self.dir.get(), base)?;
-            self.recovered.bytes_cut += u64::from(size);
-            self.recovered.cut_at = Some(end);
+    /// Remove the segments from `index` on, which are after the recovered end of the log. Their batches are kept.
+    fn remove_from(&mut self, index: usize, end: Offset) -> io::Result<()> {
+        let later = self.segments.split_off(index);
+        if later.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let dir = self.dir.get();
+        // From the last one, so that there is never a gap.
+        for segment in later.iter().rev() {
+            let (base, size) = (segment.base(), segment.size());
+            if let Some(kept) = set_aside(&**self.fs, &dir, base)? {
+                tracing::error!(dir = %dir.display(), %base, size, %end, kept = %kept.display(), "removed a segment after the end of the log; its batches are kept in a file");
+            }
+            self.recovered.bytes_cut += u64::from(size);
+        }
+        self.recovered.cut_at = Some(end);
+        self.fs.sync_dir(&dir)
     }
 
     /// Rebuild the indexes of a segment if one is missing, without checking the CRC of its batches.
     pub(super) fn recreate_indexes(&mut self, segment: &Segment) -> Result<(), ReadError> {
         tracing::warn!(dir = %self.dir.get().display(), base = %segment.base(), "missing index, rebuilding the indexes of the segment");
-        rebuild_indexes(segment, self.config.index_interval_bytes)?;
+        if let Err(error) = rebuild_indexes(segment, self.config.index_interval_bytes) {
+            // The next start would trust incomplete indexes.
+            for suffix in [INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
+                let path = self.dir.join(&file_name(segment.base(), suffix));
+                remove_if_exists(&**self.fs, &path)?;
+            }
+            return Err(error);
+        }
         self.recovered.segments_scanned += 1;
         self.recovered.bytes_scanned += u64::from(segment.size());
         Ok(())
@@ -171,15 +211,28 @@ pub(crate) fn rebuild_indexes(segment: &Segment, interval: u32) -> Result<(), Re
     let file = segment.log.get()?;
     let mut indexer = Indexer::new(interval, 0);
     let mut scan = BatchScan::headers(&*file, 0, segment.size().into()).not_below(segment.base());
+    let mut next = segment.base();
     while let Some(batch) = scan.next()? {
         if !segment.can_hold(batch.header.last_offset()) {
             break;
         }
         indexer.add(segment, &batch)?;
+        next = batch.header.next_offset();
     }
+    check_format(segment, scan.position(), next)?;
     indexer.finish(segment)?;
     segment.offset_index.seal()?;
     Ok(segment.time_index.seal()?)
+}
+
+/// Return an error if the valid batches, which end at `position` and offset `end`, are followed by one that a later
+/// release has written. It is not ours to change.
+fn check_format(segment: &Segment, position: u64, end: Offset) -> Result<(), ReadError> {
+    let what = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
+    match later_format(&*segment.log.get()?, position, end)? {
+        Some(_) => Err(segment.corrupt(position, what)),
+        None => Ok(()),
+    }
 }
 
 /// Writes the index entries for a series of batches.
