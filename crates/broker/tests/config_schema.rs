@@ -31,10 +31,12 @@ const OTHER_DEFAULTS: [&str; 5] = [
 ];
 
 /// Lists that Kafka only checks for duplicates and empty items.
-const OTHER_CHECKS: [&str; 4] = [
+const OTHER_CHECKS: [&str; 6] = [
     "config.providers",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
+    "group.consumer.assignors",
+    "group.share.assignors",
     "group.streams.assignors",
 ];
 

@@ -6,9 +6,10 @@ mod imports;
 use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 16] = [
+const LAYERS: [&[&str]; 17] = [
     &[
         "clock",
+        "computation",
         "config",
         "error_code",
         "expression",
@@ -19,6 +20,7 @@ const LAYERS: [&[&str]; 16] = [
         "version",
     ],
     &["banner", "preflight", "telemetry"],
+    &["memory_limit"],
     &["metadata"],
     &["quota"],
     &["partition", "security"],

@@ -33,8 +33,8 @@ config_keys! {
         group_consumer_max_size: i32, "group.consumer.max.size" = 2147483647, ReadOnly, AtLeast(1), Applied;
         /// Maximum number of members in a streams group.
         group_streams_max_size: i32, "group.streams.max.size" = 2147483647, ReadOnly, AtLeast(1), Applied;
-        /// Server-side assignors; the first is the default.
-        group_consumer_assignors: Vec<String>, "group.consumer.assignors" = "uniform,range", ReadOnly, Any, NoEffect;
+        /// Server-side assignors that consumers may ask for; the first is the default.
+        group_consumer_assignors: Vec<String>, "group.consumer.assignors" = "uniform,range", ReadOnly, EachOf(&["uniform", "range", "org.apache.kafka.coordinator.group.assignor.UniformAssignor", "org.apache.kafka.coordinator.group.assignor.RangeAssignor"]), Applied;
         /// Which conversions between the classic and the consumer group protocol are allowed.
         group_consumer_migration_policy: String, "group.consumer.migration.policy" = "bidirectional", ReadOnly, OneOfIgnoreCase(&["DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"]), Applied;
         /// Number of partitions of __consumer_offsets. Must not be changed once the topic exists.
@@ -51,6 +51,12 @@ config_keys! {
         offset_metadata_max_bytes: i32, "offset.metadata.max.bytes" = 4096, ReadOnly, Any, Applied;
         /// How long an offset commit waits for replication, ms.
         offsets_commit_timeout_ms: i32, "offsets.commit.timeout.ms" = 5000, ReadOnly, AtLeast(1), Applied;
+        /// Maximum memory for the members of all groups, with their subscriptions, topologies and assignments, bytes. New
+        /// groups are refused from three quarters of it on.
+        ottla_group_members_memory_bytes: i64, "ottla.group.members.memory.bytes" = 536870912, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Maximum memory for all groups, their committed offsets and the progress of share groups, bytes. New groups are
+        /// refused from three quarters of it on.
+        ottla_group_offsets_memory_bytes: i64, "ottla.group.offsets.memory.bytes" = 1073741824, ReadOnly, AtLeast(1_048_576), Applied;
     }
     without_field {
         /// Group coordinator threads; not needed, as each coordinator partition is an async task.

@@ -61,10 +61,13 @@ config_keys! {
         share_coordinator_state_topic_segment_bytes: i32, "share.coordinator.state.topic.segment.bytes" = 104857600, ReadOnly, AtLeast(1), Applied;
         /// How long a write of share group state is repeated while the share coordinator is not available, ms.
         share_coordinator_write_timeout_ms: i32, "share.coordinator.write.timeout.ms" = 5000, ReadOnly, AtLeast(1), Applied;
+        /// Maximum memory for all share sessions, bytes. New sessions are refused from three quarters of it on, and one
+        /// session may take a sixteenth.
+        ottla_share_sessions_memory_bytes: i64, "ottla.share.sessions.memory.bytes" = 67108864, ReadOnly, AtLeast(1_048_576), Applied;
     }
     without_field {
         /// Server-side assignors for share groups.
-        List "group.share.assignors" = "simple", ReadOnly, Any, NoEffect;
+        List "group.share.assignors" = "simple", ReadOnly, EachOf(&["simple", "org.apache.kafka.coordinator.group.assignor.SimpleAssignor"]), NoEffect;
         /// How long the share coordinator batches writes before it appends them, ms.
         Int "share.coordinator.append.linger.ms" = "-1", ReadOnly, AtLeast(-1), NoEffect;
         /// Maximum size of the write buffer that the share coordinator keeps, bytes.

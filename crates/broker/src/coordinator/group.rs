@@ -3,7 +3,8 @@
 //!
 //! This file is the shard itself: request dispatch, timeouts and replay. `membership` handles the requests of group
 //! members and moves groups between the classic and the consumer protocol; the protocols are in `classic`, `consumer` and
-//! `streams`, committed offsets in `offsets` and `offset_expiration`, and admin requests in `describe`.
+//! `streams`, committed offsets in `offsets` and `offset_expiration`, and admin requests in `describe`. `memory`
+//! keeps all of them within the broker's limits.
 
 pub mod assignor;
 pub mod config;
@@ -19,19 +20,23 @@ pub mod share;
 pub mod topics;
 pub mod transactional_offsets;
 
+mod admission;
 mod classic;
 mod consumer;
 mod describe;
 mod draft;
+mod footprint;
 mod heartbeat_error;
 mod kind;
 mod member_state;
 mod membership;
+mod memory;
 mod offset_expiration;
 mod shard_state;
 mod streams;
 mod streams_membership;
 mod timer;
+mod too_large;
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -43,12 +48,14 @@ use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use ottla_protocol::messages::{HeartbeatResponse, OffsetCommitRequest, OffsetDeleteResponse};
 
+use self::assignor::Assignor;
 use self::classic::ClassicGroup;
 use self::config::{DynamicConfigs, GroupConfig};
 use self::consumer::ConsumerGroup;
 use self::draft::Replay as _;
 use self::kind::Group;
 use self::membership::check_group_id;
+use self::memory::{GroupLimits, GroupMemory};
 use self::message::{AfterAppend, GroupRequest, GroupResponse, Origin, append_error};
 use self::offsets::Offsets;
 use self::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord, OffsetCommitValue};
@@ -57,6 +64,7 @@ pub use self::shard_state::{GroupEffect, NewId};
 pub use self::timer::TimerKey;
 use self::topics::Topics;
 use super::shard::{AppendFailure, Deadline, Now, RecordOrigin, ReplyTo, Shard, TimerTable};
+use crate::computation;
 use crate::response_budget::ResponseBudget;
 
 /// First version of OffsetCommit whose clients know member epochs.
@@ -68,6 +76,8 @@ pub struct GroupShard {
     shard: ShardState,
     groups: HashMap<Arc<str>, Group>,
     offsets: Offsets,
+    /// The group of the current request or timeout, for log lines; empty if there are several.
+    current: String,
 }
 
 impl GroupShard {
@@ -88,10 +98,25 @@ impl GroupShard {
                 new_id,
                 topics,
                 counts: sample::Counts::default(),
+                memory: GroupMemory::new(&GroupLimits::new(i64::MAX, i64::MAX)),
+                assignors: Assignor::ALL.into(),
             },
             groups: HashMap::new(),
             offsets: Offsets::default(),
+            current: String::new(),
         }
+    }
+
+    /// The same empty shard, whose groups share these limits with those of other shards.
+    fn limited_by(mut self, limits: &GroupLimits) -> Self {
+        self.shard.memory = GroupMemory::new(limits);
+        self
+    }
+
+    /// The same shard, whose consumer groups may use these assignors; the first is the default.
+    fn with_assignors(mut self, assignors: Vec<Assignor>) -> Self {
+        self.shard.assignors = assignors;
+        self
     }
 
     /// The committed offsets of all groups.
@@ -167,7 +192,7 @@ impl GroupShard {
         if let Some((group, shard)) = self.classic(&request.group_id) {
             group.reschedule_heartbeat_on_commit(&request.member_id, shard);
         }
-        let (records, response) = offsets::commit(&self.shard.config, self.shard.now.wall, request);
+        let (records, response) = self.admitted_commit(request);
         let then = AfterAppend::Reply(reply_to, Box::new(response.into()));
         self.shard.append(records, then);
     }
@@ -208,6 +233,7 @@ impl GroupShard {
     }
 
     fn replay_group(&mut self, key: GroupMetadataKey, value: Option<GroupMetadataValue>) {
+        self.shard.memory.touch(&key.group);
         let Some(value) = value else {
             self.groups.remove(&*key.group);
             return;
@@ -235,22 +261,13 @@ impl GroupShard {
         if !self.groups.contains_key(&*key.group) {
             let id: Arc<str> = Arc::from(&*key.group);
             let group = Group::Classic(Box::new(ClassicGroup::simple(id.clone())));
+            self.shard.memory.touch(&id);
             self.groups.insert(id, group);
         }
         (self.offsets).replay(origin.offset, origin.producer_id, key, value);
     }
-}
 
-impl Shard for GroupShard {
-    type Request = GroupRequest;
-    type Response = GroupResponse;
-    type Record = GroupRecord;
-    type AfterAppend = AfterAppend;
-    type Task = Infallible;
-    const KIND: &'static str = "groups";
-
-    fn handle_request(&mut self, now: Now, request: GroupRequest, reply_to: ReplyTo) {
-        self.shard.now = now;
+    fn dispatch(&mut self, request: GroupRequest, reply_to: ReplyTo) {
         match request {
             GroupRequest::ConsumerGroupDescribe(ids, budget) => {
                 let response = self.describe_consumers(&ids, budget);
@@ -331,16 +348,18 @@ impl Shard for GroupShard {
             }
             GroupRequest::SyncGroup(request) => self.sync(&request, reply_to),
             GroupRequest::TxnOffsetCommit(producer, request) => {
-                self.commit_transactional(producer, &request, reply_to);
+                match self.admit_transactional(producer, &request) {
+                    Ok(()) => self.commit_transactional(producer, &request, reply_to),
+                    Err(error) => {
+                        let response = transactional_offsets::error_response(&request, error);
+                        self.shard.reply(reply_to, response);
+                    }
+                }
             }
         }
     }
 
-    fn handle_timeout(&mut self, now: Now) {
-        self.shard.now = now;
-        let Some(key) = self.shard.timers.pop(now.monotonic) else {
-            return;
-        };
+    fn fire(&mut self, key: TimerKey) {
         match key {
             TimerKey::ConsumerExpressions(id) => self.resolve_expressions(&id),
             TimerKey::ConsumerRebalance(id, member) => {
@@ -352,7 +371,10 @@ impl Shard for GroupShard {
             TimerKey::ConsumerJoin(id, member)
             | TimerKey::ConsumerSession(id, member)
             | TimerKey::ConsumerSync(id, member) => self.remove_consumer(&id, &member),
-            TimerKey::ExpireOffsets => self.expire_offsets(),
+            TimerKey::ExpireOffsets => {
+                self.measure_all();
+                self.expire_offsets();
+            }
             TimerKey::Heartbeat(id, member) => {
                 if let Some((group, shard)) = self.classic(&id) {
                     group.heartbeat_timeout(shard, &member);
@@ -380,17 +402,89 @@ impl Shard for GroupShard {
         }
     }
 
+    /// Apply a record of a consumer, streams or share group.
+    fn replay_assigned(&mut self, record: GroupRecord) {
+        type Replay = fn(&mut GroupShard, &str, bool, GroupRecord);
+        let (replay, (group, is_tombstone)): (Replay, _) = if let Some(of) = record.consumer_group()
+        {
+            (Self::replay_consumer, of)
+        } else if let Some(of) = record.streams_group() {
+            (Self::replay_streams, of)
+        } else if let Some(of) = record.share_group() {
+            (Self::replay_share, of)
+        } else {
+            return;
+        };
+        let (group, memory) = (group.to_owned(), &mut self.shard.memory);
+        memory.touch(&group);
+        match &record {
+            GroupRecord::ConsumerGroupMemberMetadata(key, None)
+            | GroupRecord::ShareGroupMemberMetadata(key, None) => {
+                memory.doubt(&group, &key.member_id)
+            }
+            GroupRecord::StreamsGroupMemberMetadata(key, None) => {
+                memory.doubt(&group, &key.member_id)
+            }
+            _ => {}
+        }
+        let is_long = memory.is_large(&group);
+        computation::run(is_long, || replay(self, &group, is_tombstone, record));
+    }
+}
+
+impl Shard for GroupShard {
+    type Request = GroupRequest;
+    type Response = GroupResponse;
+    type Record = GroupRecord;
+    type AfterAppend = AfterAppend;
+    type Task = Infallible;
+    const KIND: &'static str = "groups";
+
+    fn handle_request(&mut self, now: Now, request: GroupRequest, reply_to: ReplyTo) {
+        self.shard.now = now;
+        self.current.clear();
+        self.current.extend(admission::group_of(&request));
+        computation::run(self.is_long(&request), || self.dispatch(request, reply_to));
+    }
+
+    fn handle_timeout(&mut self, now: Now) {
+        self.shard.now = now;
+        let Some(key) = self.shard.timers.pop(now.monotonic) else {
+            return;
+        };
+        self.current.clear();
+        self.current.extend(key.group());
+        let memory = &mut self.shard.memory;
+        let is_long = match &key {
+            TimerKey::ExpireOffsets => memory.is_shard_large(),
+            TimerKey::ConsumerExpressions(_) | TimerKey::StreamsJoin(_) => true,
+            _ => {
+                // Members of classic groups go without a record.
+                memory.touch(&self.current);
+                memory.is_large(&self.current)
+            }
+        };
+        computation::run(is_long, || self.fire(key));
+    }
+
     fn handle_append(&mut self, now: Now, then: AfterAppend, outcome: Result<(), AppendFailure>) {
         self.shard.now = now;
+        let is_too_large = outcome == Err(AppendFailure::TooLarge);
+        if is_too_large {
+            self.shard.warn_too_large(&self.current);
+        }
         let outcome = outcome.map_err(append_error);
         match then {
             AfterAppend::Downgraded(downgrade) => self.downgraded(*downgrade, outcome),
             AfterAppend::Nothing => {}
             AfterAppend::Reply(to, response) => {
-                let response = match outcome {
+                let mut response = match outcome {
                     Ok(()) => *response,
                     Err(error) => response.failed(error),
                 };
+                if is_too_large {
+                    too_large::explain(&mut response);
+                }
                 self.shard.reply(to, response);
             }
             AfterAppend::Join(request, reply_to) => match outcome {
@@ -437,6 +531,7 @@ impl Shard for GroupShard {
                 Group::Share(group) => group.handle_loaded(&mut self.shard),
             }
         }
+        computation::run(!self.groups.is_empty(), || self.measure_all());
     }
 
     fn replay(&mut self, origin: RecordOrigin, record: GroupRecord) {
@@ -452,18 +547,7 @@ impl Shard for GroupShard {
                 });
                 self.replay_offset(origin, &key, value);
             }
-            record => {
-                if let Some((group, is_tombstone)) = record.consumer_group() {
-                    let group = group.to_owned();
-                    self.replay_consumer(&group, is_tombstone, record);
-                } else if let Some((group, is_tombstone)) = record.streams_group() {
-                    let group = group.to_owned();
-                    self.replay_streams(&group, is_tombstone, record);
-                } else if let Some((group, is_tombstone)) = record.share_group() {
-                    let group = group.to_owned();
-                    self.replay_share(&group, is_tombstone, record);
-                }
-            }
+            record => self.replay_assigned(record),
         }
     }
 
@@ -480,7 +564,11 @@ impl Shard for GroupShard {
     }
 
     fn poll_effect(&mut self) -> Option<GroupEffect> {
-        self.shard.effects.pop_front()
+        let effect = self.shard.effects.pop_front();
+        if effect.is_none() {
+            self.settle_memory();
+        }
+        effect
     }
 }
 

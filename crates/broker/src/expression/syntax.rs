@@ -8,6 +8,8 @@
 use std::fmt::Write;
 use std::str::Chars;
 
+use super::ExpressionError;
+
 /// Maximum repetition count in `{n,m}`.
 const MAX_REPEAT: u32 = 1000;
 /// Valid names in `[[:...:]]`.
@@ -15,19 +17,34 @@ const POSIX_CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
     "space", "upper", "word", "xdigit",
 ];
+/// Maximum number of characters in all classes, where they have to be looked at one by one: a tenth of a second.
+const MAX_CLASS_WORK: u64 = 20_000_000;
+/// What a class such as `\pL` counts as; ten times as much if case is ignored.
+const UNICODE_CLASS_WORK: u64 = 20_000;
+/// The end of a class that keeps only its characters in ASCII.
+const ONLY_ASCII: &str = r"&&[\x00-\x7f]]";
 
-/// The expression in the syntax of the `regex` crate; `None` if it is invalid.
-pub(super) fn rewrite(expression: &str) -> Option<String> {
+/// The expression in the syntax of the `regex` crate. If it `is_ascii`, it is only right for names in ASCII.
+pub(super) fn rewrite(expression: &str, is_ascii: bool) -> Result<String, ExpressionError> {
     let mut parser = Parser {
         rest: expression.chars(),
         out: String::with_capacity(expression.len() * 2),
         depth: 0,
         before: Before::Nothing,
+        is_ascii,
+        may_ignore_case: false,
+        class_work: 0,
     };
     while let Some(next) = parser.rest.next() {
-        parser.item(next)?;
+        parser.item(next).ok_or(ExpressionError::Invalid)?;
     }
-    (parser.depth == 0).then_some(parser.out)
+    match parser.depth {
+        1.. => Err(ExpressionError::Invalid),
+        0 if parser.class_work > MAX_CLASS_WORK => Err(ExpressionError::TooLarge(
+            "its classes have too many characters",
+        )),
+        0 => Ok(parser.out),
+    }
 }
 
 /// What precedes the current position, which decides whether a repetition may follow.
@@ -44,6 +61,11 @@ struct Parser<'a> {
     /// Number of open parentheses.
     depth: usize,
     before: Before,
+    is_ascii: bool,
+    /// Whether there was a flag `i`.
+    may_ignore_case: bool,
+    /// See [`MAX_CLASS_WORK`].
+    class_work: u64,
 }
 
 impl<'a> Parser<'a> {
@@ -99,12 +121,27 @@ impl<'a> Parser<'a> {
                 self.before = Before::Nothing;
                 return Some(());
             }
-            '[' => self.class()?,
+            '[' => self.narrowed(Self::class)?,
+            '\\' if self.peek().is_some_and(|next| "DSWpP".contains(next)) => {
+                self.narrowed(Self::escape)?
+            }
             '\\' => self.escape()?,
+            '.' if self.is_ascii => self.out.push_str("(?-u:.)"),
             '.' | '^' | '$' => self.out.push(next),
             other => self.literal(other),
         }
         self.before = Before::Item;
+        Some(())
+    }
+
+    /// Write a class with `write`; for names in ASCII, without its other characters.
+    fn narrowed(&mut self, write: fn(&mut Self) -> Option<()>) -> Option<()> {
+        if !self.is_ascii {
+            return write(self);
+        }
+        self.out.push('[');
+        write(self)?;
+        self.out.push_str(ONLY_ASCII);
         Some(())
     }
 
@@ -150,7 +187,10 @@ impl<'a> Parser<'a> {
         let mut flags = String::from("(?");
         loop {
             match self.rest.next()? {
-                flag @ ('i' | 'm' | 's' | 'U') => flags.push(flag),
+                flag @ ('i' | 'm' | 's' | 'U') => {
+                    self.may_ignore_case |= flag == 'i';
+                    flags.push(flag);
+                }
                 '-' if !flags.contains('-') => flags.push('-'),
                 _ if flags.ends_with('-') => return None,
                 ':' => {
@@ -209,6 +249,9 @@ impl<'a> Parser<'a> {
             if high < low {
                 return None;
             }
+            if self.may_ignore_case {
+                self.class_work += u64::from(high) - u64::from(low);
+            }
         }
         self.out.push(']');
         Some(())
@@ -255,6 +298,7 @@ impl<'a> Parser<'a> {
 
     /// `\pL`, `\p{Greek}`, `\p{^Greek}` and their negations with `\P`.
     fn unicode_class(&mut self) -> Option<()> {
+        self.class_work += UNICODE_CLASS_WORK * if self.may_ignore_case { 10 } else { 1 };
         let mut is_negated = self.rest.next()? == 'P';
         let name = match self.rest.next()? {
             '{' => self.until('}')?.to_owned(),

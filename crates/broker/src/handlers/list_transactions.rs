@@ -11,15 +11,22 @@ use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::list_transactions_response::TransactionState as Listed;
 use ottla_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, ProducerId};
-use regex::Regex;
+use tokio::sync::Semaphore;
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::transaction::message::Description;
 use crate::coordinator::transaction::state::TransactionState;
-use crate::expression::compile;
+use crate::expression::{self, ExpressionError};
+use crate::memory_limit::shortened;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
+use crate::telemetry::log::Repeats;
+
+/// Patterns are matched one at a time, because each can keep a thread for seconds.
+static MATCHING: Semaphore = Semaphore::const_new(1);
+/// The log lines about patterns that are too large: one every ten seconds.
+static WARNINGS: Repeats = Repeats::new(10_000);
 
 /// The ListTransactions API.
 #[derive(Debug)]
@@ -41,18 +48,24 @@ impl Handler for ListTransactions {
         let refuse = |error: ResponseError| {
             ListTransactionsResponse::default().with_error_code(error.code())
         };
-        let pattern = match pattern(&request) {
-            Ok(pattern) => pattern,
-            Err(error) => return refuse(error),
-        };
         let listed = match broker.transactions().list().await {
             Ok(listed) => listed,
             Err(error) => return refuse(error),
         };
+        let matched = match request.transactional_id_pattern.as_deref() {
+            None | Some("") => None,
+            Some(pattern) => {
+                let ids: Vec<&str> = listed.iter().map(|(id, _)| &**id).collect();
+                match matching(broker, pattern, &ids).await {
+                    Ok(matched) => Some(matched),
+                    Err(error) => return refuse(error),
+                }
+            }
+        };
         let now = broker.now();
         let filters = Filters::of(&request);
         let wanted = |id: &str, found: &Description| {
-            pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+            matched.as_ref().is_none_or(|matched| matched.contains(id))
                 && filters.matches(found, now)
                 && broker.authorize_quietly(
                     context,
@@ -75,12 +88,29 @@ impl Handler for ListTransactions {
     }
 }
 
-fn pattern(request: &ListTransactionsRequest) -> Result<Option<Regex>, ResponseError> {
-    let pattern = request.transactional_id_pattern.as_deref();
-    pattern
-        .filter(|pattern| !pattern.is_empty())
-        .map(|pattern| compile(pattern).ok_or(ResponseError::InvalidRegularExpression))
-        .transpose()
+/// The ids that a pattern matches. The response has no message, so the log says why one is refused.
+async fn matching<'a>(
+    broker: &Broker,
+    pattern: &str,
+    ids: &[&'a str],
+) -> Result<HashSet<&'a str>, ResponseError> {
+    let _turn = MATCHING.acquire().await;
+    match expression::matching(pattern, ids) {
+        Ok(found) => Ok(found.into_iter().copied().collect()),
+        Err(error) => {
+            if error != ExpressionError::Invalid
+                && let Some(held_back) = WARNINGS.pass(broker.now())
+            {
+                let pattern = shortened(pattern);
+                tracing::warn!(
+                    pattern,
+                    held_back,
+                    "the pattern of ListTransactions {error}"
+                );
+            }
+            Err(ResponseError::InvalidRegularExpression)
+        }
+    }
 }
 
 /// The filters of a request. An empty one matches everything. Their number is limited only by the request size.

@@ -16,6 +16,7 @@ use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::FetchTopic;
 
 use crate::lock::lock;
+use crate::memory_limit::{Claimant, Reservation};
 use crate::metadata::image::acls::AclsVersion;
 use crate::metadata::topic_name::MAX_NAME_LEN;
 use crate::partition::Partition;
@@ -25,7 +26,6 @@ pub mod cache;
 mod cached_partitions;
 mod slab;
 
-use cache::MAX_PARTITIONS;
 pub use cached_partitions::{
     Answer, CachedPartitions, KnownOffsets, Marked, MarkedPartitions, MarkedTopic,
 };
@@ -49,6 +49,8 @@ pub struct FetchSession {
     created: Duration,
     last_used_ms: AtomicU64,
     size: AtomicUsize,
+    /// Its memory, bytes.
+    bytes: AtomicUsize,
     /// Number of partitions in all sessions.
     total: Arc<AtomicUsize>,
     state: Mutex<State>,
@@ -59,6 +61,7 @@ struct State {
     /// The epoch of the next request.
     epoch: i32,
     partitions: CachedPartitions,
+    memory: Reservation,
     allowed: Option<Allowed>,
 }
 
@@ -92,6 +95,7 @@ impl FetchSession {
         id: i32,
         is_privileged: bool,
         partitions: CachedPartitions,
+        memory: Reservation,
         now: Duration,
         total: &Arc<AtomicUsize>,
     ) -> Self {
@@ -103,10 +107,12 @@ impl FetchSession {
             created: now,
             last_used_ms: AtomicU64::new(millis(now)),
             size: AtomicUsize::new(size),
+            bytes: AtomicUsize::new(memory.bytes()),
             total: Arc::clone(total),
             state: Mutex::new(State {
                 epoch: next_epoch(INITIAL_EPOCH),
                 partitions,
+                memory,
                 allowed: None,
             }),
         }
@@ -128,7 +134,7 @@ impl FetchSession {
     /// # Errors
     /// INVALID_FETCH_SESSION_EPOCH if requests were lost or repeated; FETCH_SESSION_TOPIC_ID_ERROR if the session
     /// identifies topics by name and the request by id, or the other way round; FETCH_SESSION_ID_NOT_FOUND if the session
-    /// must end, because all sessions together have too many partitions or a topic name is too long.
+    /// must end, because all sessions together take too much memory or a topic name is too long.
     pub fn next(
         &self,
         version: i16,
@@ -157,22 +163,24 @@ impl FetchSession {
             });
         }
         self.last_used_ms.store(millis(now), Ordering::Relaxed);
-        self.resize(state.partitions.len())?;
+        self.resize(&mut state)?;
         Ok(state.epoch)
     }
 
-    fn resize(&self, size: usize) -> Result<(), ResponseError> {
-        let before = self.size();
-        if size == before {
-            return Ok(());
+    fn resize(&self, state: &mut State) -> Result<(), ResponseError> {
+        let (before, size) = (self.size(), state.partitions.len());
+        if size != before {
+            self.size.store(size, Ordering::Relaxed);
+            self.total.fetch_add(size, Ordering::Relaxed);
+            self.total.fetch_sub(before, Ordering::Relaxed);
         }
-        self.size.store(size, Ordering::Relaxed);
-        let total = self.total.fetch_add(size, Ordering::Relaxed) + size - before;
-        self.total.fetch_sub(before, Ordering::Relaxed);
-        match size > before && total > MAX_PARTITIONS {
-            true => Err(ResponseError::FetchSessionIdNotFound),
-            false => Ok(()),
-        }
+        let bytes = state.partitions.bytes();
+        let more = bytes.saturating_sub(state.memory.bytes());
+        let grown = (state.memory).grow(more, Claimant::Existing, cache::owner(self.is_privileged));
+        grown.map_err(|_| ResponseError::FetchSessionIdNotFound)?;
+        state.memory.set(bytes);
+        self.bytes.store(bytes, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The partitions to read now, for the request before `epoch`; none if there was another one in the meantime. `name_of`

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use tokio::sync::OnceCell;
 
 use super::dead_letter_queue::DeadLetterQueue;
@@ -30,7 +30,7 @@ use crate::clock::Clock;
 use crate::config::offset_reset::OffsetReset;
 use crate::config::{BrokerConfig, dynamic_group};
 use crate::coordinator::share::coordinator::ShareCoordinator;
-use crate::coordinator::share::message::{SharePartitionKey, StateError, StateUpdate};
+use crate::coordinator::share::message::{self, SharePartitionKey, StateError, StateUpdate};
 use crate::error_code;
 use crate::lock::lock;
 use crate::metadata::service::MetadataService;
@@ -93,7 +93,10 @@ impl SharePartitionManager {
             dependencies,
             // Only a group's own configs name a topic for dead letters.
             defaults: ShareGroupSettings::new(&defaults, false),
-            sessions: ShareSessions::new(usize::try_from(max).unwrap_or(0)),
+            sessions: ShareSessions::with_memory(
+                usize::try_from(max).unwrap_or(0),
+                config.share.ottla_share_sessions_memory_bytes,
+            ),
             partitions: Mutex::default(),
             connections: AtomicU64::new(0),
             acknowledged: AcknowledgementCounters::default(),
@@ -208,6 +211,11 @@ impl SharePartitionManager {
             batches: batches.collect(),
         };
         let log_end = partition.reader().log_end_offset().0;
+        let is_beyond = |batch: &StateBatch| batch.last_offset >= log_end;
+        if stored.start_offset > log_end || state.batches.iter().any(is_beyond) {
+            self.cut_stored_state(key, &stored, leader_epoch, log_end)
+                .await?;
+        }
         let mut state = SharePartition::new(&state, log_end);
         if is_new {
             state.write_start();
@@ -222,6 +230,44 @@ impl SharePartitionManager {
         let shared = Arc::new(shared);
         self.write_dead_letters(&shared);
         Ok(shared)
+    }
+
+    /// Make the stored state end with the log. It is ahead after a reset beyond the end, or when records were lost, and the
+    /// coordinator would ignore the states of the next records, because it never goes back.
+    async fn cut_stored_state(
+        &self,
+        key: &SharePartitionKey,
+        stored: &message::StoredState,
+        leader_epoch: LeaderEpoch,
+        log_end: i64,
+    ) -> Result<(), ResponseError> {
+        tracing::info!(partition = %key, start_offset = stored.start_offset, log_end,
+            "a share group is ahead of its partition, and continues with the next record");
+        let coordinator = &self.dependencies.coordinator;
+        let start_offset = stored.start_offset.min(log_end);
+        let begun = coordinator.initialize(key.clone(), stored.state_epoch, start_offset);
+        begun.await.map_err(|error| unavailable(key, error))?;
+        // This fences older leaders again. If the broker stops here, records that were done with come once more.
+        let read = coordinator.read(key.clone(), leader_epoch.0).await;
+        read.map_err(|error| unavailable(key, error))?;
+        let mut batches = stored.batches.clone();
+        batches.retain(|batch| batch.first_offset < log_end);
+        if batches.is_empty() {
+            return Ok(());
+        }
+        for batch in &mut batches {
+            batch.last_offset = batch.last_offset.min(log_end - 1);
+        }
+        let update = StateUpdate {
+            state_epoch: stored.state_epoch,
+            leader_epoch: leader_epoch.0,
+            start_offset,
+            // The next change counts them.
+            delivery_complete_count: 0,
+            batches,
+        };
+        let written = coordinator.write(key.clone(), update).await;
+        written.map_err(|error| unavailable(key, error))
     }
 
     async fn first_offset(

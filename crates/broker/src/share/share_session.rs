@@ -12,11 +12,17 @@ use ottla_protocol::ids::TopicId;
 
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::lock::lock;
+use crate::memory_limit::{Claimant, MemoryLimit, Reservation};
 
 /// The epoch that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch that closes a session.
 pub const FINAL_EPOCH: i32 = -1;
+
+/// The memory of a session without its partitions and its group id, bytes.
+const SESSION_BYTES: usize = 512;
+/// One session may take this fraction of the memory of all, since each of its fetches looks at all its partitions.
+const MAX_SHARE: usize = 16;
 
 /// A partition: topic id and index.
 pub type SessionPartition = (TopicId, i32);
@@ -54,6 +60,7 @@ impl Member {
 pub struct ShareSessions {
     /// `group.share.max.share.sessions`.
     max: usize,
+    memory: Arc<MemoryLimit>,
     sessions: Mutex<Sessions>,
     evictions: AtomicU64,
 }
@@ -75,13 +82,20 @@ struct Session {
     partitions: Arc<Vec<SessionPartition>>,
     /// Number of requests that fetched records.
     fetches: usize,
+    memory: Reservation,
 }
 
 impl ShareSessions {
     /// No sessions, of which there may be `max`.
     pub fn new(max: usize) -> Self {
+        Self::with_memory(max, i64::MAX)
+    }
+
+    /// The same, with at most `bytes` of memory for all of them.
+    pub fn with_memory(max: usize, bytes: i64) -> Self {
         Self {
             max,
+            memory: MemoryLimit::new("share sessions", "ottla.share.sessions.memory.bytes", bytes),
             sessions: Mutex::default(),
             evictions: AtomicU64::new(0),
         }
@@ -90,7 +104,7 @@ impl ShareSessions {
     /// Open a session over a connection. It replaces another one of the same member.
     ///
     /// # Errors
-    /// SHARE_SESSION_LIMIT_REACHED if there are too many.
+    /// SHARE_SESSION_LIMIT_REACHED if there are too many, or there is no memory for its partitions.
     pub fn open(
         &self,
         member: &Member,
@@ -99,12 +113,18 @@ impl ShareSessions {
     ) -> Result<Arc<Vec<SessionPartition>>, ResponseError> {
         partitions.sort_unstable();
         partitions.dedup();
+        partitions.shrink_to_fit();
         let partitions = Arc::new(partitions);
         let mut sessions = lock(&self.sessions);
-        sessions.remove(member);
+        let claimant = match sessions.remove(member) {
+            Some(_) => Claimant::Existing,
+            None => Claimant::New,
+        };
         if sessions.by_member.len() >= self.max {
             return Err(ResponseError::ShareSessionLimitReached);
         }
+        let mut memory = self.memory.reservation();
+        reserve(&mut memory, member, partitions.len(), claimant)?;
         sessions.partitions += partitions.len();
         sessions.by_connection.insert((connection, member.clone()));
         let session = Session {
@@ -112,6 +132,7 @@ impl ShareSessions {
             connection,
             partitions: Arc::clone(&partitions),
             fetches: 0,
+            memory,
         };
         sessions.by_member.insert(member.clone(), session);
         Ok(partitions)
@@ -120,7 +141,8 @@ impl ShareSessions {
     /// Continue a session, with some partitions more and others less. Returns its partitions.
     ///
     /// # Errors
-    /// SHARE_SESSION_NOT_FOUND, or INVALID_SHARE_SESSION_EPOCH if requests were lost or repeated.
+    /// SHARE_SESSION_NOT_FOUND, or INVALID_SHARE_SESSION_EPOCH if requests were lost or repeated;
+    /// SHARE_SESSION_LIMIT_REACHED if there is no memory for the partitions, which then stay as they are.
     pub fn next(
         &self,
         member: &Member,
@@ -138,12 +160,20 @@ impl ShareSessions {
         let before = session.partitions.len();
         let is_new = |partition| session.partitions.binary_search(partition).is_err();
         if added.iter().any(is_new) || !removed.is_empty() {
-            let partitions = Arc::make_mut(&mut session.partitions);
+            let mut partitions = session.partitions.to_vec();
             partitions.extend(added);
             partitions.sort_unstable();
             partitions.dedup();
             let removed: BTreeSet<_> = removed.iter().collect();
             partitions.retain(|partition| !removed.contains(partition));
+            partitions.shrink_to_fit();
+            reserve(
+                &mut session.memory,
+                member,
+                partitions.len(),
+                Claimant::Existing,
+            )?;
+            session.partitions = Arc::new(partitions);
         }
         let partitions = Arc::clone(&session.partitions);
         sessions.partitions = sessions.partitions - before + partitions.len();
@@ -218,6 +248,29 @@ impl Sessions {
     }
 }
 
+/// Make `memory` that of a session with this number of partitions.
+fn reserve(
+    memory: &mut Reservation,
+    member: &Member,
+    partitions: usize,
+    claimant: Claimant,
+) -> Result<(), ResponseError> {
+    // A quarter more for the size classes of the allocator.
+    let bytes =
+        SESSION_BYTES + (member.group.len() + partitions * size_of::<SessionPartition>()) * 5 / 4;
+    let reserved = match bytes > memory.limit().max() / MAX_SHARE {
+        true => Err(memory.limit().refuse(claimant, &member.group)),
+        false => memory.grow(
+            bytes.saturating_sub(memory.bytes()),
+            claimant,
+            &member.group,
+        ),
+    };
+    reserved.map_err(|_| ResponseError::ShareSessionLimitReached)?;
+    memory.set(bytes);
+    Ok(())
+}
+
 /// The epoch after this one (`ShareRequestMetadata.nextEpoch`).
 fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
@@ -257,6 +310,28 @@ mod tests {
         assert_eq!(*sessions.close(&a).unwrap(), [partition(0)]);
         assert_eq!(sessions.close(&a), None);
         assert_eq!(sessions.counts(), (0, 0, 0));
+    }
+
+    #[test]
+    fn the_memory_of_one_session_and_of_all_is_limited() {
+        let sessions = ShareSessions::with_memory(1_000, 160_000);
+        let partitions = |count| (0..count).map(partition).collect::<Vec<_>>();
+        let open = |id: usize, count| {
+            let opened = sessions.open(&member("g", &id.to_string()), 1, partitions(count));
+            opened.map(|_| ())
+        };
+        let full = Err(ResponseError::ShareSessionLimitReached);
+        assert_eq!(open(0, 500), full);
+        let opened = (0..100).take_while(|id| open(*id, 200).is_ok()).count();
+        assert_eq!(opened, 21);
+        assert_eq!(open(0, 200), Ok(()), "a member that reconnects");
+        let first = member("g", "0");
+        let next = |epoch, count| sessions.next(&first, epoch, &partitions(count), &[]);
+        assert_eq!(next(1, 300).unwrap().len(), 300);
+        assert_eq!(next(2, 500).map(|_| ()), full);
+        assert_eq!(next(3, 0).unwrap().len(), 300);
+        sessions.disconnected(1);
+        assert_eq!(sessions.memory.used(), 0);
     }
 
     #[test]

@@ -369,6 +369,54 @@ async fn a_reset_of_the_offsets_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn after_a_reset_beyond_the_end_released_records_come_again() {
+    let mut group = Group::new(&[]).await;
+    group.append(2);
+    let key = group.key.clone();
+    group.coordinator.initialize(key, 1, 1_000).await.unwrap();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, []);
+    group.append(3);
+    assert_eq!(group.acquire("a", 10).await, [(2, 4, 1)]);
+    group.acknowledge("a", 2, 3, AcknowledgeType::Release).await;
+    group.acknowledge("a", 4, 4, AcknowledgeType::Accept).await;
+    group.restart();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, [(2, 3, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_states_beyond_the_end_do_not_hide_those_of_the_next_records() {
+    use crate::coordinator::share::message::StateUpdate;
+    use crate::coordinator::share::records::StateBatch;
+    let mut group = Group::new(&[]).await;
+    group.append(4);
+    let accepted = StateBatch {
+        first_offset: 2,
+        last_offset: 9,
+        delivery_state: 2,
+        delivery_count: 1,
+    };
+    let update = StateUpdate {
+        state_epoch: 0,
+        leader_epoch: group.partition.leader_epoch().0,
+        start_offset: 0,
+        delivery_complete_count: 8,
+        batches: vec![accepted],
+    };
+    let key = group.key.clone();
+    group.coordinator.write(key, update).await.unwrap();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, [(0, 1, 1)]);
+    group.append(3);
+    assert_eq!(group.acquire("a", 10).await, [(4, 6, 1)]);
+    group.acknowledge("a", 4, 6, AcknowledgeType::Release).await;
+    group.restart();
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, [(0, 1, 1), (4, 6, 2)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_in_place_of_lost_ones_are_delivered() {
     let group = Group::new(&[]).await;
     assert_eq!(group.acquire("a", 10).await, []);

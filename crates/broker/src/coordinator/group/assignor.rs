@@ -48,6 +48,21 @@ impl Assignor {
             .find(|assignor| assignor.name() == name)
     }
 
+    /// The assignors in `group.consumer.assignors`, which has their names or those of Apache Kafka's classes; all if it is
+    /// empty.
+    pub(super) fn configured(names: &[String]) -> Vec<Self> {
+        let find = |name: &String| match name.rsplit('.').next() {
+            Some("UniformAssignor") => Some(Self::Uniform),
+            Some("RangeAssignor") => Some(Self::Range),
+            _ => Self::by_name(name),
+        };
+        let found: Vec<Self> = names.iter().filter_map(find).collect();
+        match found.is_empty() {
+            true => Self::ALL.into(),
+            false => found,
+        }
+    }
+
     /// The name that clients use in `server_assignor`.
     pub fn name(self) -> &'static str {
         match self {

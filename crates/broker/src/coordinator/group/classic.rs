@@ -4,6 +4,7 @@
 //! holds only the result of each rebalance, one record per generation. Joining members, parked requests and deadlines
 //! are not persisted; clients re-establish them after a restart.
 
+mod footprint;
 mod group;
 mod heartbeat;
 mod join;
@@ -12,6 +13,7 @@ mod member;
 mod rebalance;
 mod state;
 mod sync;
+mod topic_names;
 mod upgrade;
 
 pub(super) use group::ClassicGroup;

@@ -39,6 +39,10 @@ pub trait DynamicConfigs: fmt::Debug + Send + Sync {
     fn share(&self, group: &str) -> ShareTimings;
     /// The settings of a streams group.
     fn streams(&self, group: &str) -> StreamsSettings;
+    /// The maximum size of a batch of `__consumer_offsets`, bytes.
+    fn max_batch_bytes(&self) -> usize {
+        1_048_588
+    }
 }
 
 /// Settings of a streams group.

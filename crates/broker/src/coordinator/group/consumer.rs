@@ -8,6 +8,7 @@
 mod classic_member;
 mod current_assignment;
 mod draft;
+mod footprint;
 mod group;
 mod heartbeat;
 mod member;

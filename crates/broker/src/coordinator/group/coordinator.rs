@@ -13,16 +13,18 @@ use ottla_protocol::ids::{BrokerId, TopicId};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use super::assignor::Assignor;
 use super::config::{
     ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
 };
 use super::deleted_offsets;
+use super::memory::GroupLimits;
 use super::message::{GroupRequest, GroupResponse};
 use super::records::GroupRecord;
 use super::topics::Topics;
 use crate::clock::Clock;
 use crate::config::{
-    BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic_group,
+    BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
 };
 use crate::coordinator::group::{self, GroupShard, partition_for};
 use crate::coordinator::runtime::{Answer, CoordinatorRuntime, CurrentRuntime, ShardContext};
@@ -37,6 +39,7 @@ use crate::shutdown::Shutdown;
 /// The group coordinator of this broker.
 pub struct GroupCoordinator {
     config: Arc<GroupConfig>,
+    limits: GroupLimits,
     max_content: usize,
     /// `offsets.commit.timeout.ms`
     write_timeout: Duration,
@@ -79,6 +82,10 @@ impl GroupCoordinator {
     ) -> Self {
         Self {
             config: Arc::new(group_config(&config.groups, &config.share)),
+            limits: GroupLimits::new(
+                config.groups.ottla_group_members_memory_bytes,
+                config.groups.ottla_group_offsets_memory_bytes,
+            ),
             max_content,
             write_timeout: Duration::from_millis(
                 u64::try_from(config.groups.offsets_commit_timeout_ms).unwrap_or(0),
@@ -269,9 +276,13 @@ impl GroupCoordinator {
 
     fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<GroupShard> {
         let (config, view) = (self.config.clone(), self.view.clone());
+        let limits = self.limits.clone();
+        let assignors = Assignor::configured(&view.config.groups.group_consumer_assignors);
         let new_shard = move || {
             let new_id = Box::new(Uuid::new_v4);
             GroupShard::new(config.clone(), view.clone(), view.clone(), new_id)
+                .limited_by(&limits)
+                .with_assignors(assignors.clone())
         };
         let context = ShardContext {
             clock: Arc::clone(&self.clock),
@@ -368,6 +379,12 @@ impl fmt::Debug for ImageView {
 }
 
 impl DynamicConfigs for ImageView {
+    fn max_batch_bytes(&self) -> usize {
+        let configs = &self.image.load().configs;
+        let layers = configs.layers(&self.config, configs.topic(OFFSETS_TOPIC));
+        usize::try_from(dynamic::topic_config(&layers).max_message_bytes).unwrap_or(0)
+    }
+
     fn consumer(&self, group: &str) -> ConsumerTimings {
         let config = self.group(group);
         ConsumerTimings {

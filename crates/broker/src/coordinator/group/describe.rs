@@ -1,5 +1,6 @@
 //! Admin requests: DescribeGroups, ListGroups, DeleteGroups and OffsetDelete.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -146,8 +147,10 @@ impl GroupShard {
     /// Handle DeleteGroups, which deletes groups without members and their offsets.
     pub(super) fn delete_groups(&mut self, ids: &[Arc<str>], reply_to: ReplyTo) {
         let mut records = Vec::new();
+        let mut outcomes = HashMap::new();
         let results = ids.iter().map(|id| {
-            let outcome = self.delete_group(id, &mut records);
+            let delete = || self.delete_group(id, &mut records);
+            let outcome = *outcomes.entry(id).or_insert_with(delete);
             DeletableGroupResult {
                 group_id: id.to_string(),
                 error_code: outcome.err().map_or(0, |error| error.code()),
@@ -195,7 +198,7 @@ impl GroupShard {
             }
         };
         let mut records = Vec::new();
-        let with_offset = self.offsets.partitions(id);
+        let mut with_offset = self.offsets.partitions(id);
         let topics = request.topics.iter().map(|topic| {
             let name: Arc<str> = Arc::from(&**topic.name);
             let error = match group.is_subscribed(&name) {
@@ -204,7 +207,7 @@ impl GroupShard {
             };
             let partitions = topic.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
-                if error == 0 && with_offset.contains(&(name.clone(), index)) {
+                if error == 0 && with_offset.remove(&(name.clone(), index)) {
                     records.push(tombstone(id, &name, index));
                 }
                 OffsetDeleteResponsePartition::default()

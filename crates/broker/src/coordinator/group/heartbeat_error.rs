@@ -8,6 +8,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::messages::ConsumerGroupHeartbeatResponse;
 
 use super::shard_state::text;
+use crate::memory_limit::LimitReached;
 
 /// Why a heartbeat was rejected: the error code and the error message for the client.
 #[derive(Debug)]
@@ -19,11 +20,26 @@ impl HeartbeatError {
         Self(ResponseError::GroupIdNotFound, message)
     }
 
+    /// Pass the error on, unless it only says that memory is short and the member is not joining: then the group goes on
+    /// as it is, and a later heartbeat tries again.
+    pub(super) fn unless_it_can_wait(self, is_joining: bool) -> Result<(), Self> {
+        match self.0 == ResponseError::GroupMaxSizeReached && !is_joining {
+            true => Ok(()),
+            false => Err(self),
+        }
+    }
+
     /// The response to a member of a consumer group.
     pub(super) fn consumer_response(&self) -> ConsumerGroupHeartbeatResponse {
         ConsumerGroupHeartbeatResponse::default()
             .with_error_code(self.0.code())
             .with_error_message(Some(text(&self.1)))
+    }
+}
+
+impl From<LimitReached> for HeartbeatError {
+    fn from(reached: LimitReached) -> Self {
+        Self(ResponseError::GroupMaxSizeReached, reached.to_string())
     }
 }
 

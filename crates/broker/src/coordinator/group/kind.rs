@@ -6,6 +6,7 @@ use ottla_protocol::ids::Timestamp;
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol;
+use super::footprint::Footprint;
 use super::records::{GroupMetadataKey, GroupRecord};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
@@ -43,6 +44,35 @@ impl Group {
             Self::Consumer(group) => group.member_count(),
             Self::Streams(group) => group.member_count(),
             Self::Share(group) => group.member_count(),
+        }
+    }
+
+    /// Whether the group has this member, and assigns its partitions.
+    pub(super) fn has_member(&self, id: &str) -> bool {
+        match self {
+            Self::Classic(_) => false,
+            Self::Consumer(group) => group.has_member(id),
+            Self::Streams(group) => group.has_member(id),
+            Self::Share(group) => group.has_member(id),
+        }
+    }
+
+    pub(super) fn footprint(&self) -> Footprint {
+        match self {
+            Self::Classic(group) => group.footprint(),
+            Self::Consumer(group) => group.footprint(),
+            Self::Streams(group) => group.footprint(),
+            Self::Share(group) => group.footprint(),
+        }
+    }
+
+    /// Free memory that the group keeps for members and partitions that it no longer has.
+    pub(super) fn release_unused(&mut self) {
+        match self {
+            Self::Classic(group) => group.release_unused(),
+            Self::Consumer(group) => group.release_unused(),
+            Self::Streams(group) => group.release_unused(),
+            Self::Share(group) => group.release_unused(),
         }
     }
 

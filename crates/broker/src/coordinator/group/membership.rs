@@ -23,6 +23,7 @@ use super::kind::Group;
 use super::message::{AfterAppend, DeferredResponse, Downgrade, Origin, Upgrade};
 use super::records::GroupRecord;
 use super::timer::TimerKey;
+use crate::computation;
 use crate::coordinator::shard::ReplyTo;
 
 /// Maximum number of protocols in a JoinGroup, since each is compared with those of all other members. Clients send one
@@ -46,6 +47,7 @@ impl GroupShard {
             return;
         }
         if let Some((group, shard)) = self.classic(&request.group_id) {
+            shard.memory.touch(&request.group_id);
             group.join(shard, &origin, &request, reply_to);
             return;
         }
@@ -66,6 +68,12 @@ impl GroupShard {
             Some(group) => group.tombstones(&request.group_id),
             None => Vec::new(),
         };
+        let wanted = ClassicGroup::footprint_of_first_member(&origin, &request);
+        if self.shard.memory.admit(&request.group_id, wanted).is_err() {
+            let response = classic::join_error_response("", ResponseError::GroupMaxSizeReached);
+            self.shard.reply(reply_to, response);
+            return;
+        }
         let now = self.shard.now.wall;
         records.push(ClassicGroup::creation_record(&request.group_id, now));
         let then = AfterAppend::Join(Box::new((origin, request)), reply_to);
@@ -79,15 +87,18 @@ impl GroupShard {
         request: &ConsumerGroupHeartbeatRequest,
         reply_to: ReplyTo,
     ) {
-        if let Err(error) = consumer::check(origin.version, request) {
+        if let Err(error) = consumer::check(origin.version, request, &self.shard.assignors) {
             self.shard.reply(reply_to, error.consumer_response());
             return;
         }
         let id: &str = &request.group_id;
+        if request.member_epoch == 0 {
+            self.shard.memory.doubt(id, &request.member_id);
+        }
         let upgrades = request.member_epoch == 0
             && matches!(self.groups.get(id), Some(Group::Classic(group)) if !group.is_empty());
         let result = match upgrades {
-            true => self.decide_upgrade(origin, request),
+            true => computation::run_long(|| self.decide_upgrade(origin, request)),
             false => self.decide_heartbeat(origin, request),
         };
         let (records, response) = match result {
@@ -301,7 +312,7 @@ impl GroupShard {
     /// stored, the next heartbeat schedules this again.
     pub(super) fn resolve_expressions(&mut self, id: &str) {
         if let Some(Group::Consumer(group)) = self.groups.get(id) {
-            let records = group.resolve_regexes(&self.shard);
+            let records = group.resolve_regexes(&mut self.shard);
             self.shard.append(records, AfterAppend::Nothing);
         }
     }
@@ -380,6 +391,7 @@ impl GroupShard {
         }
         let (records, members) = match self.groups.get_mut(&**request.group_id) {
             Some(Group::Classic(group)) => {
+                self.shard.memory.touch(&request.group_id);
                 (Vec::new(), group.leave(&mut self.shard, &request.members))
             }
             Some(Group::Consumer(group)) => group.classic_leave(&self.shard, &request.members),

@@ -11,6 +11,7 @@ use super::offsets::{CommittedOffset, tombstone};
 use super::records::GroupRecord;
 use super::timer::TimerKey;
 use super::{Group, GroupShard};
+use crate::coordinator::record::CoordinatorRecord as _;
 use crate::coordinator::shard::ReplyTo;
 use ottla_protocol::ids::Timestamp;
 
@@ -109,8 +110,9 @@ fn size_of(record: &GroupRecord) -> usize {
             let metadata = value.as_ref().map_or(0, |value| value.metadata.len() + 32);
             key.group.len() + key.topic.len() + metadata
         }
-        GroupRecord::GroupMetadata(key, _) => key.group.len(),
-        _ => 0,
+        other => other.encode().map_or(0, |encoded| {
+            encoded.key.len() + encoded.value.map_or(0, |value| value.len())
+        }),
     };
     names + 32
 }

@@ -26,6 +26,37 @@ use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::shard_state::text;
 use crate::response_budget::ResponseBudget;
 
+/// The memory of a group in a map of offsets, with the first node of its topics, bytes.
+const GROUP_BYTES: usize = 896;
+/// The memory of a topic in the offsets of a group, with the first node of its partitions, bytes.
+const TOPIC_BYTES: usize = 1152;
+/// The memory of an offset with metadata of up to [`USUAL_METADATA`], bytes.
+const OFFSET_BYTES: usize = 256;
+/// Metadata counts at least this much, so that usual metadata can change when memory is short, bytes.
+const USUAL_METADATA: usize = 32;
+
+/// An offset that a client wants to commit, as far as its size depends on it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NewOffset<'a> {
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) metadata: &'a str,
+}
+
+impl<'a> NewOffset<'a> {
+    /// The offset that a record commits.
+    pub(super) fn of(record: &'a GroupRecord) -> Option<Self> {
+        let GroupRecord::OffsetCommit(key, Some(value)) = record else {
+            return None;
+        };
+        Some(Self {
+            topic: &key.topic,
+            partition: key.partition,
+            metadata: &value.metadata,
+        })
+    }
+}
+
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
@@ -54,9 +85,49 @@ pub struct Offsets {
     by_group: HashMap<Arc<str>, TopicOffsets>,
     /// Offsets of open transactions, by producer and group.
     pending: BTreeMap<i64, HashMap<Arc<str>, TopicOffsets>>,
+    /// The memory of all of them.
+    bytes: usize,
 }
 
 impl Offsets {
+    /// The memory of all committed and pending offsets, bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// At most how many more bytes the group's offsets take after a commit.
+    pub(super) fn growth<'a>(
+        &self,
+        group: &str,
+        offsets: impl IntoIterator<Item = NewOffset<'a>>,
+    ) -> usize {
+        growth(group, self.by_group.get(group), offsets)
+    }
+
+    /// As [`Self::growth`], while the producer's transaction is open.
+    pub(super) fn pending_growth<'a>(
+        &self,
+        producer: ProducerId,
+        group: &str,
+        offsets: impl IntoIterator<Item = NewOffset<'a>>,
+    ) -> usize {
+        let pending = self.pending.get(&producer.0);
+        growth(group, pending.and_then(|groups| groups.get(group)), offsets)
+    }
+
+    /// The producers whose open transactions have committed an offset for the partition.
+    pub(super) fn pending_of(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: i32,
+    ) -> impl Iterator<Item = ProducerId> {
+        self.pending.iter().filter_map(move |(producer, groups)| {
+            let partitions = groups.get(group)?.get(topic)?;
+            (partitions.contains_key(&partition)).then_some(ProducerId(*producer))
+        })
+    }
+
     /// The committed offsets of a group.
     pub fn of(&self, group: &str) -> Option<&TopicOffsets> {
         self.by_group.get(group)
@@ -80,10 +151,7 @@ impl Offsets {
 
     /// Whether an open transaction has committed an offset for the partition.
     pub fn is_pending(&self, group: &str, topic: &str, partition: i32) -> bool {
-        self.pending.values().any(|groups| {
-            let topics = groups.get(group).and_then(|topics| topics.get(topic));
-            topics.is_some_and(|partitions| partitions.contains_key(&partition))
-        })
+        self.pending_of(group, topic, partition).next().is_some()
     }
 
     /// Whether an open transaction has committed an offset for the group.
@@ -138,14 +206,15 @@ impl Offsets {
             ProducerId::NONE => &mut self.by_group,
             ProducerId(id) => self.pending.entry(id).or_default(),
         };
-        put(groups, key, committed);
+        let at = (&*key.group, &*key.topic, key.partition);
+        put(groups, at, committed, &mut self.bytes);
     }
 
     /// Apply a tombstone from the log, which also deletes pending offsets of open transactions.
     pub fn replay_tombstone(&mut self, key: &OffsetCommitKey) {
-        remove(&mut self.by_group, key);
+        self.bytes -= remove(&mut self.by_group, key);
         for groups in self.pending.values_mut() {
-            remove(groups, key);
+            self.bytes -= remove(groups, key);
         }
         self.pending.retain(|_, groups| !groups.is_empty());
     }
@@ -155,17 +224,17 @@ impl Offsets {
         let Some(groups) = self.pending.remove(&producer_id.0) else {
             return;
         };
-        if !committed {
-            return;
-        }
         for (group, topics) in groups {
-            let group = self.by_group.entry(group).or_default();
+            self.bytes -= group_bytes(&group);
             for (topic, partitions) in topics {
-                let topic = group.entry(topic).or_default();
+                self.bytes -= topic_bytes(&topic);
                 for (partition, offset) in partitions {
-                    let current = topic.get(&partition);
-                    if current.is_none_or(|current| current.position < offset.position) {
-                        topic.insert(partition, offset);
+                    self.bytes -= offset_bytes(&group, &topic, &offset.metadata);
+                    let current = self.get(&group, &topic, partition);
+                    if committed && current.is_none_or(|current| current.position < offset.position)
+                    {
+                        let at = (&*group, &*topic, partition);
+                        put(&mut self.by_group, at, offset, &mut self.bytes);
                     }
                 }
             }
@@ -237,42 +306,90 @@ fn no_offset(partition: i32) -> OffsetFetchResponsePartitions {
         .with_metadata(Some(text("")))
 }
 
+fn group_bytes(group: &str) -> usize {
+    GROUP_BYTES + 2 * group.len()
+}
+
+fn topic_bytes(topic: &str) -> usize {
+    TOPIC_BYTES + 2 * topic.len()
+}
+
+/// The names count for each offset, because its tombstone and its metrics have copies of them.
+fn offset_bytes(group: &str, topic: &str, metadata: &str) -> usize {
+    let metadata = metadata.len().saturating_sub(USUAL_METADATA);
+    OFFSET_BYTES + group.len() + topic.len() + metadata + metadata / 4
+}
+
+fn growth<'a>(
+    group: &str,
+    topics: Option<&TopicOffsets>,
+    offsets: impl IntoIterator<Item = NewOffset<'a>>,
+) -> usize {
+    let (mut more, mut last_topic) = (0, None);
+    for new in offsets {
+        let partitions = topics.and_then(|topics| topics.get(new.topic));
+        if partitions.is_none() && last_topic.replace(new.topic) != Some(new.topic) {
+            more += topic_bytes(new.topic);
+        }
+        let old = partitions.and_then(|partitions| partitions.get(&new.partition));
+        let old = old.map_or(0, |old| offset_bytes(group, new.topic, &old.metadata));
+        more += offset_bytes(group, new.topic, new.metadata).saturating_sub(old);
+    }
+    match topics.is_none() && more > 0 {
+        true => more + group_bytes(group),
+        false => more,
+    }
+}
+
+/// Store the offset of a group in a partition of a topic, and update `bytes`.
 fn put(
     groups: &mut HashMap<Arc<str>, TopicOffsets>,
-    key: &OffsetCommitKey,
+    (group, topic, partition): (&str, &str, i32),
     committed: CommittedOffset,
+    bytes: &mut usize,
 ) {
     // Look up the names before copying them: a group keeps committing the same partitions.
-    if !groups.contains_key(&*key.group) {
-        groups.insert(key.group.as_str().into(), TopicOffsets::new());
+    if !groups.contains_key(group) {
+        groups.insert(group.into(), TopicOffsets::new());
+        *bytes += group_bytes(group);
     }
-    let Some(topics) = groups.get_mut(&*key.group) else {
+    let Some(topics) = groups.get_mut(group) else {
         return;
     };
-    match topics.get_mut(&*key.topic) {
+    *bytes += offset_bytes(group, topic, &committed.metadata);
+    match topics.get_mut(topic) {
         Some(partitions) => {
-            partitions.insert(key.partition, committed);
+            if let Some(old) = partitions.insert(partition, committed) {
+                *bytes -= offset_bytes(group, topic, &old.metadata);
+            }
         }
         None => {
-            let partitions = BTreeMap::from([(key.partition, committed)]);
-            topics.insert(key.topic.as_str().into(), partitions);
+            topics.insert(topic.into(), BTreeMap::from([(partition, committed)]));
+            *bytes += topic_bytes(topic);
         }
     }
 }
 
-fn remove(groups: &mut HashMap<Arc<str>, TopicOffsets>, key: &OffsetCommitKey) {
+/// Remove an offset, and return the bytes that this frees.
+fn remove(groups: &mut HashMap<Arc<str>, TopicOffsets>, key: &OffsetCommitKey) -> usize {
     let Some(topics) = groups.get_mut(&*key.group) else {
-        return;
+        return 0;
     };
+    let mut freed = 0;
     if let Some(partitions) = topics.get_mut(&*key.topic) {
-        partitions.remove(&key.partition);
+        if let Some(old) = partitions.remove(&key.partition) {
+            freed += offset_bytes(&key.group, &key.topic, &old.metadata);
+        }
         if partitions.is_empty() {
             topics.remove(&*key.topic);
+            freed += topic_bytes(&key.topic);
         }
     }
     if topics.is_empty() {
         groups.remove(&*key.group);
+        freed += group_bytes(&key.group);
     }
+    freed
 }
 
 /// The partitions of an OffsetCommit.
@@ -337,7 +454,7 @@ pub(super) fn commit(
 }
 
 /// Java counts UTF-16 code units, and no string has more of them than UTF-8 bytes.
-fn is_too_long(metadata: &str, max: usize) -> bool {
+pub(super) fn is_too_long(metadata: &str, max: usize) -> bool {
     metadata.len() > max && metadata.encode_utf16().count() > max
 }
 

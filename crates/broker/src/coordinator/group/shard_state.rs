@@ -7,7 +7,9 @@ use std::sync::Arc;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::assignor::Assignor;
 use super::config::{DynamicConfigs, GroupConfig};
+use super::memory::GroupMemory;
 use super::message::{AfterAppend, GroupResponse};
 use super::records::GroupRecord;
 use super::sample::Counts;
@@ -32,6 +34,9 @@ pub(super) struct ShardState {
     pub(super) new_id: NewId,
     pub(super) topics: Arc<dyn Topics>,
     pub(super) counts: Counts,
+    pub(super) memory: GroupMemory,
+    /// `group.consumer.assignors`; the first is the default.
+    pub(super) assignors: Vec<Assignor>,
 }
 
 impl ShardState {

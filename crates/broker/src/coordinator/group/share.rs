@@ -8,6 +8,7 @@
 //! [`StateChange`]. As in Kafka, the partitions are recorded first, so that an initialization that a crash has
 //! interrupted is repeated.
 
+mod footprint;
 mod group;
 mod heartbeat;
 mod member;

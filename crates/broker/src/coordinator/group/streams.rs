@@ -12,6 +12,7 @@ mod current_assignment;
 mod describe;
 mod draft;
 mod endpoint;
+mod footprint;
 mod group;
 mod heartbeat;
 mod member;

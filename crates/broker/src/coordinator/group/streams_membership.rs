@@ -42,6 +42,9 @@ impl GroupShard {
     ) -> Result<(Vec<GroupRecord>, StreamsHeartbeat), HeartbeatError> {
         let id: &str = &request.group_id;
         let is_joining = request.member_epoch == 0;
+        if is_joining {
+            self.shard.memory.doubt(id, &request.member_id);
+        }
         let mut records = match self.groups.get_mut(id) {
             Some(Group::Streams(group)) => {
                 return group.heartbeat(&mut self.shard, origin, request);
@@ -85,7 +88,7 @@ impl GroupShard {
     /// Assign the tasks of a group for which the initial rebalance delay has passed.
     pub(super) fn assign_first_tasks(&mut self, id: &str) {
         if let Some(Group::Streams(group)) = self.groups.get(id) {
-            let records = group.first_assignment(&self.shard);
+            let records = group.first_assignment(&mut self.shard);
             self.shard.append(records, AfterAppend::Nothing);
         }
     }

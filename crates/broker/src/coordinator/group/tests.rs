@@ -9,6 +9,7 @@ mod consumer_simulation;
 mod delayed_requests;
 mod expiration;
 mod harness;
+mod limits;
 mod migration;
 mod migration_simulation;
 mod mixed_client;

@@ -32,3 +32,38 @@ pub enum TimerKey {
     /// The sync phase of a classic group's rebalance has timed out.
     Sync(Arc<str>),
 }
+
+/// Creates the key of a timer from the ids of a group and a member.
+type OfMember = fn(Arc<str>, Arc<str>) -> TimerKey;
+
+impl TimerKey {
+    /// The timers of members whose partitions the coordinator assigns.
+    pub(super) const OF_MEMBER: [OfMember; 7] = [
+        Self::ConsumerJoin,
+        Self::ConsumerRebalance,
+        Self::ConsumerSession,
+        Self::ConsumerSync,
+        Self::ShareSession,
+        Self::StreamsRebalance,
+        Self::StreamsSession,
+    ];
+
+    /// The group that the timer belongs to.
+    pub(super) fn group(&self) -> Option<&str> {
+        match self {
+            Self::ExpireOffsets => None,
+            Self::ConsumerExpressions(id)
+            | Self::ConsumerJoin(id, _)
+            | Self::ConsumerRebalance(id, _)
+            | Self::ConsumerSession(id, _)
+            | Self::ConsumerSync(id, _)
+            | Self::Heartbeat(id, _)
+            | Self::Join(id)
+            | Self::ShareSession(id, _)
+            | Self::StreamsJoin(id)
+            | Self::StreamsRebalance(id, _)
+            | Self::StreamsSession(id, _)
+            | Self::Sync(id) => Some(id),
+        }
+    }
+}

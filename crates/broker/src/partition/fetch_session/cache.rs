@@ -16,12 +16,13 @@ use uuid::Uuid;
 use super::{CachedPartitions, FetchSession, NO_SESSION};
 use crate::config::NetworkSettings;
 use crate::lock::unpoisoned;
+use crate::memory_limit::{Claimant, MemoryLimit};
 use crate::telemetry::{Collect, Name, Page};
 
 /// `KafkaBroker.MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_TIME: Duration = Duration::from_secs(120);
-/// Maximum number of partitions in all sessions. Each takes about 150 bytes.
-pub(super) const MAX_PARTITIONS: usize = 1_000_000;
+/// Maximum memory of all sessions, bytes. Those of consumers begin only within three quarters of it.
+const MAX_BYTES: i64 = 200 << 20;
 /// How long a refused session stands for others that are not worth more.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 
@@ -32,6 +33,7 @@ pub struct FetchSessionCache {
     sessions: RwLock<Sessions>,
     /// Number of partitions in all sessions.
     partitions: Arc<AtomicUsize>,
+    memory: Arc<MemoryLimit>,
     evictions: AtomicU64,
 }
 
@@ -53,6 +55,7 @@ impl FetchSessionCache {
             slots: usize::try_from(slots).unwrap_or(0),
             sessions: RwLock::default(),
             partitions: Arc::default(),
+            memory: MemoryLimit::new("fetch sessions", "their limit in bytes", MAX_BYTES),
             evictions: AtomicU64::new(0),
         }
     }
@@ -83,14 +86,25 @@ impl FetchSessionCache {
     pub fn begin(&self, partitions: CachedPartitions, is_privileged: bool, now: Duration) -> i32 {
         let value = (is_privileged, partitions.len(), NO_SESSION);
         let mut sessions = unpoisoned(self.sessions.write());
+        let bytes = partitions.bytes();
+        let claimant = match is_privileged {
+            true => Claimant::Existing,
+            false => Claimant::New,
+        };
         let mut evicted = None;
-        if sessions.by_id.len() >= self.slots || !self.has_room(partitions.len()) {
+        if sessions.by_id.len() >= self.slots || !self.memory.has_room(bytes, claimant) {
             evicted = sessions.evict(value, now);
             self.evictions
                 .fetch_add(u64::from(evicted.is_some()), Ordering::Relaxed);
-            let room = evicted.as_ref().map_or(0, |session| session.size());
-            if evicted.is_none() || !self.has_room(partitions.len().saturating_sub(room)) {
+            let room = evicted
+                .as_ref()
+                .map_or(0, |session| session.bytes.load(Ordering::Relaxed));
+            let fits = self.memory.has_room(bytes.saturating_sub(room), claimant);
+            if evicted.is_none() || !fits {
                 drop(sessions);
+                if !fits {
+                    self.memory.refuse(claimant, owner(is_privileged));
+                }
                 return NO_SESSION;
             }
         }
@@ -100,16 +114,22 @@ impl FetchSessionCache {
                 break id;
             }
         };
-        let session = FetchSession::new(id, is_privileged, partitions, now, &self.partitions);
+        let mut memory = self.memory.reservation();
+        memory.set(bytes);
+        let session =
+            FetchSession::new(id, is_privileged, partitions, memory, now, &self.partitions);
         sessions.by_id.insert(id, Arc::new(session));
         drop(sessions);
         drop(evicted);
         id
     }
+}
 
-    /// Whether there may be `more` partitions.
-    fn has_room(&self, more: usize) -> bool {
-        self.partitions.load(Ordering::Relaxed) + more <= MAX_PARTITIONS
+/// Whose session it is, for log lines.
+pub(super) fn owner(is_privileged: bool) -> &'static str {
+    match is_privileged {
+        true => "a follower",
+        false => "a consumer",
     }
 }
 
@@ -282,18 +302,48 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_partitions_is_limited() {
+    fn the_memory_of_all_sessions_is_limited() {
         let cache = cache_of(10);
-        let first = cache.begin(partitions(2), false, at(0));
-        cache
-            .partitions
-            .store(MAX_PARTITIONS - 1, Ordering::Relaxed);
-        assert_eq!(cache.begin(partitions(2), false, at(1)), NO_SESSION);
-        assert!(is_alive(&cache, cache.begin(partitions(1), false, at(1))));
+        let first = cache.begin(partitions(20), false, at(0));
+        let mut others = cache.memory.reservation();
+        others.set(cache.memory.max() / 4 * 3 - cache.memory.used() - partitions(1).bytes());
+        assert_eq!(cache.begin(partitions(20), false, at(1)), NO_SESSION);
+        assert!(is_alive(&cache, cache.begin(partitions(1), false, at(2))));
+        assert_eq!(cache.begin(partitions(1), false, at(2)), NO_SESSION);
         // A session that is not used any more makes room here, too.
-        let later = at(200);
-        assert!(is_alive(&cache, cache.begin(partitions(2), false, later)));
+        assert!(is_alive(
+            &cache,
+            cache.begin(partitions(20), false, at(200))
+        ));
         assert!(!is_alive(&cache, first));
-        assert_eq!(cache.partitions.load(Ordering::Relaxed), MAX_PARTITIONS);
+        assert_eq!(cache.partitions.load(Ordering::Relaxed), 21);
+        // The last quarter is for followers.
+        assert!(is_alive(&cache, cache.begin(partitions(99), true, at(200))));
+        assert_eq!(cache.evictions.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn names_and_forgotten_partitions_count() {
+        use ottla_protocol::kafka_protocol::protocol::StrBytes;
+        use ottla_protocol::messages::fetch_request::ForgottenTopic;
+        let name = |number: usize| StrBytes::from_string(format!("{number:240}"));
+        let topics: Vec<_> = (0..1_000)
+            .map(|number| {
+                FetchTopic::default()
+                    .with_topic(name(number).into())
+                    .with_partitions(vec![FetchPartition::default()])
+            })
+            .collect();
+        let mut session = CachedPartitions::new(false);
+        session.update(&topics, &[]);
+        let full = session.bytes();
+        assert!(full > 1_000 * 500, "{full}");
+        let forget = |topic: &FetchTopic| {
+            let forgotten = ForgottenTopic::default().with_topic(topic.topic.clone());
+            forgotten.with_partitions(vec![0])
+        };
+        session.update(&[], &topics.iter().map(forget).collect::<Vec<_>>());
+        assert!(session.is_empty());
+        assert!((1_000 * 150..full - 1_000 * 240).contains(&session.bytes()));
     }
 }

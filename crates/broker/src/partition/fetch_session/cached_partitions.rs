@@ -18,6 +18,11 @@ use super::slab::Slab;
 use crate::partition::Partition;
 use crate::partition::waiters::Wakeup;
 
+/// The memory of a session without partitions, bytes.
+const SESSION_BYTES: usize = 1024;
+/// What a partition takes in the lists of marked and of changed partitions, and in that of its waiters, bytes.
+const LISTED_BYTES: usize = 64;
+
 /// The partitions of a session. Dropping them ends their registrations.
 #[derive(Debug)]
 pub struct CachedPartitions {
@@ -33,6 +38,8 @@ pub struct CachedPartitions {
     next_place: u64,
     /// Sum of the partitions' limits.
     max_bytes: u64,
+    /// The memory of the topics' names.
+    name_bytes: usize,
     /// Watched partitions tell it their keys.
     wakeup: Arc<Wakeup>,
 }
@@ -149,6 +156,7 @@ impl CachedPartitions {
             marked: Vec::new(),
             next_place: 0,
             max_bytes: 0,
+            name_bytes: 0,
             wakeup: Arc::default(),
         }
     }
@@ -166,6 +174,17 @@ impl CachedPartitions {
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// The memory of the session, bytes. Tables keep their size when partitions are removed.
+    pub(super) fn bytes(&self) -> usize {
+        SESSION_BYTES
+            + self.topics.bytes()
+            + table_bytes(&self.topic_keys)
+            + self.name_bytes
+            + self.partitions.bytes()
+            + table_bytes(&self.partition_keys)
+            + (self.marked.capacity() * size_of::<u32>()).max(self.len() * LISTED_BYTES)
     }
 
     pub(super) fn wakeup(&self) -> &Arc<Wakeup> {
@@ -250,6 +269,7 @@ impl CachedPartitions {
                 && let Some(removed) = self.topics.remove(topic)
             {
                 self.topic_keys.remove(&removed.key);
+                self.name_bytes -= removed.key.bytes();
             }
         }
     }
@@ -269,6 +289,7 @@ impl CachedPartitions {
             }
             id => id,
         };
+        self.name_bytes += key.bytes();
         let topic = self.topics.insert(CachedTopic {
             key: key.clone(),
             name: None,
@@ -393,6 +414,21 @@ impl Drop for CachedPartitions {
             cached.unwatch(key, &self.wakeup);
         }
     }
+}
+
+impl TopicKey {
+    /// The memory of the name, with its reference count, bytes. A name that was found by an id is shared with its topic.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Id(_) => 0,
+            Self::Name(name) => 48 + name.len() + name.len() / 4,
+        }
+    }
+}
+
+/// The memory of a hash table, which has eight slots for every seven entries and a byte more for each.
+fn table_bytes<K, V>(table: &HashMap<K, V>) -> usize {
+    (table.capacity() * 8 / 7).next_power_of_two() * (size_of::<(K, V)>() + 1)
 }
 
 impl CachedTopic {

@@ -21,6 +21,11 @@ impl<T> Slab<T> {
         self.values.len() - self.vacant.len()
     }
 
+    /// The memory that it has allocated, bytes. It does not shrink.
+    pub(super) fn bytes(&self) -> usize {
+        self.values.capacity() * size_of::<Option<T>>() + self.vacant.capacity() * size_of::<u32>()
+    }
+
     /// Add a value and return its key.
     pub(super) fn insert(&mut self, value: T) -> u32 {
         match self.vacant.pop() {

@@ -3,6 +3,7 @@ use ottla_storage::Fs;
 use ottla_storage::fs::crash::CrashFs;
 
 use super::*;
+use crate::memory_limit::MemoryLimit;
 use crate::partition::tests::partition;
 
 const IDS: i16 = TOPIC_IDS_FROM;
@@ -13,7 +14,9 @@ fn session(partitions: i32) -> FetchSession {
         let wanted = FetchPartition::default().with_partition(index);
         cached.put(&FetchTopic::default(), None, &wanted, None);
     }
-    FetchSession::new(1, false, cached, Duration::ZERO, &Arc::default())
+    let mut memory = MemoryLimit::new("sessions", "limit", 10_000).reservation();
+    memory.set(cached.bytes());
+    FetchSession::new(1, false, cached, memory, Duration::ZERO, &Arc::default())
 }
 
 fn request(epoch: i32) -> FetchRequest {
@@ -102,9 +105,8 @@ fn a_partition_that_replaces_another_is_watched_itself() {
 #[test]
 fn a_session_that_grows_beyond_the_limit_ends() {
     let session = session(1);
-    session.total.store(MAX_PARTITIONS, Ordering::Relaxed);
-    let more =
-        FetchTopic::default().with_partitions(vec![FetchPartition::default().with_partition(1)]);
+    let more = (1..100).map(|index| FetchPartition::default().with_partition(index));
+    let more = FetchTopic::default().with_partitions(more.collect());
     let grown = next(&session, &request(1).with_topics(vec![more]));
     assert_eq!(grown, Err(ResponseError::FetchSessionIdNotFound));
 }

@@ -89,7 +89,7 @@ pub fn validate(name: &str, configs: &BTreeMap<String, String>) -> Result<(), In
     for pattern in &config.matching {
         let valid = split(pattern).is_some_and(|(attribute, expression)| {
             ClientAttributes::default().get(attribute).is_ok()
-                && expression::compile(expression).is_some()
+                && expression::check(expression).is_ok()
         });
         if !valid {
             let message = format!("Illegal client matching pattern: {pattern}");
@@ -116,10 +116,9 @@ fn matches(config: &ClientMetricsConfig, client: &ClientAttributes) -> bool {
             return false;
         };
         let value = client.get(attribute).ok().flatten();
-        let expression = expression::compile(expression);
-        value
-            .zip(expression)
-            .is_some_and(|(value, expression)| expression.is_match(&value))
+        value.is_some_and(|value| {
+            expression::matching(expression, &[value]).is_ok_and(|found| !found.is_empty())
+        })
     })
 }
 

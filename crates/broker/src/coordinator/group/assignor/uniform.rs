@@ -4,7 +4,8 @@
 //! the subscriber with the fewest partitions; then partitions move from members with more to subscribers with at least
 //! two fewer, until no such pair is left.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
@@ -29,13 +30,18 @@ pub(super) fn assign(
     let mut owners: BTreeMap<Partition, usize> = BTreeMap::new();
     keep_previous(members, sizes, &ids, &mut owned, &mut owners);
     for (topic, size) in sizes {
+        let by_count = subscribers[topic].iter();
+        let mut by_count: BinaryHeap<_> = by_count
+            .map(|at| Reverse((owned[*at].len(), *at)))
+            .collect();
         for index in 0..*size {
             if owners.contains_key(&(*topic, index)) {
                 continue;
             }
-            let least = subscribers[topic].iter().min_by_key(|at| owned[**at].len());
-            if let Some(at) = least {
+            if let Some(mut least) = by_count.peek_mut() {
+                let Reverse((count, at)) = &mut *least;
                 owned[*at].push((*topic, index));
+                *count += 1;
             }
         }
     }
@@ -81,12 +87,19 @@ fn balance(subscribers: &BTreeMap<TopicId, Vec<usize>>, owned: &mut [Vec<Partiti
     let mut moved = true;
     while moved {
         moved = false;
+        // No move makes this smaller.
+        let fewest = owned.iter().map(Vec::len).min().unwrap_or(0);
         for from in 0..owned.len() {
             let mut slot = owned[from].len();
+            // A topic whose subscribers all have enough. That does not change while this member gives others away.
+            let mut settled = None;
             // From the end, so that the most recently added partitions move first.
-            while slot > 0 {
+            while slot > 0 && owned[from].len() > fewest + 1 {
                 slot -= 1;
                 let topic = owned[from][slot].0;
+                if settled == Some(topic) {
+                    continue;
+                }
                 let least = subscribers[&topic]
                     .iter()
                     .min_by_key(|at| owned[**at].len());
@@ -94,6 +107,8 @@ fn balance(subscribers: &BTreeMap<TopicId, Vec<usize>>, owned: &mut [Vec<Partiti
                     let partition = owned[from].remove(slot);
                     owned[to].push(partition);
                     moved = true;
+                } else {
+                    settled = Some(topic);
                 }
             }
         }

@@ -10,6 +10,7 @@ use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 
 use super::member::{Member, Protocol};
 use super::state::State;
+use super::topic_names::TopicNames;
 use crate::coordinator::group::consumer_protocol;
 use crate::coordinator::group::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord};
 use crate::coordinator::group::shard_state::{ShardState, text};
@@ -37,7 +38,7 @@ pub(in crate::coordinator::group) struct ClassicGroup {
     /// Members that have not sent SyncGroup in this generation.
     pub(super) pending_syncs: BTreeSet<Arc<str>>,
     /// The topics that the members subscribe to; `None` if unknown.
-    pub(super) subscribed_topics: Option<BTreeSet<String>>,
+    pub(super) subscribed_topics: Option<TopicNames>,
 }
 
 impl ClassicGroup {
@@ -310,12 +311,12 @@ impl ClassicGroup {
     }
 
     /// The topics that any member subscribes to; `None` if a subscription is unknown.
-    pub(super) fn compute_subscribed_topics(&self) -> Option<BTreeSet<String>> {
+    pub(super) fn compute_subscribed_topics(&self) -> Option<TopicNames> {
         if !self.is_consumer_group() {
             return None;
         }
         if self.members.is_empty() {
-            return Some(BTreeSet::new());
+            return Some(TopicNames::default());
         }
         let protocol = self.protocol.as_deref()?;
         let mut topics = BTreeSet::new();
@@ -324,7 +325,7 @@ impl ClassicGroup {
                 &member.metadata(protocol),
             )?);
         }
-        Some(topics)
+        TopicNames::new(&topics)
     }
 
     /// The member list for the leader's JoinGroup response.

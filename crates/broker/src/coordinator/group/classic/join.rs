@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroupResponse};
+use uuid::fmt::Hyphenated;
 
+use super::footprint;
 use super::group::ClassicGroup;
 use super::member::{Member, Protocol};
 use super::state::State;
+use crate::coordinator::group::consumer_protocol::PROTOCOL_TYPE;
+use crate::coordinator::group::footprint::Footprint;
 use crate::coordinator::group::message::{AfterAppend, Origin};
 use crate::coordinator::group::shard_state::{ShardState, optional_text, text};
 use crate::coordinator::group::timer::TimerKey;
@@ -27,6 +31,22 @@ pub(in crate::coordinator::group) fn error_response(
         .with_error_code(error.code())
         .with_member_id(text(member_id))
         .with_protocol_name(None)
+}
+
+/// The memory of a member that joins with this request. Its id is a prefix, a dash and a UUID.
+fn new_member_bytes(origin: &Origin, request: &JoinGroupRequest, protocols: &[Protocol]) -> usize {
+    let instance_id = request.group_instance_id.as_deref();
+    let id = instance_id.unwrap_or(&origin.client_id).len() + 1 + Hyphenated::LENGTH;
+    let others =
+        instance_id.unwrap_or_default().len() + origin.client_id.len() + origin.client_host.len();
+    let protocol_type = request
+        .protocol_type
+        .len()
+        .saturating_sub(PROTOCOL_TYPE.len());
+    footprint::member(id, others)
+        + footprint::protocols(protocols)
+        + footprint::assignment(0)
+        + protocol_type
 }
 
 impl ClassicGroup {
@@ -55,6 +75,10 @@ impl ClassicGroup {
             );
             return;
         }
+        if let Err(error) = self.admit_join(shard, origin, request, &protocols) {
+            shard.reply(reply_to, error_response(member_id, error));
+            return;
+        }
         if member_id.is_empty() {
             self.join_unknown(shard, origin, request, protocols, reply_to);
         } else if self.pending_joins.contains(member_id) {
@@ -62,6 +86,47 @@ impl ClassicGroup {
         } else {
             self.rejoin(shard, request, protocols, reply_to);
         }
+    }
+
+    /// The memory of a new group once this member has joined it.
+    pub(in crate::coordinator::group) fn footprint_of_first_member(
+        origin: &Origin,
+        request: &JoinGroupRequest,
+    ) -> Footprint {
+        let group = Self::simple(Arc::from(&**request.group_id));
+        let protocols = Protocol::list(&request.protocols);
+        group.footprint_with(new_member_bytes(origin, request, &protocols))
+    }
+
+    /// Reserve the memory for a new member, or for larger protocols of one that exists, which tries again if there is none.
+    fn admit_join(
+        &self,
+        shard: &mut ShardState,
+        origin: &Origin,
+        request: &JoinGroupRequest,
+        protocols: &[Protocol],
+    ) -> Result<(), ResponseError> {
+        let instance_id = request.group_instance_id.as_deref();
+        let replaced = instance_id.and_then(|instance| self.static_members.get(instance));
+        let id = replaced.map_or(&*request.member_id, |id| &**id);
+        let (more, error) = match self.members.get(id) {
+            Some(member) => (
+                footprint::protocols(protocols)
+                    .saturating_sub(footprint::protocols(&member.protocols)),
+                ResponseError::CoordinatorNotAvailable,
+            ),
+            None => {
+                let pending = self.pending_joins.get(id);
+                let pending = pending.map_or(0, |id| footprint::member(id.len(), 0));
+                let more = new_member_bytes(origin, request, protocols).saturating_sub(pending);
+                (more, ResponseError::GroupMaxSizeReached)
+            }
+        };
+        if more == 0 {
+            return Ok(());
+        }
+        let admitted = shard.memory.admit(&self.id, self.footprint_with(more));
+        admitted.map_err(|_| error)
     }
 
     /// Whether the group may take the member without exceeding `group.max.size`. During a rebalance only members that

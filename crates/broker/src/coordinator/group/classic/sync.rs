@@ -7,6 +7,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
+use super::footprint;
 use super::group::ClassicGroup;
 use super::state::State;
 use crate::coordinator::group::message::AfterAppend;
@@ -77,6 +78,16 @@ impl ClassicGroup {
         let assignments: HashMap<&str, &[u8]> = (request.assignments.iter())
             .map(|assignment| (&*assignment.member_id, &*assignment.assignment))
             .collect();
+        let more = self.members.values().map(|member| {
+            let new = assignments.get(&*member.id).map_or(0, |new| new.len());
+            footprint::assignment(new)
+                .saturating_sub(footprint::assignment(member.assignment.len()))
+        });
+        let wanted = self.footprint_with(more.sum());
+        if shard.memory.admit(&self.id, wanted).is_err() {
+            let outcome = Err(ResponseError::CoordinatorNotAvailable);
+            return self.synced(shard, self.generation, outcome);
+        }
         // The group enters the state of the record once it is appended.
         self.state_since = Some(shard.now.wall);
         let record =

@@ -76,14 +76,17 @@ impl ConsumerGroup {
         let subscription = first.and_then(|protocol| Subscription::decode(&protocol.metadata));
         // Kafka also fails here, with an exception that has no error code.
         let subscription = subscription.ok_or(reject(ResponseError::UnknownServerError))?;
+        shard.memory.doubt(&self.id, &id);
         let mut draft = Draft::new(self);
         let owned = by_id(&subscription, &*shard.topics);
         let member = find_member(&mut draft, &id, request, &owned).map_err(reject)?;
         let is_replacement = draft.records.iter().any(GroupRecord::is_tombstone);
         let updated = updated_member(&member, origin, request, &subscription);
         let has_changed = updated.topics != member.topics;
-        draft.update_member(shard, &member, &updated);
-        draft.update_target(shard);
+        let is_new = !self.members.contains_key(&id);
+        (draft.update_member(shard, &member, &updated))
+            .and_then(|()| draft.update_target(shard, is_new))
+            .map_err(|HeartbeatError(error, _)| reject(error))?;
         let member = draft.reconcile(&id, Some(&owned));
         let downgrade = is_replacement.then(|| draft.group.downgrade(shard, None));
         let downgrade = downgrade.flatten();

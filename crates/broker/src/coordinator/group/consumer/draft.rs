@@ -1,6 +1,7 @@
 //! Decisions about a consumer group, made on a draft copy.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
@@ -10,11 +11,13 @@ use super::group::ConsumerGroup;
 use super::member::{LEAVE_STATIC, Member};
 use super::regex::resolve;
 use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::footprint::{self, texts};
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
 use crate::coordinator::group::records::{
     ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::ShardState;
+use crate::expression::MAX_MATCH_TIME;
 
 /// A draft of a consumer group.
 pub(super) type Draft = crate::coordinator::group::draft::Draft<ConsumerGroup>;
@@ -97,13 +100,21 @@ impl Draft {
 
     /// Store the member's metadata if it changed, and bump the group epoch if subscriptions, subscribed topics or the
     /// preferred assignor changed. A new regular expression counts once it is resolved.
-    pub(super) fn update_member(&mut self, shard: &ShardState, member: &Member, updated: &Member) {
+    ///
+    /// # Errors
+    /// The broker has no memory for the member.
+    pub(super) fn update_member(
+        &mut self,
+        shard: &mut ShardState,
+        member: &Member,
+        updated: &Member,
+    ) -> Result<(), HeartbeatError> {
         let exists = self.group.members.contains_key(&member.id);
         let regex = updated.regex.as_deref().unwrap_or_default();
         let has_regex_changed = regex != member.regex.as_deref().unwrap_or_default()
             && (regex.is_empty() || self.group.regexes.contains_key(regex));
         let mut bump = updated.topics != member.topics || has_regex_changed;
-        let assignor = self.group.assignor();
+        let assignor = self.group.assignor(shard);
         if !exists || updated != member {
             let key = self.group.member_key(&member.id);
             let metadata = updated.metadata_record();
@@ -113,12 +124,16 @@ impl Draft {
             ));
         }
         self.remove_unused_regexes();
-        bump |= self.group.assignor() != assignor;
+        if !exists || updated != member {
+            shard.memory.admit(&self.group.id, self.group.footprint())?;
+        }
+        bump |= self.group.assignor(shard) != assignor;
         let hash = self.group.compute_metadata_hash(&*shard.topics);
         bump |= hash != self.group.metadata_hash;
         if bump {
             self.bump_epoch(hash);
         }
+        Ok(())
     }
 
     /// Start a new group epoch.
@@ -127,8 +142,13 @@ impl Draft {
         self.push(self.group.epoch_record(epoch, metadata_hash));
     }
 
-    /// Compute the target assignment, unless it is up to date with the group epoch or the last one is too recent.
-    pub(super) fn update_target(&mut self, shard: &ShardState) {
+    /// Compute the target assignment, unless it is up to date with the group epoch or the last one is too recent. If
+    /// there is no memory for it, only a member that `is_joining` is refused; the others keep the last one.
+    pub(super) fn update_target(
+        &mut self,
+        shard: &mut ShardState,
+        is_joining: bool,
+    ) -> Result<(), HeartbeatError> {
         let interval_ms = shard
             .dynamic
             .consumer(&self.group.id)
@@ -136,28 +156,47 @@ impl Draft {
         if self.group.epoch > self.group.target_epoch
             && shard.may_assign(self.group.target_timestamp, interval_ms)
         {
-            for record in self.group.target_records(shard) {
-                self.push(record);
+            match self.group.target_records(shard) {
+                Ok(records) => records.into_iter().for_each(|record| self.push(record)),
+                Err(error) => error.unless_it_can_wait(is_joining)?,
             }
         }
+        Ok(())
     }
 
     /// Resolve the members' regular expressions that are new or out of date, and bump the group epoch if the topics
-    /// of one of them or of the group changed.
-    pub(super) fn resolve_regexes(&mut self, shard: &ShardState) {
+    /// of one of them or of the group changed. If that takes long, the rest follows after the next heartbeat.
+    pub(super) fn resolve_regexes(&mut self, shard: &mut ShardState) {
         // Read the version first: topics that are created in between are then picked up the next time.
         let (version, names) = (shard.topics.version(), shard.topics.names());
-        let mut has_changed = false;
-        for regex in self.group.subscribed_regexes() {
+        let version_of = |regex: &Arc<str>| self.group.regexes.get(regex).map(|of| of.version);
+        let mut stale: Vec<Arc<str>> = self.group.subscribed_regexes().into_iter().collect();
+        stale.retain(|regex| version_of(regex) != Some(version));
+        stale.sort_by_key(version_of);
+        let (mut has_changed, mut wanted) = (false, self.group.footprint());
+        let started = Instant::now();
+        for regex in stale {
             let resolved = self.group.regexes.get(&regex);
-            if resolved.is_some_and(|resolved| resolved.version == version) {
-                continue;
-            }
             let before = resolved.map_or(&[][..], |resolved| &resolved.topics[..]);
-            let resolved = resolve(&regex, &names, version, shard.now.wall);
-            has_changed |= before != &resolved.topics[..];
-            let record = self.group.regex_record(&regex, Some(resolved));
+            let after = resolve(
+                &self.group.id,
+                &regex,
+                &names,
+                before,
+                version,
+                shard.now.wall,
+            );
+            let copies = resolved.map_or(2 * footprint::bytes(regex.len()), |_| 0);
+            wanted.members += (copies + texts(&after.topics)).saturating_sub(texts(before));
+            if shard.memory.admit(&self.group.id, wanted).is_err() {
+                break;
+            }
+            has_changed |= before != &after.topics[..];
+            let record = self.group.regex_record(&regex, Some(after));
             self.push(record);
+            if started.elapsed() > MAX_MATCH_TIME {
+                break;
+            }
         }
         let hash = self.group.compute_metadata_hash(&*shard.topics);
         if has_changed || hash != self.group.metadata_hash {

@@ -164,6 +164,19 @@ impl ConsumerGroup {
         }
     }
 
+    /// Free the memory of members and partitions that the group no longer has.
+    pub(in crate::coordinator::group) fn release_unused(&mut self) {
+        if self.owners.len() < self.owners.capacity() / 2 {
+            self.owners.shrink_to_fit();
+        }
+        if self.members.is_empty() && self.target.is_empty() && self.regexes.is_empty() {
+            self.members.clear();
+            self.static_members.clear();
+            self.target.clear();
+            self.regexes.clear();
+        }
+    }
+
     /// Whether any member owns the partition or still has to revoke it.
     pub(super) fn has_owner(&self, topic: TopicId, index: i32) -> bool {
         self.owners.contains_key(&(topic, index))
@@ -229,7 +242,6 @@ impl ConsumerGroup {
     }
 
     /// Whether the group has a member with this id.
-    #[cfg(test)]
     pub(in crate::coordinator::group) fn has_member(&self, id: &str) -> bool {
         self.members.contains_key(id)
     }
@@ -321,7 +333,7 @@ impl ConsumerGroup {
 
     /// The group as returned by ConsumerGroupDescribe.
     pub(in crate::coordinator::group) fn describe(&self, shard: &ShardState) -> DescribedGroup {
-        let assignor = self.assignor().name();
+        let assignor = self.assignor(shard).name();
         let members = self.members.values();
         let members =
             members.map(|member| member.describe(self.target.get(&member.id), &*shard.topics));
@@ -335,7 +347,7 @@ impl ConsumerGroup {
     }
 
     /// The assignor that most members prefer.
-    pub(super) fn assignor(&self) -> Assignor {
+    pub(super) fn assignor(&self, shard: &ShardState) -> Assignor {
         let votes = |assignor: &Assignor| {
             let members = self.members.values();
             members
@@ -343,7 +355,7 @@ impl ConsumerGroup {
                 .count()
         };
         // `max_by_key` returns the last maximum, so the reversed order makes the default win ties.
-        let assignors = Assignor::ALL.into_iter().rev();
+        let assignors = shard.assignors.iter().copied().rev();
         assignors.max_by_key(votes).unwrap_or(Assignor::Uniform)
     }
 

@@ -17,7 +17,7 @@ use crate::coordinator::group::message::Origin;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::{ShardState, text};
 use crate::coordinator::group::timer::TimerKey;
-use crate::expression::compile;
+use crate::{computation, expression};
 
 type Decision = (Vec<GroupRecord>, ConsumerGroupHeartbeatResponse);
 
@@ -25,6 +25,7 @@ type Decision = (Vec<GroupRecord>, ConsumerGroupHeartbeatResponse);
 pub(in crate::coordinator::group) fn check(
     version: i16,
     request: &ConsumerGroupHeartbeatRequest,
+    assignors: &[Assignor],
 ) -> Result<(), HeartbeatError> {
     let invalid = |message: &str| reject(ResponseError::InvalidRequest, message);
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());
@@ -66,20 +67,12 @@ pub(in crate::coordinator::group) fn check(
         _ => return invalid("MemberEpoch is invalid."),
     }
     let assignor = request.server_assignor.as_deref();
-    if let Some(name) = assignor.filter(|name| Assignor::by_name(name).is_none()) {
+    let names = || assignors.iter().map(|assignor| assignor.name());
+    if let Some(name) = assignor.filter(|name| !names().any(|known| known == *name)) {
+        let known = names().collect::<Vec<_>>().join(", ");
         let message =
-            format!("ServerAssignor {name} is not supported. Supported assignors: uniform, range.");
+            format!("ServerAssignor {name} is not supported. Supported assignors: {known}.");
         return reject(ResponseError::UnsupportedAssignor, message);
-    }
-    Ok(())
-}
-
-/// A regular expression is validated when the member subscribes to it (`hasMemberSubscriptionChanged`).
-fn check_regex(before: &Member, updated: &Member) -> Result<(), HeartbeatError> {
-    let new = updated.regex.as_deref().filter(|regex| !regex.is_empty());
-    if updated.regex != before.regex && new.is_some_and(|regex| compile(regex).is_none()) {
-        let message = "SubscribedTopicRegex is not a valid regular expression, or is too large.";
-        return reject(ResponseError::InvalidRegularExpression, message);
     }
     Ok(())
 }
@@ -111,12 +104,44 @@ impl ConsumerGroup {
         if let Some(response) = self.response_if_unchanged(shard, origin, request, owned.as_ref()) {
             return Ok((Vec::new(), response));
         }
+        computation::run_long(|| self.update(shard, origin, request, id, owned))
+    }
+
+    /// A regular expression is validated when the member subscribes to it (`hasMemberSubscriptionChanged`).
+    fn check_regex(
+        &self,
+        shard: &ShardState,
+        before: &Member,
+        updated: &Member,
+    ) -> Result<(), HeartbeatError> {
+        let new = updated.regex.as_deref().filter(|regex| !regex.is_empty());
+        let new =
+            new.filter(|new| updated.regex != before.regex && !self.regexes.contains_key(*new));
+        match new.map(|new| expression::matching(new, &shard.topics.names()).map(|_| ())) {
+            Some(Err(error)) => {
+                let message = format!("SubscribedTopicRegex {error}.");
+                reject(ResponseError::InvalidRegularExpression, message)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Handle a heartbeat that changes the member or the group.
+    fn update(
+        &self,
+        shard: &mut ShardState,
+        origin: &Origin,
+        request: &ConsumerGroupHeartbeatRequest,
+        id: Arc<str>,
+        owned: Option<Assignment>,
+    ) -> Result<Decision, HeartbeatError> {
+        let is_joining = request.member_epoch == 0;
         let mut draft = Draft::new(self);
         let member = find_member(&mut draft, &id, request, owned.as_ref())?;
         let updated = updated_member(&member, origin, request);
-        check_regex(&member, &updated)?;
-        draft.update_member(shard, &member, &updated);
-        draft.update_target(shard);
+        self.check_regex(shard, &member, &updated)?;
+        draft.update_member(shard, &member, &updated)?;
+        draft.update_target(shard, is_joining && !self.members.contains_key(&id))?;
         draft.group.schedule_regex_resolution(shard);
         let is_behind = request.member_epoch > 0 && request.member_epoch < member.epoch;
         let (before, epoch_before) = (member.assigned, member.epoch);

@@ -40,20 +40,24 @@ impl ConsumerGroup {
     /// A hash that changes whenever a subscribed topic is created, deleted or gets more partitions; 0 if there are
     /// none.
     pub(super) fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
+        metadata_hash(self.subscribed_names(), topics)
+    }
+
+    /// The names of all topics that members subscribe to, whether or not they exist.
+    pub(super) fn subscribed_names(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> = BTreeSet::new();
+        let mut regexes = BTreeSet::new();
         for member in self.members.values() {
             names.extend(member.topics.iter().map(|name| &**name));
-            let resolved = member
+            let regex = member
                 .regex
-                .as_ref()
-                .and_then(|regex| self.regexes.get(regex));
-            names.extend(
-                resolved
-                    .into_iter()
-                    .flat_map(|resolved| resolved.topics.iter().map(String::as_str)),
-            );
+                .as_deref()
+                .filter(|regex| regexes.insert(*regex));
+            if let Some(resolved) = regex.and_then(|regex| self.regexes.get(regex)) {
+                names.extend(resolved.topics.iter().map(String::as_str));
+            }
         }
-        metadata_hash(names, topics)
+        names
     }
 
     /// Schedule the resolution of regular expressions that are new or out of date.
@@ -71,7 +75,7 @@ impl ConsumerGroup {
     /// Resolve the members' regular expressions, and return the records of what changed.
     pub(in crate::coordinator::group) fn resolve_regexes(
         &self,
-        shard: &ShardState,
+        shard: &mut ShardState,
     ) -> Vec<GroupRecord> {
         let mut draft = Draft::new(self);
         draft.resolve_regexes(shard);

@@ -193,6 +193,11 @@ impl ShareGroup {
         self.members.is_empty()
     }
 
+    /// Whether the group has a member with this id.
+    pub(in crate::coordinator::group) fn has_member(&self, id: &str) -> bool {
+        self.members.contains_key(id)
+    }
+
     /// Whether partitions have state that is not being deleted.
     pub(in crate::coordinator::group) fn has_state(&self) -> bool {
         !self.progress.initialized.is_empty() || !self.progress.initializing.is_empty()

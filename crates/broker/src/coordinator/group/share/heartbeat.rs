@@ -11,13 +11,13 @@ use ottla_protocol::declared::share_group_heartbeat::{
 use super::group::ShareGroup;
 use super::member::{LEAVE, ShareMember};
 use super::progress::InitializeState;
+use crate::computation;
 use crate::coordinator::group::assignor::{Assignment, AssignorMember, AssignorMembers, simple};
-use crate::coordinator::group::draft::Draft;
+use crate::coordinator::group::draft::{Draft, Replay as _};
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::message::Origin;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::ShardState;
-use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::group::topics::Topics;
 
 /// The records to append, the response, and the partitions whose state has to be created.
@@ -111,10 +111,10 @@ impl ShareGroup {
         let (records, updated, initialize) = match is_unchanged {
             // Most heartbeats change nothing, and a group can be large: it is only copied if needed.
             true => {
-                let (records, initialize) = self.initialize(shard);
+                let (records, initialize) = self.initialize(shard, false)?;
                 (records, updated, initialize)
             }
-            false => self.update(shard, &id, &member, updated),
+            false => computation::run_long(|| self.update(shard, &id, &member, updated))?,
         };
         let is_full = is_joining || request.subscribed_topic_names.is_some();
         let has_changed = updated.assigned != member.assigned;
@@ -136,18 +136,20 @@ impl ShareGroup {
     /// Store what has changed, assign partitions if the group has, and give the member its part.
     fn update(
         &self,
-        shard: &ShardState,
+        shard: &mut ShardState,
         id: &Arc<str>,
         member: &ShareMember,
         updated: ShareMember,
-    ) -> (Vec<GroupRecord>, ShareMember, Option<InitializeState>) {
+    ) -> Result<(Vec<GroupRecord>, ShareMember, Option<InitializeState>), HeartbeatError> {
+        let is_new = !self.members.contains_key(id);
         let mut draft = Draft::new(self);
         let mut bump = updated.topics != member.topics
             || (self.target_epoch >= self.epoch && !self.is_target_complete(&*shard.topics));
-        if updated != *member || !self.members.contains_key(id) {
+        if updated != *member || is_new {
             let metadata = Some(updated.metadata_record());
             let record = GroupRecord::ShareGroupMemberMetadata(self.member_key(id), metadata);
             draft.push(record);
+            shard.memory.admit(&self.id, draft.group.footprint())?;
         }
         let hash = draft.group.compute_metadata_hash(&*shard.topics);
         bump |= hash != self.metadata_hash;
@@ -159,8 +161,15 @@ impl ShareGroup {
         if draft.group.epoch > draft.group.target_epoch
             && shard.may_assign(draft.group.target_timestamp, interval_ms)
         {
-            for record in draft.group.target_records(shard) {
-                draft.push(record);
+            let records = draft.group.target_records(shard);
+            let mut assigned = draft.group.clone();
+            (records.iter()).for_each(|record| assigned.replay(record.clone()));
+            match shard.memory.admit(&self.id, assigned.footprint()) {
+                Ok(()) => {
+                    draft.group = assigned;
+                    draft.records.extend(records);
+                }
+                Err(reached) => HeartbeatError::from(reached).unless_it_can_wait(is_new)?,
             }
         }
         let target_epoch = draft.group.target_epoch;
@@ -180,9 +189,9 @@ impl ShareGroup {
                 draft.push(record);
             }
         }
-        let (records, initialize) = draft.group.initialize(shard);
+        let (records, initialize) = draft.group.initialize(shard, is_new && !self.has_state())?;
         draft.records.extend(records);
-        (draft.records, updated, initialize)
+        Ok((draft.records, updated, initialize))
     }
 
     /// The records that update the target assignment to the group epoch.
@@ -209,14 +218,20 @@ impl ShareGroup {
     }
 
     /// Begin to initialize the partitions of subscribed topics that have no state. New partitions of a known topic are
-    /// read from the start.
-    fn initialize(&self, shard: &ShardState) -> (Vec<GroupRecord>, Option<InitializeState>) {
+    /// read from the start. If there is no memory for them, only the member that `is_first` is refused.
+    fn initialize(
+        &self,
+        shard: &mut ShardState,
+        is_first: bool,
+    ) -> Result<(Vec<GroupRecord>, Option<InitializeState>), HeartbeatError> {
         let topics = self.topics(&*shard.topics).into_iter();
         let now = shard.now.wall;
         let missing = self.progress.missing(topics, self.progress_since, now);
         if missing.is_empty() {
-            return (Vec::new(), None);
+            return Ok((Vec::new(), None));
         }
+        let count = missing.iter().map(|(_, indexes)| indexes.len()).sum();
+        shard.check_assignment(&self.id, count, false)?;
         let mut progress = self.progress.clone();
         let mut partitions = Vec::new();
         for (topic, indexes) in missing {
@@ -225,18 +240,20 @@ impl ShareGroup {
             partitions.extend(indexes.iter().map(|index| (topic.id, *index, start_offset)));
             progress.begin(&topic, indexes);
         }
+        if let Err(reached) = shard.memory.admit(&self.id, self.footprint_with(&progress)) {
+            HeartbeatError::from(reached).unless_it_can_wait(is_first)?;
+            return Ok((Vec::new(), None));
+        }
         let initialize = InitializeState {
             group: Arc::clone(&self.id),
             state_epoch: self.epoch,
             partitions,
         };
-        (vec![self.progress_record(&progress)], Some(initialize))
+        Ok((vec![self.progress_record(&progress)], Some(initialize)))
     }
 
     /// The records that remove a member.
-    pub(super) fn removal(&self, shard: &mut ShardState, id: &Arc<str>) -> Vec<GroupRecord> {
-        let key = TimerKey::ShareSession(Arc::clone(&self.id), Arc::clone(id));
-        shard.timers.cancel(&key);
+    pub(super) fn removal(&self, shard: &ShardState, id: &Arc<str>) -> Vec<GroupRecord> {
         let mut draft = Draft::new(self);
         for record in self.member_tombstones(id) {
             draft.push(record);

@@ -15,6 +15,7 @@ use ottla_protocol::ids::TopicId;
 use super::group::ShareGroup;
 use super::progress::InitializeState;
 use crate::coordinator::group::records::GroupRecord;
+use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::metadata::controller::error_text;
@@ -43,7 +44,7 @@ impl ShareGroup {
     /// Decide AlterShareGroupOffsets. The group must be empty.
     pub(super) fn alter_offsets(
         &self,
-        topics: &dyn Topics,
+        shard: &mut ShardState,
         request: &AlterShareGroupOffsetsRequest,
     ) -> Result<(Vec<GroupRecord>, AlteredOffsets), ResponseError> {
         if !self.is_empty() {
@@ -53,7 +54,7 @@ impl ShareGroup {
         let mut partitions = Vec::new();
         let mut responses = Vec::new();
         for requested in &request.topics {
-            let topic = topics.by_name(&requested.topic_name);
+            let topic = shard.topics.by_name(&requested.topic_name);
             let results = requested.partitions.iter().map(|partition| {
                 let index = partition.partition_index;
                 let found = topic
@@ -78,7 +79,11 @@ impl ShareGroup {
         }
         let records = match partitions.is_empty() {
             true => Vec::new(),
-            false => vec![self.progress_record(&progress)],
+            false => {
+                let admitted = shard.memory.admit(&self.id, self.footprint_with(&progress));
+                admitted.map_err(|_| ResponseError::GroupMaxSizeReached)?;
+                vec![self.progress_record(&progress)]
+            }
         };
         let altered = AlteredOffsets {
             response: AlterShareGroupOffsetsResponse {

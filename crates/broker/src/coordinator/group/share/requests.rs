@@ -16,8 +16,10 @@ use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::draft::Replay as _;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::kind::Group;
+use crate::coordinator::group::membership::RETRY_MS;
 use crate::coordinator::group::message::{AfterAppend, GroupResponse, Origin};
 use crate::coordinator::group::records::GroupRecord;
+use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::shard::ReplyTo;
 use crate::response_budget::{self, ResponseBudget};
 
@@ -50,6 +52,9 @@ impl GroupShard {
         check(request)?;
         let id = request.group_id.as_str();
         let not_found = HeartbeatError::not_found;
+        if request.member_epoch == 0 {
+            self.shard.memory.doubt(id, &request.member_id);
+        }
         match self.groups.get(id) {
             Some(Group::Share(group)) => group.heartbeat(&mut self.shard, origin, request),
             Some(_) => Err(not_found(format!("Group {id} is not a share group."))),
@@ -62,7 +67,7 @@ impl GroupShard {
         }
     }
 
-    /// Remove a member whose session has timed out.
+    /// Remove a member whose session has timed out. If this cannot be stored, it is tried again.
     pub(in crate::coordinator::group) fn remove_share_member(
         &mut self,
         id: &str,
@@ -71,7 +76,9 @@ impl GroupShard {
         if let Some(Group::Share(group)) = self.groups.get(id)
             && group.members.contains_key(member)
         {
-            let records = group.removal(&mut self.shard, member);
+            let records = group.removal(&self.shard, member);
+            let retry = TimerKey::ShareSession(id.into(), Arc::clone(member));
+            self.shard.set_timer(retry, RETRY_MS);
             self.shard.append(records, AfterAppend::Nothing);
         }
     }
@@ -143,11 +150,11 @@ impl GroupShard {
         reply_to: ReplyTo,
     ) {
         let id = request.group_id.as_str();
-        let topics = &*self.shard.topics;
+        let shard = &mut self.shard;
         let decided = match self.groups.get(id) {
-            Some(Group::Share(group)) => group.alter_offsets(topics, request),
+            Some(Group::Share(group)) => group.alter_offsets(shard, request),
             Some(_) => Err(ResponseError::GroupIdNotFound),
-            None => ShareGroup::new(id.into()).alter_offsets(topics, request),
+            None => ShareGroup::new(id.into()).alter_offsets(shard, request),
         };
         let (records, response) = match decided {
             Ok((records, altered)) => (records, Ok(altered)),

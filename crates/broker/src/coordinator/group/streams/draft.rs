@@ -1,6 +1,6 @@
 //! Decisions about a streams group, made on a draft copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -9,11 +9,12 @@ use ottla_protocol::declared::streams_group_heartbeat::{Status, Topology};
 use super::LEAVE_STATIC;
 use super::assignor::{self, AssignorMember};
 use super::current_assignment::CurrentAssignmentBuilder;
+use super::footprint::TaskCounts;
 use super::group::StreamsGroup;
 use super::member::Member;
 use super::status::StatusCode;
 use super::tasks::{Tasks, without_epochs};
-use super::topology::ConfiguredTopology;
+use super::topology::{ConfiguredTopology, sources};
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
 use crate::coordinator::group::records::{
@@ -22,6 +23,10 @@ use crate::coordinator::group::records::{
 };
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
+
+/// Maximum number of topic names in all subtopologies together, since they are compared in as many rounds as there are
+/// subtopologies.
+const MAX_TOPIC_NAMES: usize = 20_000;
 
 /// A draft of a streams group.
 pub(super) type Draft = crate::coordinator::group::draft::Draft<StreamsGroup>;
@@ -76,6 +81,12 @@ impl Draft {
     pub(super) fn update_topology(&mut self, topology: &Topology) -> Result<(), HeartbeatError> {
         let sent = topology_record(topology);
         match &self.group.topology {
+            None if topic_names(&sent) > MAX_TOPIC_NAMES => reject(
+                ResponseError::StreamsInvalidTopology,
+                format!(
+                    "The topology is too large: its subtopologies name more than {MAX_TOPIC_NAMES} topics."
+                ),
+            ),
             None => {
                 let record = GroupRecord::StreamsGroupTopology(self.group.key(), Some(sent));
                 self.push(record);
@@ -91,23 +102,59 @@ impl Draft {
 
     /// Compute the target assignment, unless it is up to date with the group epoch. If this has to wait, `statuses` says
     /// so.
+    ///
+    /// # Errors
+    /// The assignment would not fit into a batch, or into the broker's memory. It is not computed then.
     pub(super) fn update_target(
         &mut self,
-        shard: &ShardState,
+        shard: &mut ShardState,
         settings: &StreamsSettings,
         topology: Option<&ConfiguredTopology>,
         statuses: &mut Vec<Status>,
-    ) {
+    ) -> Result<(), HeartbeatError> {
         if self.group.metadata.epoch <= self.group.target_epoch {
-            return;
+            return Ok(());
         }
         if !shard.may_assign(self.group.target_timestamp, settings.assignment_interval_ms) {
             let detail = "Assignment delayed due to the configured assignment interval.";
             statuses.push(StatusCode::AssignmentDelayed.with(detail));
-            return;
+            return Ok(());
+        }
+        if let Some(topology) = topology {
+            self.admit_assignment(shard, settings, topology)?;
         }
         self.assign(settings, topology);
         self.push(self.group.target_epoch_record(shard.now.wall.0));
+        Ok(())
+    }
+
+    fn admit_assignment(
+        &self,
+        shard: &mut ShardState,
+        settings: &StreamsSettings,
+        topology: &ConfiguredTopology,
+    ) -> Result<(), HeartbeatError> {
+        let group = &self.group;
+        let processes: BTreeSet<_> = group.members.values().map(|of| &of.process_id).collect();
+        let replicas = usize::try_from(settings.num_standby_replicas).unwrap_or(0);
+        let copies = processes.len().min(1 + replicas);
+        let counts = topology.subtopologies.iter().map(|(id, of)| {
+            let copies = if of.is_stateful { copies } else { 1 };
+            (&**id, usize::try_from(of.tasks).unwrap_or(0) * copies)
+        });
+        let counts: TaskCounts<'_> = counts.collect();
+        let assigned = group
+            .target
+            .values()
+            .flat_map(|of| [&of.active, &of.standby]);
+        let assigned: usize = assigned.flat_map(BTreeMap::values).map(BTreeSet::len).sum();
+        let more = counts.values().sum::<usize>().saturating_sub(assigned);
+        // Without records, this is the end of the initial delay, and members receive their tasks later.
+        let at_once = assigned == 0 && group.members.len() == 1 && !self.records.is_empty();
+        shard.check_assignment(&group.id, more, at_once)?;
+        Ok(shard
+            .memory
+            .admit(&group.id, group.footprint_with(counts))?)
     }
 
     /// Store the new target assignment of each member for which it changed.
@@ -175,6 +222,13 @@ impl Draft {
         }
         Ok(next)
     }
+}
+
+fn topic_names(topology: &StreamsGroupTopologyValue) -> usize {
+    let names = topology.subtopologies.iter().map(|of| {
+        sources(of).count() + of.repartition_sink_topics.len() + of.state_changelog_topics.len()
+    });
+    names.sum()
 }
 
 /// Whether two topologies are equal, whatever the order of their subtopologies.

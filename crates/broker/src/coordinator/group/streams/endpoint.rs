@@ -1,5 +1,7 @@
 //! Where interactive queries can be sent: the source partitions of the tasks of each member that has an endpoint.
 
+use std::collections::HashSet;
+
 use ottla_protocol::declared::streams_group_heartbeat::{EndpointToPartitions, TopicPartition};
 
 use super::group::StreamsGroup;
@@ -38,7 +40,9 @@ impl StreamsGroup {
         });
         with_tasks
             .flat_map(|(subtopology, partitions)| {
-                let topics = sources(subtopology).filter_map(|name| topics.by_name(name));
+                let mut seen = HashSet::new();
+                let names = sources(subtopology).filter(move |name| seen.insert(*name));
+                let topics = names.filter_map(|name| topics.by_name(name));
                 topics.map(move |topic| TopicPartition {
                     topic: topic.name.to_string(),
                     partitions: partitions.range(..topic.partitions).copied().collect(),

@@ -176,8 +176,20 @@ impl StreamsGroup {
         }
     }
 
+    /// Free the memory of members and tasks that the group no longer has.
+    pub(in crate::coordinator::group) fn release_unused(&mut self) {
+        let members = &self.members;
+        (self.volatile.offsets).retain(|id, _| members.contains_key(id));
+        if self.members.is_empty() && self.target.is_empty() {
+            self.members.clear();
+            self.static_members.clear();
+            self.target.clear();
+            self.holders.shrink_to_fit();
+            self.volatile.offsets.clear();
+        }
+    }
+
     /// Whether the group has a member with this id.
-    #[cfg(test)]
     pub(in crate::coordinator::group) fn has_member(&self, id: &str) -> bool {
         self.members.contains_key(id)
     }

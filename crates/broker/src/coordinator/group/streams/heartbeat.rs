@@ -9,12 +9,14 @@ use ottla_protocol::declared::streams_group_heartbeat::{
 };
 
 use super::draft::Draft;
+use super::footprint;
 use super::group::StreamsGroup;
 use super::member::Member;
 use super::status::{StatusCode, of_topology};
 use super::tasks::{self, Tasks, to_response};
 use super::topology::{ConfiguredTopology, TopologyError, configure, required_topics, summarize};
 use super::{LEAVE, LEAVE_STATIC};
+use crate::computation;
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, known_member, reject};
 use crate::coordinator::group::message::{Origin, StreamsHeartbeat};
@@ -162,12 +164,29 @@ impl StreamsGroup {
             };
             return Ok((Vec::new(), heartbeat));
         }
+        computation::run_long(|| self.update(shard, origin, request, &settings, owned))
+    }
+
+    /// Handle a heartbeat that changes the member or the group.
+    fn update(
+        &mut self,
+        shard: &mut ShardState,
+        origin: &Origin,
+        request: &StreamsGroupHeartbeatRequest,
+        settings: &StreamsSettings,
+        owned: Option<Tasks>,
+    ) -> Result<Decision, HeartbeatError> {
+        let id: Arc<str> = Arc::from(&*request.member_id);
+        let is_joining = request.member_epoch == 0;
         let mut draft = Draft::new(self);
         let member = find_member(&mut draft, &id, request, owned.as_ref())?;
         let updated = updated_member(&member, origin, request);
         let is_outdated = draft.update_member(&member, &updated);
         if let Some(topology) = &request.topology {
             draft.update_topology(topology)?;
+        }
+        if !draft.records.is_empty() {
+            shard.memory.admit(&self.id, draft.group.footprint())?;
         }
         let configured = draft.configure(&*shard.topics)?;
         let ready = configured
@@ -177,12 +196,14 @@ impl StreamsGroup {
         if let (Some(topology), Some(owned)) = (ready, &owned) {
             check_tasks(topology, owned)?;
         }
-        if let Ok(topology) = &configured {
+        if let Ok(topology) = &configured
+            && draft.admits_offsets(shard, request)
+        {
             self.update_offsets(request, topology)?;
         }
         self.update_shutdown(request);
         draft.group.volatile = self.volatile.clone();
-        draft.update_epoch(&settings, ready.is_some(), is_outdated, &*shard.topics);
+        draft.update_epoch(settings, ready.is_some(), is_outdated, &*shard.topics);
         let key = TimerKey::StreamsJoin(self.id.clone());
         let delay_ms = settings.initial_rebalance_delay_ms;
         if self.is_empty() && delay_ms > 0 && shard.timers.get(&key).is_none() {
@@ -192,8 +213,9 @@ impl StreamsGroup {
         if shard.timers.get(&key).is_some() {
             let detail = "Assignment delayed due to the configured initial rebalance delay.";
             statuses.push(StatusCode::AssignmentDelayed.with(detail));
-        } else {
-            draft.update_target(shard, &settings, ready, &mut statuses);
+        } else if let Err(error) = draft.update_target(shard, settings, ready, &mut statuses) {
+            statuses.push(StatusCode::AssignmentDelayed.with(error.1.as_str()));
+            error.unless_it_can_wait(!self.members.contains_key(&id))?;
         }
         let is_behind = !is_joining && request.member_epoch < member.epoch;
         let after = match is_behind {
@@ -207,7 +229,7 @@ impl StreamsGroup {
             self.volatile.endpoint_epoch = self.volatile.endpoint_epoch.wrapping_add(1);
         }
         draft.group.volatile = self.volatile.clone();
-        let mut response = draft.group.response(&settings, &after, origin.version);
+        let mut response = draft.group.response(settings, &after, origin.version);
         let assigned = after.assigned.to_tasks();
         // A member that reports other tasks may have missed a response that did not change its epoch.
         let has_others = owned.is_some_and(|owned| owned != assigned);
@@ -437,7 +459,7 @@ impl StreamsGroup {
     /// their next heartbeats.
     pub(in crate::coordinator::group) fn first_assignment(
         &self,
-        shard: &ShardState,
+        shard: &mut ShardState,
     ) -> Vec<GroupRecord> {
         if self.is_empty() {
             return Vec::new();
@@ -447,8 +469,9 @@ impl StreamsGroup {
         // The next heartbeat notices if topics have changed since the last one.
         let ready = configured.filter(|topology| self.is_ready() && topology.missing.is_empty());
         let settings = shard.dynamic.streams(&self.id);
-        draft.update_target(shard, &settings, ready.as_ref(), &mut Vec::new());
-        draft.records
+        // The next heartbeat tries again, and tells the member why this fails.
+        let assigned = draft.update_target(shard, &settings, ready.as_ref(), &mut Vec::new());
+        assigned.map_or_else(|_| Vec::new(), |()| draft.records)
     }
 
     /// The member, if it exists and is not fenced.
@@ -459,6 +482,21 @@ impl StreamsGroup {
 }
 
 impl Draft {
+    /// Whether there is memory for the changelog offsets of a request. They only improve the assignment.
+    fn admits_offsets(
+        &self,
+        shard: &mut ShardState,
+        request: &StreamsGroupHeartbeatRequest,
+    ) -> bool {
+        let reported = request.task_offsets.iter().chain(&request.task_end_offsets);
+        let more = footprint::task_offsets(reported.flatten().map(|of| &*of.subtopology_id));
+        more == 0 || {
+            let mut wanted = self.group.footprint();
+            wanted.members += more;
+            shard.memory.admit(&self.group.id, wanted).is_ok()
+        }
+    }
+
     /// Compare the topology with the topics of the cluster.
     ///
     /// # Errors

@@ -12,6 +12,7 @@ pub(super) use super::requests::*;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::kind::Group;
+use crate::coordinator::group::memory::GroupLimits;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::group::records::{EncodedRecord, GroupMetadataValue, GroupRecord};
 use crate::coordinator::record::CoordinatorRecord;
@@ -37,6 +38,8 @@ pub(super) struct Harness {
     pub(super) hold_commits: bool,
     pub(super) topics: Arc<TestTopics>,
     pub(super) configs: Arc<TestConfigs>,
+    /// The limits of the shard. New ones apply from the next [`Harness::restart`].
+    pub(super) limits: GroupLimits,
     config: Arc<GroupConfig>,
     /// The shard that only replays the log.
     reloaded: GroupShard,
@@ -51,8 +54,10 @@ impl Harness {
         let topics = Arc::new(TestTopics::default());
         let configs = Arc::new(TestConfigs::default());
         let shard = || GroupShard::new(config.clone(), configs.clone(), topics.clone(), ids(1));
+        let limits = GroupLimits::new(i64::MAX, i64::MAX);
         let mut harness = Self {
-            shard: shard(),
+            shard: shard().limited_by(&limits),
+            limits,
             now: Now {
                 wall: START,
                 monotonic: Deadline(1_000),
@@ -126,7 +131,7 @@ impl Harness {
 
     /// Replace the shard with a new one loaded from the log, as after a restart.
     pub(super) fn restart(&mut self) {
-        self.shard = self.reload();
+        self.shard = self.reload().limited_by(&self.limits);
         self.parked.clear();
         self.shard.handle_loaded(self.now);
         self.execute_effects();
@@ -196,9 +201,16 @@ impl Harness {
         live.sort();
         stored.sort();
         assert_eq!(live, stored);
+        let (mut members, mut offsets) = (0, self.shard.offsets.bytes());
         for (id, live) in &self.shard.groups {
             assert_same_state(live, &reloaded.groups[id]);
+            members += live.footprint().members;
+            offsets += live.footprint().offsets;
         }
+        // Groups with members keep what they have had.
+        assert!(members <= self.limits.members.used());
+        assert_eq!(offsets, self.limits.offsets.used());
+        assert!(!self.shard.groups.is_empty() || self.limits.members.used() == 0);
     }
 }
 

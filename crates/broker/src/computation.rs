@@ -1,0 +1,43 @@
+//! Computations that may take longer than other connections can wait, such as assignments and regular expressions.
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
+/// microseconds. The callers limit how many of them run at once.
+pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+/// As [`run_long`] if the work `is_long`; otherwise it is just run.
+pub(crate) fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+    match is_long {
+        true => run_long(work),
+        false => work(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_in_the_meantime() {
+        let computing = tokio::spawn(async {
+            let (done, wait) = mpsc::channel();
+            tokio::spawn(async move { done.send(7) });
+            run_long(|| run_long(|| wait.recv_timeout(Duration::from_secs(60))))
+        });
+        assert_eq!(computing.await.unwrap(), Ok(7));
+    }
+
+    #[tokio::test]
+    async fn a_runtime_with_one_thread_runs_it_in_place() {
+        assert_eq!(run_long(|| 7), 7);
+    }
+}

@@ -1,0 +1,106 @@
+//! The memory of a streams group.
+
+use std::collections::BTreeMap;
+
+use super::group::StreamsGroup;
+use super::member::Member;
+use super::tasks::TaskSet;
+use crate::coordinator::group::footprint::{self, Footprint, MEMBER_MAPS, bytes, texts};
+use crate::coordinator::group::records::Subtopology;
+
+/// A task in the target assignment and in the current one, with its holder.
+const TASK: usize = 288;
+/// A subtopology in the target and the current assignment of one member, without the two copies of its id.
+const ASSIGNED_SUBTOPOLOGY: usize = 448;
+/// A subtopology without its topics, with the first node of its holders.
+const SUBTOPOLOGY: usize = 1280;
+/// An internal topic or a copartition group, without names and indexes.
+const PART: usize = 192;
+/// A changelog offset that a member has reported, without the id of its subtopology.
+const TASK_OFFSET: usize = 112;
+
+/// Numbers of tasks by subtopology, in all roles together.
+pub(super) type TaskCounts<'a> = BTreeMap<&'a str, usize>;
+
+/// Changelog offsets for tasks of these subtopologies.
+pub(super) fn task_offsets<'a>(subtopologies: impl Iterator<Item = &'a str>) -> usize {
+    subtopologies.map(|id| TASK_OFFSET + 2 * id.len()).sum()
+}
+
+impl StreamsGroup {
+    /// The memory of the group.
+    pub(in crate::coordinator::group) fn footprint(&self) -> Footprint {
+        self.footprint_with(TaskCounts::new())
+    }
+
+    /// The memory of the group if it had these tasks. It stays the same while tasks move between members.
+    pub(super) fn footprint_with(&self, wanted: TaskCounts<'_>) -> Footprint {
+        let (mut counts, mut target) = (TaskCounts::new(), TaskCounts::new());
+        for member in self.members.values() {
+            for tasks in [&member.assigned, &member.pending_revocation] {
+                for (id, partitions) in &tasks.active {
+                    *counts.entry(id).or_default() += partitions.len();
+                }
+                count(&mut counts, [&tasks.standby, &tasks.warmup]);
+            }
+        }
+        for tasks in self.target.values() {
+            count(&mut target, [&tasks.active, &tasks.standby, &tasks.warmup]);
+        }
+        for (id, tasks) in target.into_iter().chain(wanted) {
+            let most = counts.entry(id).or_default();
+            *most = tasks.max(*most);
+        }
+        let assignments = counts.into_iter().map(|(id, tasks)| {
+            // A member can have active and standby tasks of it.
+            let sets = tasks.min(2 * self.members.len());
+            tasks * TASK + sets * (ASSIGNED_SUBTOPOLOGY + 3 * id.len())
+        });
+        let members = self.members.values().map(|member| self.of_member(member));
+        let topology = self.topology.iter().flat_map(|of| &of.subtopologies);
+        let offsets = self.volatile.offsets.values().map(|offsets| {
+            let tasks = offsets.current.keys().chain(offsets.end.keys());
+            task_offsets(tasks.map(|(id, _)| &**id))
+        });
+        let all = (members.chain(assignments))
+            .chain(topology.map(subtopology))
+            .chain(offsets);
+        let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
+        Footprint::of(&self.id, maps + all.sum::<usize>())
+    }
+
+    fn of_member(&self, member: &Member) -> usize {
+        let tags = member.client_tags.iter();
+        footprint::member(&self.id, &member.id)
+            // The first nodes of its tags and its changelog offsets.
+            + 1536
+            + texts(member.instance_id.iter().chain(&member.rack_id))
+            + texts([&member.client_id, &member.client_host, &member.process_id])
+            + texts(member.endpoint.iter().map(|endpoint| &endpoint.host))
+            + 2 * texts(tags.flat_map(|(key, value)| [key, value]))
+    }
+}
+
+fn count<'a, const N: usize>(counts: &mut TaskCounts<'a>, sets: [&'a TaskSet; N]) {
+    for (id, partitions) in sets.into_iter().flatten() {
+        *counts.entry(id).or_default() += partitions.len();
+    }
+}
+
+fn subtopology(of: &Subtopology) -> usize {
+    let internal = (of.state_changelog_topics.iter()).chain(&of.repartition_source_topics);
+    let internal = internal.map(|topic| {
+        let configs = topic.topic_configs.iter();
+        PART + bytes(topic.name.len()) + texts(configs.flat_map(|of| [&of.key, &of.value]))
+    });
+    let copartitioned = of.copartition_groups.iter().map(|group| {
+        let indexes = group.source_topics.len()
+            + group.source_topic_regex.len()
+            + group.repartition_source_topics.len();
+        PART + 4 * indexes
+    });
+    SUBTOPOLOGY
+        + 2 * bytes(of.subtopology_id.len())
+        + texts(of.source_topics.iter().chain(&of.repartition_sink_topics))
+        + internal.chain(copartitioned).sum::<usize>()
+}

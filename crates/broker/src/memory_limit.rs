@@ -1,0 +1,206 @@
+//! Limits on the memory of structures that clients can make grow (`docs/limits.md`).
+//!
+//! The owner of a structure estimates its size from above, and reserves the bytes before it allocates them. What is
+//! loaded from a log is counted, but never refused. New entries may fill three quarters of a limit; the rest is kept for
+//! those that exist, so that a flood of new ones does not stop them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crate::clock::{Clock, SystemClock};
+use crate::telemetry::log::Repeats;
+
+/// Time between two log lines about the same limit, ms.
+const WARN_EVERY_MS: i64 = 10_000;
+/// Longest name in a log line, characters. Clients may send thousands.
+const MAX_LOGGED: usize = 200;
+
+/// For whom memory is reserved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claimant {
+    /// An entry that does not exist yet, such as a group.
+    New,
+    /// An entry that grows.
+    Existing,
+}
+
+/// The memory that all structures of one kind share.
+#[derive(Debug)]
+pub(crate) struct MemoryLimit {
+    what: &'static str,
+    key: &'static str,
+    max: usize,
+    used: AtomicUsize,
+    warnings: Repeats,
+}
+
+/// There is no room. The text is for the client and for the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("The broker has no memory left for {}{what}: {key} is {max}.", if *.is_new { "new " } else { "more " })]
+pub(crate) struct LimitReached {
+    what: &'static str,
+    key: &'static str,
+    max: usize,
+    is_new: bool,
+}
+
+impl MemoryLimit {
+    /// A limit of `max` bytes for `what`, a plural, which is configured by `key`.
+    pub(crate) fn new(what: &'static str, key: &'static str, max: i64) -> Arc<Self> {
+        Arc::new(Self {
+            what,
+            key,
+            max: usize::try_from(max).unwrap_or(usize::MAX),
+            used: AtomicUsize::new(0),
+            warnings: Repeats::new(WARN_EVERY_MS),
+        })
+    }
+
+    /// A reservation of no bytes yet.
+    pub(crate) fn reservation(self: &Arc<Self>) -> Reservation {
+        Reservation {
+            limit: Arc::clone(self),
+            bytes: 0,
+        }
+    }
+
+    /// The limit, bytes.
+    pub(crate) fn max(&self) -> usize {
+        self.max
+    }
+
+    /// The bytes of all reservations.
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// Whether `more` bytes could be reserved now.
+    pub(crate) fn has_room(&self, more: usize, claimant: Claimant) -> bool {
+        more == 0 || self.used().saturating_add(more) <= self.ceiling(claimant)
+    }
+
+    fn ceiling(&self, claimant: Claimant) -> usize {
+        match claimant {
+            Claimant::New => self.max / 4 * 3,
+            Claimant::Existing => self.max,
+        }
+    }
+
+    /// Log that `name` is refused, and return the error.
+    pub(crate) fn refuse(&self, claimant: Claimant, name: &str) -> LimitReached {
+        let reached = LimitReached {
+            what: self.what,
+            key: self.key,
+            max: self.max,
+            is_new: claimant == Claimant::New,
+        };
+        if let Some(held_back) = self.warnings.pass(SystemClock.now()) {
+            let (refused, used) = (shortened(name), self.used());
+            tracing::warn!(refused, used, held_back, "{reached}");
+        }
+        reached
+    }
+}
+
+/// A part of a limit. It is given back when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    limit: Arc<MemoryLimit>,
+    bytes: usize,
+}
+
+impl Reservation {
+    /// The reserved bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The limit that this is a part of.
+    pub(crate) fn limit(&self) -> &MemoryLimit {
+        &self.limit
+    }
+
+    /// Reserve `more` bytes for `name`.
+    ///
+    /// # Errors
+    /// There is no room, which is logged. No bytes always fit.
+    pub(crate) fn grow(
+        &mut self,
+        more: usize,
+        claimant: Claimant,
+        name: &str,
+    ) -> Result<(), LimitReached> {
+        if more == 0 {
+            return Ok(());
+        }
+        let ceiling = self.limit.ceiling(claimant);
+        let add = |used: usize| used.checked_add(more).filter(|used| *used <= ceiling);
+        (self.limit.used)
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .map_err(|_| self.limit.refuse(claimant, name))?;
+        self.bytes += more;
+        Ok(())
+    }
+
+    /// Count the bytes that are in use, whether or not there is room.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        let used = &self.limit.used;
+        if bytes > self.bytes {
+            used.fetch_add(bytes - self.bytes, Ordering::Relaxed);
+        } else if bytes < self.bytes {
+            used.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
+        }
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// The beginning of a name from a client, for a log line.
+pub(crate) fn shortened(name: &str) -> &str {
+    let end = name.char_indices().nth(MAX_LOGGED);
+    end.map_or(name, |(end, _)| &name[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_quarter_is_for_existing_entries() {
+        let limit = MemoryLimit::new("things", "things.bytes", 100);
+        let (mut a, mut b) = (limit.reservation(), limit.reservation());
+        assert_eq!(a.grow(75, Claimant::New, "a"), Ok(()));
+        let refused = b.grow(1, Claimant::New, "b").unwrap_err();
+        let text = "The broker has no memory left for new things: things.bytes is 100.";
+        assert_eq!(refused.to_string(), text);
+        assert_eq!(a.grow(25, Claimant::Existing, "a"), Ok(()));
+        assert!(a.grow(1, Claimant::Existing, "a").is_err());
+        assert!(a.grow(usize::MAX, Claimant::Existing, "a").is_err());
+        assert_eq!((a.bytes(), b.bytes(), limit.used()), (100, 0, 100));
+        drop(a);
+        assert_eq!(b.grow(1, Claimant::New, "b"), Ok(()));
+        assert_eq!(limit.used(), 1);
+    }
+
+    #[test]
+    fn what_exists_is_counted_beyond_the_limit() {
+        let limit = MemoryLimit::new("things", "things.bytes", 100);
+        let mut loaded = limit.reservation();
+        loaded.set(500);
+        assert_eq!(loaded.grow(0, Claimant::New, "a"), Ok(()));
+        assert!(!limit.has_room(1, Claimant::Existing));
+        loaded.set(50);
+        assert!(limit.has_room(25, Claimant::New));
+    }
+
+    #[test]
+    fn long_names_are_cut_between_characters() {
+        assert_eq!(shortened("ab"), "ab");
+        assert_eq!(shortened(&"é".repeat(300)), "é".repeat(MAX_LOGGED));
+    }
+}
