@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 
+use self::producer_limit::ProducerLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -22,6 +23,8 @@ use crate::share::share_partition_manager::SharePartitionManager;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
 
+pub(crate) mod producer_limit;
+
 /// The logger of authorization decisions, as in Apache Kafka.
 const AUDIT_LOG: &str = "kafka.authorizer.logger";
 
@@ -37,6 +40,7 @@ pub struct Broker {
     pub(crate) metadata: MetadataService,
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) fetch_sessions: Arc<FetchSessionCache>,
+    pub(crate) producer_limit: ProducerLimit,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) shares: Arc<ShareCoordinator>,
     pub(crate) share_partitions: Arc<SharePartitionManager>,

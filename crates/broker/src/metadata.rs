@@ -20,6 +20,7 @@ pub mod raft_batch;
 pub mod raft_log;
 pub mod record;
 pub mod service;
+mod size_limit;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -12,6 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::banner::local_address;
 use crate::broker::Broker;
+use crate::broker::producer_limit::ProducerLimit;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::Membership;
 use crate::config::{BrokerConfig, SecurityProtocol};
@@ -208,20 +209,23 @@ impl RunningBroker {
         );
         let others = opening.other_brokers(&metadata.cache, &controller, &certificates)?;
         let brokers = others.as_ref().map(|others| Arc::clone(&others.brokers));
-        let transactions = TransactionCoordinator::new(Dependencies {
-            config: Arc::new(transaction_config(&config.transactions)),
-            max_content,
-            write_timeout: Duration::from_millis(
-                u64::try_from(config.network.request_timeout_ms).unwrap_or(0),
-            ),
-            metadata: Arc::clone(&metadata.cache),
-            producer_ids: Arc::clone(&metadata.producer_ids),
-            partitions: Arc::clone(&partitions),
-            groups: Arc::clone(&groups),
-            clock: Arc::clone(&clock),
-            shutdown: shutdown.clone(),
-            others,
-        });
+        let transactions = TransactionCoordinator::with_memory(
+            Dependencies {
+                config: Arc::new(transaction_config(&config.transactions)),
+                max_content,
+                write_timeout: Duration::from_millis(
+                    u64::try_from(config.network.request_timeout_ms).unwrap_or(0),
+                ),
+                metadata: Arc::clone(&metadata.cache),
+                producer_ids: Arc::clone(&metadata.producer_ids),
+                partitions: Arc::clone(&partitions),
+                groups: Arc::clone(&groups),
+                clock: Arc::clone(&clock),
+                shutdown: shutdown.clone(),
+                others,
+            },
+            config.transactions.ottla_transactions_memory_bytes,
+        );
         let shares = ShareCoordinator::new(share::coordinator::Dependencies {
             max_content,
             metadata: metadata.clone(),
@@ -277,6 +281,7 @@ impl RunningBroker {
             signing_keys,
         });
         let broker = Arc::new(Broker {
+            producer_limit: ProducerLimit::new(&config.transactions),
             fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
             config,
             clock,

@@ -36,6 +36,9 @@ config_keys! {
         controller_quorum_fetch_max_bytes: i32, "controller.quorum.fetch.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
         /// Maximum size of a fetch from a metadata snapshot, bytes.
         controller_quorum_fetch_snapshot_max_bytes: i32, "controller.quorum.fetch.snapshot.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
+        /// Maximum memory for the topics, partitions, configs, quotas, ACLs, users and tokens of a single node, bytes. New
+        /// topics and partitions are refused from three quarters of it on.
+        ottla_metadata_memory_bytes: i64, "ottla.metadata.memory.bytes" = "4294967296", ReadOnly, AtLeast(1_048_576), Applied;
     }
     without_field {
         /// Timeout for an election, ms.

@@ -24,6 +24,11 @@ config_keys! {
         /// Whether the broker verifies with the transaction coordinator that a transaction is open before it appends to
         /// it.
         transaction_partition_verification_enable: bool, "transaction.partition.verification.enable" = true, ClusterWide, Any, Applied;
+        /// Maximum memory for transactions, bytes: three quarters for transactional ids, the rest for the partitions of open
+        /// transactions.
+        ottla_transactions_memory_bytes: i64, "ottla.transactions.memory.bytes" = 1073741824, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Maximum memory for the idempotent producers that all partitions remember, bytes.
+        ottla_producer_ids_memory_bytes: i64, "ottla.producer.ids.memory.bytes" = "2147483648", ReadOnly, AtLeast(1_048_576), Applied;
     }
     without_field {
         /// Batch size for loading transactions, bytes.

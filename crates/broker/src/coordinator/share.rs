@@ -31,9 +31,13 @@ use self::redundant::Redundant;
 use self::state_batches::combine;
 use super::group::message::append_error;
 use super::shard::{AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard};
+use crate::telemetry::log::Repeats;
 
 /// Size up to which several records are appended at once, in bytes.
 const APPEND_BYTES: usize = 256 * 1024;
+
+/// The log lines of all shards about records that are too large: one every ten seconds.
+static TOO_LARGE_WARNINGS: Repeats = Repeats::new(10_000);
 
 /// Settings of the share coordinator.
 #[derive(Clone, Copy, Debug)]
@@ -302,6 +306,14 @@ impl Shard for ShareShard {
 
     fn handle_append(&mut self, now: Now, then: AfterAppend, outcome: Result<(), AppendFailure>) {
         self.now = now;
+        if outcome == Err(AppendFailure::TooLarge)
+            && let Some(held_back) = TOO_LARGE_WARNINGS.pass(now.wall)
+        {
+            tracing::warn!(
+                held_back,
+                "the progress of a share group does not fit into one batch of __share_group_state: raise max.message.bytes of that topic"
+            );
+        }
         match then {
             AfterAppend::Nothing => {}
             AfterAppend::Reply(to, response) => {

@@ -17,6 +17,7 @@ pub mod verification;
 
 mod end_txn;
 mod initialize;
+mod memory;
 pub mod metadata;
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -27,6 +28,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::ProducerId;
 
 use self::end_txn::EndTxnAction;
+use self::memory::{TransactionLimits, TransactionMemory};
 use self::message::{
     AfterAppend, Change, Description, Markers, Producer, Task, TransactionRequest,
     TransactionResponse, append_error,
@@ -84,6 +86,7 @@ pub struct TransactionShard {
     timers: TimerTable<TimerKey>,
     effects: VecDeque<EffectOf<Self>>,
     transactions: HashMap<Arc<str>, TransactionMetadata>,
+    memory: TransactionMemory,
     /// EndTxn requests whose response waits for the markers, and the outcome to return. Also InitProducerId requests that
     /// abort the transaction of a previous producer.
     pending_responses: HashMap<Arc<str>, (ReplyTo, Result<(), ResponseError>)>,
@@ -99,8 +102,15 @@ impl TransactionShard {
             timers: TimerTable::default(),
             effects: VecDeque::new(),
             transactions: HashMap::new(),
+            memory: TransactionMemory::new(&TransactionLimits::new(i64::MAX)),
             pending_responses: HashMap::new(),
         }
+    }
+
+    /// The same empty shard, whose ids share these limits with those of other shards.
+    fn limited_by(mut self, limits: &TransactionLimits) -> Self {
+        self.memory = TransactionMemory::new(limits);
+        self
     }
 
     /// The metadata of a transactional id.
@@ -145,10 +155,15 @@ impl TransactionShard {
     ) {
         let now = self.now.wall;
         let id = &producer.transactional_id;
-        let updated = self.check_producer(producer).map(|metadata| {
+        let updated = self.check_producer(producer).and_then(|metadata| {
             let is_included =
                 metadata.state == TransactionState::Ongoing && metadata.contains(partitions);
-            (!is_included).then(|| metadata.add_partitions(partitions, client_version, now))
+            if is_included {
+                return Ok(None);
+            }
+            let updated = metadata.add_partitions(partitions, client_version, now);
+            (self.memory).admit_partitions(id, &metadata.partitions, &updated.partitions)?;
+            Ok(Some(updated))
         });
         match updated {
             Ok(Some(updated)) => {
@@ -548,6 +563,9 @@ impl Shard for TransactionShard {
             .value
             .as_ref()
             .and_then(TransactionMetadata::from_record);
+        let before = self.transactions.get(&*id).map(|of| &of.partitions);
+        let after = metadata.as_ref().map(|of| &of.partitions);
+        self.memory.replace(&id, before, after);
         let Some(metadata) = metadata else {
             self.transactions.remove(&*id);
             return;

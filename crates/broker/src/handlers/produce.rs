@@ -331,6 +331,14 @@ impl TopicProduce<'_> {
         let batch = checked.map_err(|(_, failure)| failure)?;
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let stored_codec = batch.header().codec_id();
+        let producer = batch.header().producer_id();
+        if let Err(reached) = self.broker.admit_producer(partition, producer) {
+            return Err(Failure {
+                message: Some(reached.to_string()),
+                reason: reached.to_string(),
+                ..ResponseError::PolicyViolation.into()
+            });
+        }
         let produced = partition
             .produce(batch, guard, self.acks == ACKS_ALL, now)
             .map_err(|error| match error {

@@ -12,6 +12,7 @@ use ottla_storage::log_dir::LogDir;
 
 use super::{Handler, Response};
 use crate::broker::Broker;
+use crate::broker::producer_limit::ProducerLimit;
 use crate::clock::{Clock, ManualClock};
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share;
@@ -116,6 +117,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
     ));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
+        producer_limit: ProducerLimit::new(&config.transactions),
         fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(&clock))),
         config,

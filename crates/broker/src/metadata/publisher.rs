@@ -33,6 +33,7 @@ use super::image::{MetadataImage, MetadataProvenance, ReplayError};
 use super::loader::MetadataLoader;
 use super::record::control::Voter;
 use super::record::{AbortTransactionRecord, MetadataRecord};
+use super::size_limit::SizeLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 
@@ -126,6 +127,7 @@ pub enum MetadataError {
 pub struct EmbeddedController<L> {
     log: L,
     loader: MetadataLoader,
+    size_limit: SizeLimit,
     config: Arc<BrokerConfig>,
     clock: Arc<dyn Clock>,
     publishers: Vec<Arc<dyn MetadataPublisher>>,
@@ -156,6 +158,7 @@ impl<L: RecordLog> EmbeddedController<L> {
         let mut controller = Self {
             log,
             loader,
+            size_limit: SizeLimit::new(&config.quorum),
             config,
             clock,
             publishers: Vec::new(),
@@ -294,6 +297,7 @@ impl<L: RecordLog> EmbeddedController<L> {
                 };
                 controller.decide(request)
             });
+            let decision = self.size_limit.admit(self.loader.latest(), decision);
             self.replay(&decision.records, offset, now)?;
             records.extend(decision.records);
             responses.push((reply, decision.response));

@@ -175,6 +175,9 @@ impl FetchSession {
             self.total.fetch_sub(before, Ordering::Relaxed);
         }
         let bytes = state.partitions.bytes();
+        if cache::is_too_large(bytes, self.is_privileged) {
+            return Err(ResponseError::FetchSessionIdNotFound);
+        }
         let more = bytes.saturating_sub(state.memory.bytes());
         let grown = (state.memory).grow(more, Claimant::Existing, cache::owner(self.is_privileged));
         grown.map_err(|_| ResponseError::FetchSessionIdNotFound)?;

@@ -1,4 +1,4 @@
-//! Producer state of a partition, for DescribeProducers.
+//! Producer state of a partition, for DescribeProducers and for the limit on producer ids.
 
 use ottla_protocol::ids::ProducerId;
 use ottla_storage::producer_state::ProducerEntry;
@@ -6,6 +6,16 @@ use ottla_storage::producer_state::ProducerEntry;
 use super::Partition;
 
 impl Partition {
+    /// Whether the partition has state of this producer.
+    pub(crate) fn has_producer(&self, id: ProducerId) -> bool {
+        self.log.lock().producers().get(id).is_some()
+    }
+
+    /// Number of producers with state in this partition.
+    pub(crate) fn producer_count(&self) -> usize {
+        self.log.lock().producers().producers().len()
+    }
+
     /// All idempotent producers with state in this partition, sorted by id.
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
         let log = self.log.lock();

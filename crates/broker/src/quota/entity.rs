@@ -53,6 +53,9 @@ impl QuotaKind {
 /// The key of the connection rate quota for an IP address in quota records.
 const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
+/// Clients whose ids begin with the same bytes, this many, share a default quota. Each id that is measured takes memory.
+const MAX_CLIENT_ID: usize = 1024;
+
 /// The client of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct QuotaClient<'a> {
@@ -89,12 +92,18 @@ struct Level {
 }
 
 impl Level {
-    /// The quota for a client id. Clients without an id have no quota by client id.
-    fn client(&self, client_id: &str) -> Option<f64> {
+    /// The quota for a client id, and the id by which it is measured. Clients without an id have no quota by client id.
+    fn client<'a>(&self, client_id: &'a str) -> Option<(&'a str, f64)> {
         if client_id.is_empty() {
             return None;
         }
-        self.clients.get(client_id).copied().or(self.default_client)
+        match self.clients.get(client_id) {
+            Some(value) => Some((client_id, *value)),
+            None => {
+                let end = client_id.floor_char_boundary(MAX_CLIENT_ID);
+                Some((&client_id[..end], self.default_client?))
+            }
+        }
     }
 
     fn set(&mut self, client_id: Option<Option<&str>>, value: f64) {
@@ -113,14 +122,14 @@ impl Levels {
         let QuotaClient { user, client_id } = *client;
         for level in [self.users.get(user), Some(&self.default_user)] {
             let Some(level) = level else { continue };
-            if let Some(value) = level.client(client_id) {
+            if let Some((client_id, value)) = level.client(client_id) {
                 return Some((QuotaEntity::new(user, client_id), value));
             }
             if let Some(value) = level.all_clients {
                 return Some((QuotaEntity::new(user, ""), value));
             }
         }
-        let value = self.clients.client(client_id)?;
+        let (client_id, value) = self.clients.client(client_id)?;
         Some((QuotaEntity::new("", client_id), value))
     }
 

@@ -26,6 +26,8 @@ const MAX_CLIENTS: usize = 16_384;
 const MAX_SERIES_PER_CLIENT: usize = 1_000;
 /// Maximum number of series of all clients.
 const MAX_SERIES: usize = 20_000;
+/// Maximum length of the name and all attributes of a series, bytes.
+const MAX_SERIES_LEN: usize = 2_048;
 /// A client is forgotten after this time, or after three intervals if that is longer.
 const MIN_EXPIRY: Duration = Duration::from_secs(60);
 
@@ -131,7 +133,12 @@ impl ClientMetrics {
         let mut points = Vec::new();
         let mut too_many = 0;
         otlp::read(data, |point| {
-            let is_small = point.attributes.len() <= MAX_ATTRIBUTES;
+            let texts = point
+                .attributes
+                .iter()
+                .map(|(key, value)| key.len() + value.len());
+            let is_small = point.attributes.len() <= MAX_ATTRIBUTES
+                && point.metric.len() + texts.sum::<usize>() <= MAX_SERIES_LEN;
             match is_small && points.len() < MAX_SERIES_PER_CLIENT {
                 true => points.push(point),
                 false => too_many += 1,

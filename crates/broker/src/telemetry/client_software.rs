@@ -11,6 +11,8 @@ use super::page::Page;
 /// Maximum number of different libraries and versions per listener. Clients choose these names, so any further ones are
 /// combined.
 pub(super) const MAX_SERIES: usize = 100;
+/// Maximum length of a name and a version together, bytes. Longer ones are combined as well.
+const MAX_LEN: usize = 512;
 pub(super) const OTHER: &str = "__other__";
 
 /// Name and version of a client library.
@@ -32,7 +34,8 @@ impl ClientSoftware {
     pub fn named(self: &Arc<Self>, name: &str, version: &str) -> NamedConnection {
         let mut counts = self.lock();
         let mut software: Software = (name.into(), version.into());
-        if counts.len() >= MAX_SERIES && !counts.contains_key(&software) {
+        let is_full = counts.len() >= MAX_SERIES && !counts.contains_key(&software);
+        if is_full || name.len() + version.len() > MAX_LEN {
             software = (OTHER.into(), OTHER.into());
         }
         *counts.entry(software.clone()).or_default() += 1;
@@ -106,6 +109,9 @@ mod tests {
         ));
         assert_eq!(software.lock().len(), MAX_SERIES + 1);
         drop(open);
+        let long = software.named(&"a".repeat(MAX_LEN), "1");
+        assert_eq!(&*long.software.0, OTHER);
+        drop(long);
         assert!(software.lock().is_empty());
     }
 }

@@ -10,6 +10,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
 
 use super::markers::MarkerWriter;
+use super::memory::TransactionLimits;
 use super::message::{Description, Producer, Task, TransactionRequest, TransactionResponse};
 use super::other_brokers::OtherBrokers;
 use super::state::Partitions;
@@ -72,6 +73,7 @@ pub fn transaction_config(settings: &TransactionSettings) -> TransactionConfig {
 /// The transaction coordinator of this broker.
 pub struct TransactionCoordinator {
     dependencies: Dependencies,
+    limits: TransactionLimits,
     runtime: tokio::runtime::Handle,
     shards: CurrentRuntime<TransactionShard>,
     this: Weak<Self>,
@@ -80,10 +82,16 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
+        Self::with_memory(dependencies, i64::MAX)
+    }
+
+    /// The same, with at most `bytes` of memory for transactional ids and their transactions.
+    pub fn with_memory(dependencies: Dependencies, bytes: i64) -> Arc<Self> {
         let partitions = Arc::clone(&dependencies.partitions);
         let shards = CurrentRuntime::new(TRANSACTIONS_TOPIC, partitions);
         Arc::new_cyclic(|this| Self {
             dependencies,
+            limits: TransactionLimits::new(bytes),
             runtime: tokio::runtime::Handle::current(),
             shards,
             this: Weak::clone(this),
@@ -131,8 +139,10 @@ impl TransactionCoordinator {
                 Box::pin(async move { this.upgrade()?.run_task(epoch, task).await })
             }),
         };
-        let config = Arc::clone(config);
-        let new_shard = move || TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
+        let (config, limits) = (Arc::clone(config), self.limits.clone());
+        let new_shard = move || {
+            TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _).limited_by(&limits)
+        };
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
         CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime)

@@ -25,6 +25,11 @@ impl TransactionShard {
             let error = ResponseError::InvalidTransactionTimeout;
             return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
         }
+        if !self.transactions.contains_key(id)
+            && let Err(error) = self.memory.admit_id(id)
+        {
+            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
+        }
         let metadata = match (self.transactions.get(id), new_id) {
             (Some(metadata), _) => metadata.clone(),
             (None, Some(new_id)) => TransactionMetadata::new(new_id, timeout_ms),

@@ -23,6 +23,8 @@ use crate::telemetry::{Collect, Name, Page};
 const EVICTION_TIME: Duration = Duration::from_secs(120);
 /// Maximum memory of all sessions, bytes. Those of consumers begin only within three quarters of it.
 const MAX_BYTES: i64 = 200 << 20;
+/// Maximum memory of one consumer's session, bytes. A request without changes can read all its partitions.
+const MAX_CONSUMER_BYTES: usize = 32 << 20;
 /// How long a refused session stands for others that are not worth more.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 
@@ -85,8 +87,11 @@ impl FetchSessionCache {
     /// Begin a session. Returns its id, or [`NO_SESSION`] if there is no place for it.
     pub fn begin(&self, partitions: CachedPartitions, is_privileged: bool, now: Duration) -> i32 {
         let value = (is_privileged, partitions.len(), NO_SESSION);
-        let mut sessions = unpoisoned(self.sessions.write());
         let bytes = partitions.bytes();
+        if is_too_large(bytes, is_privileged) {
+            return NO_SESSION;
+        }
+        let mut sessions = unpoisoned(self.sessions.write());
         let claimant = match is_privileged {
             true => Claimant::Existing,
             false => Claimant::New,
@@ -123,6 +128,11 @@ impl FetchSessionCache {
         drop(evicted);
         id
     }
+}
+
+/// Whether this is too much memory for one session.
+pub(super) fn is_too_large(bytes: usize, is_privileged: bool) -> bool {
+    !is_privileged && bytes > MAX_CONSUMER_BYTES
 }
 
 /// Whose session it is, for log lines.
@@ -320,6 +330,16 @@ mod tests {
         // The last quarter is for followers.
         assert!(is_alive(&cache, cache.begin(partitions(99), true, at(200))));
         assert_eq!(cache.evictions.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn only_followers_have_very_large_sessions() {
+        let cache = cache_of(10);
+        assert_eq!(cache.begin(partitions(270_000), false, at(0)), NO_SESSION);
+        assert!(is_alive(
+            &cache,
+            cache.begin(partitions(270_000), true, at(0))
+        ));
     }
 
     #[test]

@@ -113,3 +113,17 @@ fn connection_rates_are_set_per_address() {
     assert_eq!(index.connection_rate(one), Some(5.0));
     assert_eq!(index.connection_rate(other), Some(9.0));
 }
+
+#[test]
+fn a_default_quota_measures_long_client_ids_by_their_beginning() {
+    let (named, other) = ("n".repeat(5_000), "é".repeat(5_000));
+    let mut levels = Levels::default();
+    levels.set(None, Some(None), 1.0);
+    levels.set(None, Some(Some(&named)), 2.0);
+    let find = |client_id: &str| {
+        let user = "u";
+        let (entity, value) = levels.find(&QuotaClient { user, client_id }).unwrap();
+        (entity.client_id.len(), value)
+    };
+    assert_eq!([find(&named), find(&other)], [(5_000, 2.0), (1_024, 1.0)]);
+}

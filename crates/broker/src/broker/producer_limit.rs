@@ -1,0 +1,172 @@
+//! The limit on the producer ids that the partitions of a broker remember.
+//!
+//! Each partition keeps the last batches of every idempotent producer for `producer.id.expiration.ms`, so an application
+//! that starts a producer for each record fills the memory within a day. While there are few, every batch counts as a new
+//! producer, and no log is looked at. When that estimate gets near the limit, the producers are counted.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_protocol::ids::ProducerId;
+
+use super::Broker;
+use crate::computation;
+use crate::config::TransactionSettings;
+use crate::memory_limit::{Claimant, LimitReached, MemoryLimit};
+use crate::partition::Partition;
+use crate::partition::manager::PartitionManager;
+
+/// The memory of one producer in one partition with five batches, in a hash table that has just doubled, bytes.
+const PRODUCER_BYTES: usize = 448;
+/// While producers are refused, they are counted again after this time, because some may have expired.
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Counts the producers of all partitions.
+#[derive(Debug)]
+pub(crate) struct ProducerLimit {
+    memory: Arc<MemoryLimit>,
+    max: usize,
+    /// There are no more producers than this, besides those that came by replication since the last count.
+    estimate: AtomicUsize,
+    /// Whether only batches of new producers raise the estimate.
+    is_exact: AtomicBool,
+    /// When they were last counted; `None` before the first time.
+    counted: Mutex<Option<Duration>>,
+}
+
+impl ProducerLimit {
+    pub(crate) fn new(settings: &TransactionSettings) -> Self {
+        let (key, bytes) = (
+            "ottla.producer.ids.memory.bytes",
+            settings.ottla_producer_ids_memory_bytes,
+        );
+        let memory = MemoryLimit::new("producer ids", key, bytes);
+        let max = memory.max() / PRODUCER_BYTES;
+        Self {
+            memory,
+            max,
+            // The logs that were loaded are counted with the first batch.
+            estimate: AtomicUsize::new(max),
+            is_exact: AtomicBool::new(false),
+            counted: Mutex::default(),
+        }
+    }
+
+    /// Whether there is room for a batch. `is_known` tells whether its partition has the producer, `count` how many all
+    /// partitions have.
+    fn admits(
+        &self,
+        now: impl FnOnce() -> Duration,
+        is_known: impl Fn() -> bool,
+        count: impl FnOnce() -> usize,
+    ) -> bool {
+        let is_exact = self.is_exact.load(Ordering::Relaxed);
+        if !is_exact && self.estimate.fetch_add(1, Ordering::Relaxed) < self.max / 4 * 3 {
+            return true;
+        }
+        if is_exact && (is_known() || self.take()) {
+            return true;
+        }
+        // Others go by the old figure while one thread counts.
+        let Ok(mut counted) = self.counted.try_lock() else {
+            return !is_exact;
+        };
+        let now = now();
+        if !is_exact || counted.is_none_or(|at| now >= at + RECOUNT_INTERVAL) {
+            let producers = count();
+            self.estimate.store(producers, Ordering::Relaxed);
+            (self.is_exact).store(producers > self.max / 2, Ordering::Relaxed);
+            *counted = Some(now);
+        }
+        is_known() || self.take()
+    }
+
+    /// Count a new producer, if there is room for it.
+    fn take(&self) -> bool {
+        let next = |producers| (producers < self.max).then_some(producers + 1);
+        let taken = (self.estimate).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        taken.is_ok()
+    }
+}
+
+impl Broker {
+    /// Check that the partition may remember the producer of a batch.
+    ///
+    /// # Errors
+    /// The producer is new to the partition, and there are too many. This is logged.
+    pub(crate) fn admit_producer(
+        &self,
+        partition: &Partition,
+        id: ProducerId,
+    ) -> Result<(), LimitReached> {
+        let limit = &self.producer_limit;
+        let now = || self.clock.monotonic();
+        let count = || computation::run_long(|| count_producers(&self.partitions));
+        match id.0 < 0 || limit.admits(now, || partition.has_producer(id), count) {
+            true => Ok(()),
+            false => {
+                // For the log line.
+                let mut used = limit.memory.reservation();
+                used.set(limit.estimate.load(Ordering::Relaxed) * PRODUCER_BYTES);
+                Err(limit
+                    .memory
+                    .refuse(Claimant::New, &partition.id.to_string()))
+            }
+        }
+    }
+}
+
+fn count_producers(partitions: &PartitionManager) -> usize {
+    let topics = partitions.topics();
+    let partitions = topics.iter().flat_map(|topic| topic.partitions());
+    partitions.map(|partition| partition.producer_count()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    fn limit(producers: usize) -> ProducerLimit {
+        ProducerLimit::new(&TransactionSettings {
+            ottla_producer_ids_memory_bytes: (producers * PRODUCER_BYTES) as i64,
+            ..TransactionSettings::default()
+        })
+    }
+
+    #[test]
+    fn known_producers_go_on_and_new_ones_wait_until_others_expire() {
+        let (limit, producers) = (limit(100), Cell::new(10));
+        let admits = |seconds, is_known: bool| {
+            let now = || Duration::from_secs(seconds);
+            let is_admitted = limit.admits(now, || is_known, || producers.get());
+            producers.set(producers.get() + usize::from(is_admitted && !is_known));
+            is_admitted
+        };
+        for _ in 0..1_000 {
+            admits(0, false);
+            assert!(admits(0, true));
+        }
+        assert_eq!(producers.get(), 100);
+        producers.set(99);
+        assert!(!admits(4, false));
+        assert!(admits(5, false) && !admits(5, false));
+    }
+
+    #[test]
+    fn few_producers_are_rarely_looked_up() {
+        let (limit, lookups) = (limit(1_000), Cell::new(0));
+        let is_known = || lookups.replace(lookups.get() + 1) < usize::MAX;
+        assert!((0..7_000).all(|_| limit.admits(Duration::default, is_known, || 10)));
+        assert_eq!(lookups.get(), 10);
+    }
+
+    #[test]
+    fn loaded_producers_beyond_the_limit_go_on() {
+        let limit = limit(100);
+        let admits = |is_known| limit.admits(Duration::default, || is_known, || 500);
+        assert!(admits(true) && !admits(false) && admits(true));
+    }
+}
