@@ -17,6 +17,9 @@ use std::sync::{Arc, LazyLock};
 use ottla_protocol::ids::BrokerId;
 use thiserror::Error;
 
+use supplements::Supplements;
+
+mod bitnami;
 pub mod check;
 pub mod client_metrics;
 mod cluster;
@@ -29,15 +32,19 @@ pub mod dynamic_group;
 pub mod environment;
 mod foreign_variables;
 mod group;
+pub(crate) mod java_security;
 pub mod key;
 pub mod listener;
 pub mod load;
 mod log;
+pub(crate) mod mounts;
+mod named_listeners;
 mod network;
 mod node;
 pub mod offset_reset;
 mod ottla;
 mod pitfalls;
+pub(crate) mod protection;
 pub mod providers;
 mod quorum;
 mod quota;
@@ -48,7 +55,10 @@ pub mod sasl;
 mod security;
 mod share;
 mod ssl;
+mod supplements;
 mod system_properties;
+#[cfg(test)]
+mod testing;
 mod tiering;
 pub mod topic;
 mod transaction;
@@ -207,12 +217,12 @@ pub struct BrokerConfig {
     /// The settings of the SASL listeners, by listener name.
     sasl_listeners: BTreeMap<String, Arc<SaslListener>>,
     settings: BTreeMap<String, Setting>,
-    system_properties: SystemProperties,
+    supplements: Supplements,
 }
 
 impl Default for BrokerConfig {
     fn default() -> Self {
-        Self::from_settings(BTreeMap::new(), SystemProperties::default())
+        Self::from_settings(BTreeMap::new(), Supplements::default())
             .expect("invariant: a broker starts with the defaults")
     }
 }
@@ -236,7 +246,7 @@ impl BrokerConfig {
     /// Builds the typed settings from values that passed their checks one by one, and rejects invalid combinations.
     fn from_settings(
         settings: BTreeMap<String, Setting>,
-        system_properties: SystemProperties,
+        supplements: Supplements,
     ) -> Result<Self, ConfigError> {
         let mut config = Self {
             node: NodeSettings::default(),
@@ -256,7 +266,7 @@ impl BrokerConfig {
             listeners: Listeners::default(),
             sasl_listeners: BTreeMap::new(),
             settings: BTreeMap::new(),
-            system_properties,
+            supplements,
         };
         for (name, setting) in &settings {
             config.assign(name, &setting.value);
@@ -351,11 +361,6 @@ impl BrokerConfig {
     /// How clients of a listener authenticate; `None` if it does not use SASL.
     pub fn sasl_listener(&self, name: &str) -> Option<&Arc<SaslListener>> {
         self.sasl_listeners.get(name)
-    }
-
-    /// The options `-Dkey=value` in `KAFKA_OPTS` and the other variables for the JVM.
-    pub fn system_properties(&self) -> &SystemProperties {
-        &self.system_properties
     }
 
     /// The value set for `name` by file, environment or command line.

@@ -230,3 +230,45 @@ fn health_check_allows_for_a_long_recovery() {
     let hours = hours.split_once('h').unwrap().0.parse::<u32>().unwrap();
     assert!(hours >= 24, "{check}");
 }
+
+#[test]
+fn users_of_bitnamis_variables_log_in_with_a_jaas_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let variables = "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:0
+        KAFKA_CLIENT_USERS=alice,bob
+        KAFKA_CLIENT_PASSWORDS=first,second
+        KAFKA_LOG_DIRS=data
+        KAFKA_OTTLA_HTTP_LISTENER=
+        KAFKA_OTTLA_LOG_FORMAT=json";
+    let jaas = "KafkaClient { Module required username=\"bob\" password=\"${secret}\"; };";
+    std::fs::write(root.join("jaas.conf"), jaas).unwrap();
+    let mut command = ottla(root, &[], variables);
+    let mut broker = command.stderr(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(broker.stderr.take().unwrap()).lines();
+    let mut lines =
+        lines.map_while(|line| serde_json::from_str::<serde_json::Value>(&line.ok()?).ok());
+    let ready = lines.find(|line| line["message"] == "ready");
+    let address = ready.as_ref().and_then(|ready| ready["kafka"].as_str());
+    let logs_in = |mechanism: &str, password: &str| {
+        let file = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}");
+        std::fs::write(root.join("client"), file).ok()?;
+        let options =
+            format!("KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf -Dsecret={password}");
+        let args = [
+            "topic",
+            "list",
+            "-b",
+            address?,
+            "--command-config",
+            "client",
+        ];
+        Some(ottla(root, &args, &options).output().ok()?.status.success())
+    };
+    let mechanisms = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"];
+    let found = mechanisms
+        .map(|mechanism| ["second", "first"].map(|password| logs_in(mechanism, password)));
+    broker.kill().unwrap();
+    broker.wait().unwrap();
+    assert_eq!(found, [[Some(true), Some(false)]; 3]);
+}

@@ -1,10 +1,21 @@
-//! JAAS configurations: arbitrary text, and options that have to come back as they were written.
+//! JAAS configurations and files: arbitrary text, and options that have to come back as they were written.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use ottla_broker::config::sasl::jaas::{self, JaasError};
+use ottla_broker::config::sasl::jaas_file;
 
-fuzz_target!(|text: &str| {
+fuzz_target!(|bytes: &[u8]| {
+    let property = |key: &str| key.strip_prefix('p').map(str::to_owned);
+    let lines = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).count();
+    let errors: Vec<_> = match jaas_file::parse(bytes, &property) {
+        Ok(sections) => sections.into_values().filter_map(Result::err).collect(),
+        Err(error) => vec![error],
+    };
+    assert!(errors.iter().all(|error| (1..=lines).contains(&error.line)));
+    let Ok(text) = str::from_utf8(bytes) else {
+        return;
+    };
     if let Err(error) = jaas::parse(text) {
         // Errors are logged, so they only have positions from the text.
         let known = [
@@ -33,4 +44,10 @@ fuzz_target!(|text: &str| {
     let module = jaas::parse(&format!("Module required a='b' {name}=\"{quoted}\";"));
     let module = module.expect("a login module");
     assert_eq!(module.options[name].reveal(), value);
+    // In a file the same module has the same options, unless they refer to properties.
+    if !value.contains("${") {
+        let file = format!("S {{\r\nModule required a='b' {name}=\"{quoted}\";\r\n}};");
+        let sections = jaas_file::parse(file.as_bytes(), &property).expect("a file");
+        assert_eq!(sections["S"], Ok(vec![module]));
+    }
 });

@@ -1,17 +1,18 @@
 //! Reads the sources of the configuration: file, environment and command line.
 
+use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::{ConfigArgs, ephemeral};
 use crate::config::load::{Input, load};
 use crate::config::report::Report;
-use crate::config::{BrokerConfig, ConfigError};
+use crate::config::{BrokerConfig, ConfigError, mounts};
 
 /// Maximum size of a configuration or secret file, bytes.
 const MAX_FILE: u64 = 4 * 1024 * 1024;
 
-/// Searched in this order without `--config`.
+/// Searched in this order without `--config`, and then the directory that is mounted for Bitnami's image.
 const DEFAULT_FILES: [&str; 3] = [
     "server.properties",
     "/etc/ottla/server.properties",
@@ -29,10 +30,10 @@ pub(super) struct LoadedConfig {
 /// Reads the given or default file, the environment and the overrides.
 pub(super) fn from_args(args: &ConfigArgs) -> Result<LoadedConfig, String> {
     let found = || {
-        DEFAULT_FILES
-            .iter()
-            .map(PathBuf::from)
-            .find(|path| path.is_file())
+        let of_bitnami = mounts::of_bitnami(&|name| std::env::var(name).ok());
+        let mut paths = (DEFAULT_FILES.iter().map(PathBuf::from))
+            .chain([Path::new(&of_bitnami).join("server.properties")]);
+        paths.find(|path| path.is_file())
     };
     let file = args.config.clone().or_else(found);
     from_file(file, environment(), args.overrides.clone(), args.strict)
@@ -55,10 +56,12 @@ pub(super) fn for_ephemeral(args: &ConfigArgs, dir: &Path) -> Result<LoadedConfi
     )
 }
 
-/// Reads only the file, and what its values refer to.
+/// Reads only the file, what its values refer to, and the options for the JVM, which can name its JAAS file.
 pub(super) fn only_file(file: PathBuf, strict: bool) -> Result<LoadedConfig, String> {
     let is_setting = |name: &str| {
-        name == "CLUSTER_ID" || name.starts_with("KAFKA_") || name.starts_with("OTTLA_DEFAULT_")
+        name == "CLUSTER_ID"
+            || (name.starts_with("KAFKA_") && !name.ends_with("_OPTS"))
+            || name.starts_with("OTTLA_DEFAULT_")
     };
     let not_kafka = environment()
         .into_iter()
@@ -94,10 +97,21 @@ fn from_file(
     })
 }
 
-/// Environment variables that are valid UTF-8.
+/// The environment. As in a properties file, a value that is not valid UTF-8 is read as ISO-8859-1.
 fn environment() -> Vec<(String, String)> {
-    let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
+    let text = |(name, value): (OsString, OsString)| {
+        let latin1 = |value: OsString| {
+            value
+                .as_encoded_bytes()
+                .iter()
+                .copied()
+                .map(char::from)
+                .collect()
+        };
+        Some((
+            name.into_string().ok()?,
+            value.into_string().unwrap_or_else(latin1),
+        ))
     };
     std::env::vars_os().filter_map(text).collect()
 }

@@ -8,9 +8,13 @@ use std::sync::Arc;
 use ottla_storage::properties;
 use thiserror::Error;
 
-use crate::config::providers::{self, Lookup};
-use crate::config::sasl::jaas;
-use crate::config::{self, Endpoint, SaslMechanism, SecurityProtocol, SslConfig, Value};
+use crate::config::providers::{Lookup, Providers};
+use crate::config::sasl::jaas_context::JaasContext;
+use crate::config::sasl::jaas_file::JaasFile;
+use crate::config::{
+    self, Endpoint, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value,
+    java_security, protection,
+};
 use crate::security::sasl::client::Credentials;
 use crate::security::tls::ClientTls;
 
@@ -42,7 +46,8 @@ impl ClientConfig {
     }
 
     /// Parse the content of a properties file. Keys of other settings than those of the connection are ignored, as such
-    /// files are shared with other programs. `bootstrap` takes precedence over `bootstrap.servers`.
+    /// files are shared with other programs. `bootstrap` takes precedence over `bootstrap.servers`. As for Apache Kafka's
+    /// tools, `KAFKA_OPTS` in `env` can name a JAAS file and a truststore.
     ///
     /// # Errors
     /// Fails when the connection cannot be made as the file says.
@@ -52,13 +57,8 @@ impl ClientConfig {
         env: &dyn Fn(&str) -> Option<String>,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
     ) -> Result<Self, ConfigFileError> {
-        let lookup = Lookup { env, read };
-        let mut texts = BTreeMap::new();
-        for entry in properties::parse(file).map_err(|error| ConfigFileError(error.to_string()))? {
-            let text = providers::resolve(&entry.value, &lookup)
-                .map_err(|error| ConfigFileError(format!("{}: {error}", entry.key)))?;
-            texts.insert(entry.key, text);
-        }
+        let system = SystemProperties::read(env);
+        let texts = texts(file, &system, &Lookup { env, read })?;
         let text = |name: &str| texts.get(name).map(|text| text.trim()).unwrap_or_default();
         let protocol = match text("security.protocol") {
             "" => SecurityProtocol::Plaintext,
@@ -66,14 +66,23 @@ impl ClientConfig {
                 .map_err(|error| ConfigFileError(format!("security.protocol: {error}")))?,
         };
         let tls = match protocol {
-            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => Some(tls(&texts)?),
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => Some(tls(&texts, &system, read)?),
             SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,
         };
         let credentials = match protocol.uses_sasl() {
-            true => Some(credentials(
-                ("sasl.mechanism", text("sasl.mechanism")),
-                ("sasl.jaas.config", text("sasl.jaas.config")),
-            )?),
+            true => {
+                let file = || {
+                    Some(JaasFile::read(
+                        JaasFile::path(&system, env)?,
+                        &system,
+                        env,
+                        read,
+                    ))
+                };
+                let context = JaasContext::of_client(text("sasl.jaas.config"), file, &system);
+                let mechanism = ("sasl.mechanism", text("sasl.mechanism"));
+                Some(credentials(mechanism, ("sasl.jaas.config", context))?)
+            }
             false => None,
         };
         let bootstrap = match bootstrap {
@@ -99,17 +108,70 @@ pub(super) fn endpoints(text: &str) -> Result<Vec<Endpoint>, String> {
         .collect()
 }
 
-fn tls(texts: &BTreeMap<String, String>) -> Result<Arc<ClientTls>, ConfigFileError> {
+/// The values in the file, with their references resolved.
+fn texts(
+    file: &[u8],
+    system: &SystemProperties,
+    lookup: &Lookup<'_>,
+) -> Result<BTreeMap<String, String>, ConfigFileError> {
+    let entries = properties::parse(file).map_err(|error| ConfigFileError(error.to_string()))?;
+    let written = entries
+        .iter()
+        .map(|entry| (&*entry.key, &*entry.value))
+        .collect();
+    let (providers, faults) = Providers::new(&written, system);
+    let mut texts = BTreeMap::new();
+    for (&key, text) in &written {
+        let failed = |error: &str| ConfigFileError(format!("{key}: {error}"));
+        if let Some(fault) = faults.get(key) {
+            return Err(failed(fault));
+        }
+        let protocol = "security.protocol";
+        if !written.contains_key(protocol)
+            && strsim::osa_distance(&key.to_ascii_lowercase(), protocol) <= 2
+        {
+            return Err(failed("unknown, did you mean security.protocol?"));
+        }
+        let is_secret = config::key(key).is_none_or(|key| key.is_sensitive());
+        let text = providers.resolve(text, lookup, is_secret);
+        texts.insert(key.to_owned(), text.map_err(|error| failed(&error))?);
+    }
+    Ok(texts)
+}
+
+fn tls(
+    texts: &BTreeMap<String, String>,
+    system: &SystemProperties,
+    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Result<Arc<ClientTls>, ConfigFileError> {
+    if let Some(unmet) = java_security::unmet(system, read).first() {
+        let (variable, option, reason) = (unmet.variable, &unmet.option, &unmet.reason);
+        return Err(ConfigFileError(format!("{variable} {option}: {reason}")));
+    }
+    let mut texts = texts.clone();
+    if !texts.contains_key("ssl.truststore.location")
+        && !texts.contains_key("ssl.truststore.certificates")
+    {
+        let of_jvm = java_security::truststore_keys(system).into_iter();
+        texts.extend(of_jvm.map(|(key, text)| (key.to_owned(), text)));
+    }
     let mut values: BTreeMap<&str, Value> = BTreeMap::new();
-    for (name, text) in texts.iter().filter(|(name, _)| name.starts_with("ssl.")) {
+    let is_of_tls = |name: &str| name.starts_with("ssl.") || name == "security.providers";
+    for (name, text) in texts.iter().filter(|(name, _)| is_of_tls(name)) {
         let Some(key) = config::key(name) else {
             continue;
         };
-        let value = key.parse(text);
-        values.insert(
-            name,
-            value.map_err(|error| ConfigFileError(error.to_string()))?,
-        );
+        let value = key
+            .parse(text)
+            .map_err(|error| ConfigFileError(error.to_string()))?;
+        let refusal = match key.class {
+            config::Class::Unsafe(hint) if !text.trim().is_empty() => Some(hint.to_owned()),
+            _ => protection::needs_java(key, &value),
+        };
+        if let Some(reason) = refusal {
+            return Err(ConfigFileError(format!("{name}: {reason}")));
+        }
+        values.insert(name, value);
     }
     let ssl = SslConfig::new(|name| {
         let default = || {
@@ -126,10 +188,10 @@ fn tls(texts: &BTreeMap<String, String>) -> Result<Arc<ClientTls>, ConfigFileErr
         .map_err(|error| ConfigFileError(error.to_string()))
 }
 
-/// The credentials in a JAAS configuration. Both parameters are a key and its value.
+/// The credentials in a JAAS configuration. Both parameters are a key and what has been found for it.
 pub(super) fn credentials(
     (mechanism_key, mechanism): (&str, &str),
-    (jaas_key, jaas): (&str, &str),
+    (jaas_key, context): (&str, Result<Option<JaasContext>, String>),
 ) -> Result<Credentials, ConfigFileError> {
     let failed = |text: &str| Err(ConfigFileError(text.to_owned()));
     let known = SaslMechanism::ALL
@@ -147,18 +209,17 @@ pub(super) fn credentials(
         }
         Some(mechanism) => *mechanism,
     };
-    if jaas.is_empty() {
+    let Some(context) = context.map_err(ConfigFileError)? else {
         return failed(&format!(
-            "{jaas_key} is missing: it has the user name and password, for example \
+            "{jaas_key} is missing, and no JAAS file in KAFKA_OPTS has a section for it: it has the user name and password, for example \
              org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=\"secret\";"
         ));
-    }
-    let module =
-        jaas::parse(jaas).map_err(|error| ConfigFileError(format!("{jaas_key}: {error}")))?;
-    let option = |name: &str| module.options.get(name);
+    };
+    let option = |name: &str| context.option(name);
     let (Some(user), Some(password)) = (option("username"), option("password")) else {
         return failed(&format!(
-            "{jaas_key} needs the options username and password"
+            "{} needs the options username and password",
+            context.place
         ));
     };
     Ok(Credentials {
@@ -198,6 +259,29 @@ mod tests {
     }
 
     #[test]
+    fn the_jaas_file_applies_without_the_key() {
+        let env = |name: &str| {
+            (name == "KAFKA_OPTS").then(|| "-Djava.security.auth.login.config=/jaas".to_owned())
+        };
+        let read = |_: &Path| {
+            let file = "KafkaServer { M required username=broker password=b; };\n\
+                        KafkaClient { M required username=alice password=a; };";
+            Ok(file.as_bytes().to_vec())
+        };
+        for (more, user) in [
+            ("", "alice"),
+            (
+                "sasl.jaas.config=M required username=bob password=b;",
+                "bob",
+            ),
+        ] {
+            let file = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{more}");
+            let config = ClientConfig::parse(file.as_bytes(), None, &env, &read).unwrap();
+            assert_eq!(config.credentials.unwrap().user, user);
+        }
+    }
+
+    #[test]
     fn errors_name_the_key_and_no_secret() {
         let sasl = "security.protocol=SASL_PLAINTEXT\n";
         for (text, words) in [
@@ -225,6 +309,12 @@ mod tests {
                 "security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location=/no/such/file",
                 "/no/such/file",
             ),
+            ("security.protocl=SSL", "did you mean security.protocol?"),
+            (
+                "security.protocol=SSL\nssl.provider=BCJSSE",
+                "ssl.provider: BCJSSE",
+            ),
+            ("a=${hunter2:}", "a: unknown config provider"),
             ("a=${env:MISSING}", "a: environment variable MISSING"),
         ] {
             let error = parse(text).unwrap_err();

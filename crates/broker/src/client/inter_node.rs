@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::config::{ClientConfig, ConfigFileError, credentials};
-use crate::config::{BrokerConfig, Endpoint, NodeListener, SecurityProtocol, Value};
+use crate::config::{BrokerConfig, Endpoint, NodeListener, SecurityProtocol};
 use crate::security::tls::{ClientTls, SslContexts};
 
 impl ClientConfig {
@@ -72,7 +72,6 @@ fn of_listener(
     mechanism_key: &str,
     bootstrap: Vec<Endpoint>,
 ) -> Result<ClientConfig, ConfigFileError> {
-    let value = |key: &str| config.value_for_listener(name, key);
     let failed =
         |error: &dyn std::fmt::Display| ConfigFileError(format!("listener {name}: {error}"));
     let tls = match protocol {
@@ -85,14 +84,13 @@ fn of_listener(
     let credentials = match protocol.uses_sasl() {
         true => {
             let mechanism = config.get(mechanism_key).unwrap_or_default();
-            let jaas_key = format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase());
-            let jaas = value(&jaas_key).or_else(|| value("sasl.jaas.config"));
-            let jaas = match &jaas {
-                Some(Value::Password(jaas)) => jaas.reveal(),
-                _ => "",
-            };
-            let jaas_key = format!("listener.name.{}.{jaas_key}", name.to_ascii_lowercase());
-            Some(credentials((mechanism_key, &mechanism), (&jaas_key, jaas))?)
+            let jaas_key =
+                format!("listener.name.{name}.{mechanism}.sasl.jaas.config").to_ascii_lowercase();
+            let context = config.jaas_context(name, &mechanism);
+            Some(credentials(
+                (mechanism_key, &mechanism),
+                (&jaas_key, context),
+            )?)
         }
         false => None,
     };

@@ -5,8 +5,12 @@
 //! key is set with both prefixes, the one without `CFG_` wins, as in that image. `CLUSTER_ID`, which has no prefix in
 //! any image, is `ottla.cluster.id`.
 //!
-//! `OTTLA_DEFAULT_*` variables follow the same rules and have the lowest precedence: images and packages set their
-//! defaults with them.
+//! All three images write the values into a properties file as they are, so that a backslash begins an escape.
+//!
+//! `OTTLA_DEFAULT_*` variables have their names by the same rules, no escapes, and the lowest precedence: images and
+//! packages set their defaults with them.
+
+use ottla_storage::properties as file;
 
 use super::foreign_variables::is_foreign;
 
@@ -60,11 +64,63 @@ pub fn properties<'a>(
             !(is_list && property.value.trim().is_empty())
         })
         .collect();
+    choose_secret_files(&mut found);
     found.sort_by_key(|property| (rank(&property.variable), property.variable.clone()));
     if let Some(listeners) = derived_listeners(&found) {
         found.push(listeners);
     }
     found
+}
+
+/// A value as a properties file gives it back: a backslash continues a line or begins an escape. Other lines, which
+/// would become keys of their own there, stay in the value.
+pub(super) fn unescape(value: &str) -> Result<String, String> {
+    if !value.contains('\\') {
+        return Ok(value.to_owned());
+    }
+    let (mut line, mut is_escaped) = (String::from("key="), false);
+    for next in value.replace("\r\n", "\n").chars() {
+        match next {
+            '\n' | '\r' if !is_escaped => line.push_str("\\n"),
+            next => line.push(next),
+        }
+        is_escaped = next == '\\' && !is_escaped;
+    }
+    let entries = file::parse(line.as_bytes());
+    let entries = entries.map_err(
+        |_| "\\u must be followed by four hexadecimal digits; a backslash is written \\\\",
+    )?;
+    Ok(entries.into_iter().map(|entry| entry.value).collect())
+}
+
+/// Whether the value of this variable is the name of a file with a password.
+pub(super) fn names_credentials(variable: &str) -> bool {
+    is_secret_file(variable) && variable.ends_with("_CREDENTIALS")
+}
+
+fn is_secret_file(variable: &str) -> bool {
+    let name = variable.strip_prefix("KAFKA_");
+    name.is_some_and(|name| secret_file(name, "").is_some())
+}
+
+/// Decides between `*_FILENAME` or `*_CREDENTIALS` and the variable of the key itself. The images take the former if
+/// the name of an advertised listener ends with `SSL`, for the truststore only if clients are asked for certificates.
+fn choose_secret_files(found: &mut Vec<FromEnvironment>) {
+    let has = |key: &str, text: &str| {
+        found
+            .iter()
+            .any(|one| one.key == key && one.value.contains(text))
+    };
+    let (has_tls, asks_clients) = (
+        has("advertised.listeners", "SSL://"),
+        has("ssl.client.auth", "requ"),
+    );
+    let all = found.clone();
+    found.retain(|one| {
+        let files_win = has_tls && (asks_clients || !one.key.starts_with("ssl.truststore."));
+        let wins = |one: &FromEnvironment| is_secret_file(&one.variable) == files_win;
+        wins(one) || !all.iter().any(|other| other.key == one.key && wins(other))
+    });
 }
 
 /// If two variables set the same property, the one with the higher rank wins.
@@ -88,18 +144,24 @@ fn property(variable: &str, value: &str) -> Option<FromEnvironment> {
         "ottla.cluster.id".to_owned()
     } else {
         let name = variable.strip_prefix("KAFKA_")?;
-        if let Some((key, value)) = secret_file(name, value) {
-            return Some(FromEnvironment {
+        if let Some((key, text)) = secret_file(name, value) {
+            return (!value.is_empty()).then(|| FromEnvironment {
                 variable: variable.to_owned(),
                 key: key.to_owned(),
-                value,
+                value: text,
             });
         }
         let bare = name.strip_prefix("CFG_").unwrap_or(name);
         if bare.is_empty() || is_foreign(name, value) {
             return None;
         }
-        key_of(bare)
+        match bare.len() < name.len() {
+            // Bitnami's image knows these two names of listeners.
+            true => key_of(bare)
+                .replace("name.sasl.ssl.", "name.sasl_ssl.")
+                .replace("name.sasl.plaintext.", "name.sasl_plaintext."),
+            false => key_of(bare),
+        }
     };
     Some(FromEnvironment {
         variable: variable.to_owned(),
@@ -120,9 +182,11 @@ fn secret_file(name: &str, value: &str) -> Option<(&'static str, String)> {
         "SSL_TRUSTSTORE_CREDENTIALS" => ("ssl.truststore.password", true),
         _ => return None,
     };
+    let path = format!("{SECRETS}/{value}");
+    let (dir, file) = path.rsplit_once('/')?;
     Some(match is_password {
-        true => (key, format!("${{dir:{SECRETS}:{value}}}")),
-        false => (key, format!("{SECRETS}/{value}")),
+        true => (key, format!("${{dir:{dir}:{file}}}")),
+        false => (key, path),
     })
 }
 
@@ -215,6 +279,51 @@ mod tests {
             Some("${dir:/etc/kafka/secrets:password}")
         );
         assert_eq!(of("ssl.truststore.location"), Some("/own/trust.p12"));
+    }
+
+    #[test]
+    fn names_of_files_win_where_the_images_use_them() {
+        let tls = ("KAFKA_ADVERTISED_LISTENERS", "SASL_SSL://a:1");
+        let asks = ("KAFKA_SSL_CLIENT_AUTH", "requested");
+        let both = [
+            ("KAFKA_SSL_KEY_CREDENTIALS", "sub/key"),
+            ("KAFKA_SSL_KEY_PASSWORD", "own"),
+            ("KAFKA_SSL_TRUSTSTORE_FILENAME", "trust"),
+            ("KAFKA_SSL_TRUSTSTORE_LOCATION", "own"),
+            ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", ""),
+        ];
+        let (key, trust) = (
+            "${dir:/etc/kafka/secrets/sub:key}",
+            "/etc/kafka/secrets/trust",
+        );
+        for (more, expected) in [
+            (&[asks][..], ["own", "own"]),
+            (&[tls], [key, "own"]),
+            (&[tls, asks], [key, trust]),
+        ] {
+            let found = properties(both.iter().chain(more).copied());
+            let of_stores = found
+                .iter()
+                .filter(|one| one.key.starts_with("ssl.") && one.key != "ssl.client.auth");
+            let values: Vec<_> = of_stores.map(|one| one.value.as_str()).collect();
+            assert_eq!(values, expected);
+        }
+    }
+
+    #[test]
+    fn values_are_unescaped_as_in_a_properties_file() {
+        for (value, expected) in [
+            ("a \\\n   b \\\r\n\tc;\n", "a b c;\n"),
+            // YAML has folded the lines.
+            ("a \\ b", "a  b"),
+            (r"RULE:^CN=(\\w+)\,.*$/$1/", r"RULE:^CN=(\w+),.*$/$1/"),
+            (r"-----BEGIN\nä\u00e4", "-----BEGIN\nää"),
+            ("a\\\\\n#b=c\\", "a\\\n#b=c"),
+            ("a\n b", "a\n b"),
+        ] {
+            assert_eq!(unescape(value).as_deref(), Ok(expected), "{value}");
+        }
+        assert!(unescape(r"hunter\u2").is_err_and(|error| !error.contains("hunter")));
     }
 
     #[test]

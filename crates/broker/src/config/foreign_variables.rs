@@ -12,7 +12,7 @@ pub(super) fn is_foreign(name: &str, value: &str) -> bool {
 /// Whether Kubernetes has set the variable for a Service. For a Service `kafka-ui` every container of the namespace
 /// gets `KAFKA_UI_SERVICE_HOST`, `KAFKA_UI_SERVICE_PORT`, `KAFKA_UI_SERVICE_PORT_<port name>`, `KAFKA_UI_PORT`, and
 /// `KAFKA_UI_PORT_<number>_TCP`, the last also with the suffixes `_PROTO`, `_PORT` and `_ADDR`.
-fn is_service_link(name: &str, value: &str) -> bool {
+pub(super) fn is_service_link(name: &str, value: &str) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_service = |pair: &[&str]| matches!(pair, ["SERVICE", "HOST" | "PORT"]);
     let is_port = |three: &[&str]| match three {
@@ -38,12 +38,14 @@ const NAMES: &[&str] = &[
     // Images of Apache Kafka and Confluent.
     "CUB_ZK_TIMEOUT",
     "VERSION",
-    // Bitnami's image: paths, users and formatting.
+    // Bitnami's image: paths, formatting, and what `bitnami.rs` applies.
     "BASE_DIR",
     "CERTIFICATE_PASSWORD",
     "CERTS_DIR",
+    "CLIENT_LISTENER",
     "CLIENT_LISTENER_NAME",
     "CLIENT_PASSWORDS",
+    "CLIENT_SASL_MECHANISM",
     "CLIENT_USERS",
     "CONF_DIR",
     "CONF_FILE",
@@ -74,7 +76,7 @@ const PREFIXES: &[&str] = &[
     // The JVM and its logging.
     "JMX_",
     "LOG4J_", //
-    // Kafka UI (`KAFKA_CLUSTERS_0_NAME`), REST Proxy, and Bitnami's TLS settings.
+    // Kafka UI (`KAFKA_CLUSTERS_0_NAME`), REST Proxy, and Bitnami's TLS settings (`bitnami.rs`).
     "CLUSTERS_",
     "REST_",
     "TLS_", //

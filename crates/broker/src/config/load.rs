@@ -1,7 +1,7 @@
 //! Loads a `BrokerConfig` from its sources and reports on every key. Precedence: `OTTLA_DEFAULT_*` of a container image < file <
 //! `KAFKA_*` environment < `--override`.
 //!
-//! No I/O: the caller passes in the content of the file, the environment and a function that reads secrets.
+//! The caller passes in the content of the file, the environment and a function that reads the files which they name.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,16 +9,22 @@ use std::path::{Path, PathBuf};
 
 use ottla_storage::properties;
 
+use super::bitnami;
 use super::dynamic::DYNAMIC_ONLY_KEYS;
-use super::key::Class;
-use super::providers::{self, Lookup};
+use super::key::{Class, Key};
+use super::named_listeners::NamedListeners;
+use super::providers::{self, Lookup, Providers};
 use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
+use super::supplements::Supplements;
 use super::value::Value;
 use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
-    environment, key, pitfalls,
+    environment, key, mounts, pitfalls, protection,
 };
+
+/// The values that are set, by key.
+pub(super) type Settings = BTreeMap<String, Setting>;
 
 /// The sources of a configuration.
 pub struct Input<'a> {
@@ -30,7 +36,7 @@ pub struct Input<'a> {
     pub overrides: Vec<String>,
     /// Whether to reject keys that would otherwise be ignored.
     pub strict: bool,
-    /// Reads the files that `${file:...}` and `${dir:...}` refer to.
+    /// Reads the files that the settings name: those of `${file:...}` and `${dir:...}`, and the JAAS file.
     pub read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
 }
 
@@ -48,7 +54,7 @@ impl Default for Input<'_> {
 }
 
 impl Input<'_> {
-    fn variable(&self, name: &str) -> Option<String> {
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
         let found = self.environment.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.clone())
     }
@@ -75,7 +81,19 @@ impl Entry {
 pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     let mut report = Report::default();
     let mut settings = BTreeMap::new();
+    let input = &Input {
+        environment: bitnami::environment(input, &mut report.findings),
+        file: input.file.clone(),
+        overrides: input.overrides.clone(),
+        ..*input
+    };
+    let system_properties = SystemProperties::read(&|name| input.variable(name));
     let entries = entries(input, &mut report);
+    let texts = entries
+        .iter()
+        .map(|entry| (&*entry.key, &*entry.text))
+        .collect();
+    let (providers, provider_faults) = Providers::new(&texts, &system_properties);
     let has_file = entries
         .iter()
         .any(|entry| matches!(entry.origin, Origin::File { .. }));
@@ -83,9 +101,14 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         .iter()
         .find(|entry| entry.key == "listeners" && matches!(entry.origin, Origin::Image(_)))
         .map(|entry| entry.text.clone());
-    for entry in entries {
+    for entry in &entries {
         let pitfall = key(&entry.key).and_then(|key| pitfalls::of_text(key, &entry.text));
-        let (verdict, message) = match evaluate(&entry, input) {
+        let evaluated = match (key(&entry.key), provider_faults.get(&*entry.key)) {
+            (Some(key), _) => evaluate(entry, key, input, &providers),
+            (None, Some(fault)) => Err(fault.clone()),
+            (None, None) => Ok(evaluate_unknown(entry, &texts)),
+        };
+        let (verdict, message) = match evaluated {
             Ok((verdict, message, value)) => {
                 if let Some(value) = value {
                     settings.insert(
@@ -127,10 +150,28 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     report
         .findings
         .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
-    let system_properties = SystemProperties::read(&|name| input.variable(name));
-    let config = BrokerConfig::from_settings(settings, system_properties);
+    let listeners = NamedListeners::of(&settings);
+    let supplements = match &listeners {
+        Some(listeners) => {
+            refuse_misplaced(&settings, listeners, &mut report);
+            let (settings, findings) = (&mut settings, &mut report.findings);
+            Supplements::complete(
+                input,
+                listeners,
+                has_file,
+                system_properties,
+                settings,
+                findings,
+            )
+        }
+        None => Supplements::default(),
+    };
+    let config = BrokerConfig::from_settings(settings, supplements);
     match &config {
         Ok(config) => {
+            if config.joins_cluster() {
+                leave_policies_to_controllers(&mut report);
+            }
             let listeners = config.listeners.warnings().into_iter();
             report
                 .findings
@@ -157,6 +198,46 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     (report, Err(ConfigError(reasons)))
 }
 
+/// Rejects the protective keys that nothing reads under their prefix.
+fn refuse_misplaced(settings: &Settings, listeners: &NamedListeners, report: &mut Report) {
+    let http = settings.get("ottla.http.listener");
+    let has_https = http.is_some_and(|http| {
+        http.value
+            .to_string()
+            .to_ascii_lowercase()
+            .starts_with("https://")
+    });
+    for (name, setting) in settings {
+        if has_https && name.starts_with("listener.name.http.ssl.") {
+            continue;
+        }
+        if let Some(reason) = protection::misplaced(name, &setting.value, listeners)
+            && let Some(finding) = report
+                .findings
+                .iter_mut()
+                .rfind(|one| one.key == *name && one.verdict != Verdict::Warning)
+            && !finding.verdict.is_fatal(false)
+        {
+            (finding.verdict, finding.message) = (Verdict::Unsafe, format!("rejected: {reason}"));
+        }
+    }
+}
+
+/// In a cluster the controllers run the policies, and often have the same file.
+fn leave_policies_to_controllers(report: &mut Report) {
+    let is_policy = |finding: &&mut Finding| {
+        finding.verdict == Verdict::Unsafe
+            && finding.key.ends_with(".policy.class.name")
+            && key(&finding.key).is_some()
+    };
+    for finding in report.findings.iter_mut().filter(is_policy) {
+        (finding.verdict, finding.message) = (
+            Verdict::NoEffect,
+            "the controllers need this key".to_owned(),
+        );
+    }
+}
+
 /// All entries by increasing precedence, so that the last one for a key wins.
 fn entries(input: &Input<'_>, report: &mut Report) -> Vec<Entry> {
     let variables = input
@@ -175,15 +256,20 @@ fn entries(input: &Input<'_>, report: &mut Report) -> Vec<Entry> {
     if let Some((path, bytes)) = &input.file {
         entries.extend(file_entries(path, bytes, report));
     }
-    entries.extend(
-        environment::properties(variables)
-            .into_iter()
-            .map(|property| Entry {
-                key: property.key,
-                text: property.value,
-                origin: Origin::Environment(property.variable),
-            }),
-    );
+    for property in environment::properties(variables) {
+        let text = text_of_variable(&property, input);
+        let entry = |text| Entry {
+            key: property.key.clone(),
+            text,
+            origin: Origin::Environment(property.variable.clone()),
+        };
+        match text {
+            Ok(text) => entries.push(entry(text)),
+            Err(error) => report
+                .findings
+                .push(entry(String::new()).finding(Verdict::Invalid, error)),
+        }
+    }
     for text in &input.overrides {
         match text.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
@@ -203,6 +289,21 @@ fn entries(input: &Input<'_>, report: &mut Report) -> Vec<Entry> {
         }
     }
     entries
+}
+
+/// The text that Apache Kafka would read from the file that an image writes.
+fn text_of_variable(
+    property: &environment::FromEnvironment,
+    input: &Input<'_>,
+) -> Result<String, String> {
+    if !environment::names_credentials(&property.variable) {
+        return environment::unescape(&property.value);
+    }
+    let lookup = Lookup {
+        env: &|_| None,
+        read: input.read,
+    };
+    environment::unescape(&providers::resolve(&property.value, &lookup)?)
 }
 
 /// The beginning of `text` that can be the name of a key.
@@ -254,18 +355,20 @@ fn file_entries(path: &Path, bytes: &[u8], report: &mut Report) -> Vec<Entry> {
 }
 
 /// The verdict on an entry, a message, and the value if it is to be kept.
-fn evaluate(entry: &Entry, input: &Input<'_>) -> Result<(Verdict, String, Option<Value>), String> {
-    let Some(key) = key(&entry.key) else {
-        return Ok(evaluate_unknown(&entry.key));
+fn evaluate(
+    entry: &Entry,
+    key: &Key,
+    input: &Input<'_>,
+    providers: &Providers,
+) -> Result<(Verdict, String, Option<Value>), String> {
+    let lookup = Lookup {
+        env: &|name| input.variable(name),
+        read: input.read,
     };
-    let env = |name: &str| input.variable(name);
-    let text = providers::resolve(
-        &entry.text,
-        &Lookup {
-            env: &env,
-            read: input.read,
-        },
-    )?;
+    let mut text = providers.resolve(&entry.text, &lookup, key.is_sensitive())?;
+    if key.name.ends_with("store.location") {
+        text = mounts::original(text.trim(), input).unwrap_or(text);
+    }
     if key.kind != super::ConfigType::String && key.default.is_none() && text.trim().is_empty() {
         return Ok((
             Verdict::NoEffect,
@@ -274,6 +377,9 @@ fn evaluate(entry: &Entry, input: &Input<'_>) -> Result<(Verdict, String, Option
         ));
     }
     let value = key.parse(&text).map_err(|error| error.to_string())?;
+    if let Some(reason) = protection::needs_java(key, &value) {
+        return Ok((Verdict::Unsafe, format!("rejected: {reason}"), Some(value)));
+    }
     let (verdict, message) = match key.class {
         Class::Applied if DYNAMIC_ONLY_KEYS.contains(&key.name) => (
             Verdict::NoEffect,
@@ -316,7 +422,15 @@ fn is_default(name: &str, value: &Value) -> bool {
     key(name).is_some_and(|key| key.default.unwrap_or("") == value.to_string())
 }
 
-fn evaluate_unknown(name: &str) -> (Verdict, String, Option<Value>) {
+/// `texts` are the effective values of all keys.
+fn evaluate_unknown(
+    entry: &Entry,
+    texts: &BTreeMap<&str, &str>,
+) -> (Verdict, String, Option<Value>) {
+    let name = entry.key.as_str();
+    if name.starts_with(providers::PREFIX) {
+        return (Verdict::Applied, String::new(), None);
+    }
     if let Some(hint) = removed(name) {
         return (Verdict::Removed, hint.to_owned(), None);
     }
@@ -326,17 +440,30 @@ fn evaluate_unknown(name: &str) -> (Verdict, String, Option<Value>) {
     {
         return (Verdict::NoEffect, String::new(), None);
     }
+    // Nothing is lost if the right key has the same value.
+    let is_repeated = |meant: &&str| {
+        texts
+            .get(meant)
+            .is_some_and(|text| text.trim() == entry.text.trim())
+    };
+    if let Some(meant) = protection::meant(name, &entry.text).filter(|meant| !is_repeated(meant)) {
+        let mut reason = format!(
+            "rejected: this key is unknown and seems to ask for protection; did you mean {meant}?"
+        );
+        if name.starts_with("listener") && !meant.starts_with("listener") {
+            reason += &format!(
+                " Prefixes are listener.name.NAME. and listener.name.NAME.MECHANISM.; {}",
+                protection::IN_VARIABLES
+            );
+        }
+        return (Verdict::Unsafe, reason, None);
+    }
     let message = did_you_mean(name).map_or(String::new(), |near| format!("did you mean {near}?"));
     (Verdict::Unknown, message, None)
 }
 
 /// Prefixes of keys for plug-ins and Confluent Server, which are not known here.
-const PLUGIN_PREFIXES: [&str; 4] = [
-    "config.providers.",
-    "confluent.",
-    "rsm.config.",
-    "rlmm.config.",
-];
+const PLUGIN_PREFIXES: [&str; 3] = ["confluent.", "rsm.config.", "rlmm.config."];
 
 /// The known key most similar to `name`, if any is similar enough.
 pub fn did_you_mean(name: &str) -> Option<&'static str> {

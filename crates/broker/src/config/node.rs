@@ -25,10 +25,10 @@ config_keys! {
     without_field {
         /// Former name of node.id.
         Int "broker.id" = "-1", ReadOnly, Any, Applied;
-        /// Java class that validates CreateTopics requests.
-        Class "create.topic.policy.class.name" = null, ReadOnly, Any, Unsupported("topic policies are Java classes; use ACLs or the limits in this table");
-        /// Java class that validates AlterConfigs requests.
-        Class "alter.config.policy.class.name" = null, ReadOnly, Any, Unsupported("config policies are Java classes; there is no replacement");
+        /// Java class that validates CreateTopics requests; in a cluster the controllers run it.
+        Class "create.topic.policy.class.name" = null, ReadOnly, Any, Unsafe("topic policies are Java classes; use ACLs or the limits in this table");
+        /// Java class that validates AlterConfigs requests; in a cluster the controllers run it.
+        Class "alter.config.policy.class.name" = null, ReadOnly, Any, Unsafe("config policies are Java classes; there is no replacement");
         /// Background threads; not needed, as the runtime has one thread per core.
         Int "background.threads" = 10, ClusterWide, AtLeast(1), NoEffect;
         /// Request handler threads; not needed, as the runtime has one thread per core.
@@ -43,7 +43,8 @@ config_keys! {
         Boolean "unstable.api.versions.enable" = false, ReadOnly, Any, NoEffect;
         /// Whether to allow feature versions that are not stable in Apache Kafka; never done.
         Boolean "unstable.feature.versions.enable" = false, ReadOnly, Any, NoEffect;
-        /// Config providers that values can refer to; `file`, `env` and `dir` are always available.
-        List "config.providers" = "", ClusterWide, EachOf(&["file", "env", "dir", "directory"]), NoEffect;
+        /// Names of config providers. Values can refer to `file`, `env`, `dir` and each name with a `config.providers.NAME.class`,
+        /// listed or not.
+        List "config.providers" = "", ClusterWide, Any, NoEffect;
     }
 }

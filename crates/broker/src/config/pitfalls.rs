@@ -1,9 +1,11 @@
 //! Warnings about values that are valid, as in Apache Kafka, but probably not intended.
 
-use super::BrokerConfig;
 use super::key::Key;
+use super::named_listeners::prefixed;
 use super::report::{Finding, Verdict};
+use super::sasl::jaas_file::JaasFile;
 use super::value::ConfigType;
+use super::{BrokerConfig, Listener, SaslMechanism, SecurityProtocol};
 
 /// A warning about the text of a value. Passwords are not checked, as they can contain anything.
 pub(super) fn of_text(key: &Key, text: &str) -> Option<&'static str> {
@@ -46,6 +48,89 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
                  the cluster has one broker; set it to 1, or set ottla.replication.factor.clamp=true"
             ),
         );
+    }
+    let needs_authorizer = ["super.users", "allow.everyone.if.no.acl.found"];
+    let is_set = |key: &&str| {
+        config
+            .get(key)
+            .is_some_and(|text| !text.is_empty() && text != "true")
+            && config.setting(key).is_some()
+    };
+    if config.security.authorizer_class_name.is_empty()
+        && let Some(key) = needs_authorizer.into_iter().find(is_set)
+    {
+        warn(
+            key,
+            "every client has full access, because authorizer.class.name is not set".to_owned(),
+        );
+    }
+    let mut has_sasl = false;
+    for listener in config.listeners.for_clients() {
+        let name = &listener.name;
+        let own = prefixed(name, "ssl.client.auth");
+        let asks = |key: &str| config.get(key).is_some_and(|text| text != "none");
+        match listener.protocol {
+            SecurityProtocol::SaslSsl
+                if asks("ssl.client.auth") && config.setting(&own).is_none() =>
+            {
+                warn(
+                    "ssl.client.auth",
+                    format!(
+                        "as in Apache Kafka, clients of {name} need no certificate, because it has SASL; {own} asks for one"
+                    ),
+                )
+            }
+            SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext if asks(&own) => {
+                warn(
+                    &own,
+                    format!("clients of {name} need no certificate, because it has no TLS"),
+                );
+            }
+            _ => {}
+        }
+        let Some(sasl) = config.sasl_listener(name) else {
+            continue;
+        };
+        has_sasl = true;
+        if sasl.plain_users.is_empty()
+            && sasl
+                .mechanisms
+                .iter()
+                .any(|(one, _)| *one == SaslMechanism::Plain)
+        {
+            warn(
+                "",
+                format!(
+                    "nobody can log in with PLAIN on listener {name}: its JAAS configuration has no option user_NAME"
+                ),
+            );
+        }
+    }
+    let has_tls = |one: &Listener| {
+        matches!(
+            one.protocol,
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
+        )
+    };
+    if config
+        .get("ssl.client.auth")
+        .is_some_and(|text| text != "none")
+        && !config.listeners.all.iter().any(has_tls)
+    {
+        warn(
+            "ssl.client.auth",
+            "clients need no certificate, because no listener has TLS".to_owned(),
+        );
+    }
+    if let Some(fault) = config
+        .jaas_file()
+        .and_then(JaasFile::fault)
+        .filter(|_| has_sasl)
+    {
+        warn("", format!("the JAAS file is not used: {fault}"));
+    }
+    for line in config.unverified_claims() {
+        warn("", line);
     }
     found
 }

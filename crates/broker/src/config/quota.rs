@@ -35,7 +35,7 @@ config_keys! {
         /// Length of a sample for quotas on moves between data directories, seconds.
         Int "alter.log.dirs.replication.quota.window.size.seconds" = 1, ReadOnly, AtLeast(1), NoEffect;
         /// Java class that determines quotas.
-        Class "client.quota.callback.class" = null, ReadOnly, Any, Unsupported("quotas are set per user, client id and IP with kafka-configs");
+        Class "client.quota.callback.class" = null, ReadOnly, Any, Unsafe("quotas are set per user, client id and IP with kafka-configs");
         /// Java classes that report metrics.
         List "metric.reporters" = "", ClusterWide, Any, Unsupported("scrape /metrics on ottla.http.listener instead");
         /// Java classes that report metrics.

@@ -3,6 +3,8 @@
 use super::key::config_keys;
 
 pub mod jaas;
+pub(crate) mod jaas_context;
+pub mod jaas_file;
 mod listener;
 mod oauthbearer;
 
@@ -27,7 +29,7 @@ config_keys! {
         /// SASL mechanism for connections to controllers.
         String "sasl.mechanism.controller.protocol" = "GSSAPI", ReadOnly, Any, Applied;
         /// JAAS configuration: the users of PLAIN in `listener.name.NAME.plain.sasl.jaas.config`, options in
-        /// `listener.name.NAME.oauthbearer.sasl.jaas.config`. Dynamic values have no effect.
+        /// `listener.name.NAME.oauthbearer.sasl.jaas.config`. With a mechanism it takes precedence over the JAAS file. Dynamic values have no effect.
         Password "sasl.jaas.config" = null, PerBroker, Any, Applied;
         /// Java class of the SASL server callback handler. It cannot run, so SASL listeners accept only Apache Kafka's own,
         /// of which OAUTHBEARER has two: for signed and for unsecured tokens.
@@ -96,10 +98,12 @@ config_keys! {
         Password "sasl.oauthbearer.client.credentials.client.secret" = null, ReadOnly, Any, NoEffect;
         /// Tolerated clock skew when a JWT is validated, seconds.
         Int "sasl.oauthbearer.clock.skew.seconds" = 30, ReadOnly, Any, Applied;
-        /// Whether a JWT may have any audience if sasl.oauthbearer.expected.audience is empty.
+        /// Whether a JWT may have any audience if sasl.oauthbearer.expected.audience is empty. If this key is set to false,
+        /// the broker needs the other.
         Boolean "sasl.oauthbearer.allow.unverified.audience" = false, ReadOnly, Any, Applied;
-        /// Whether a JWT may have any issuer if sasl.oauthbearer.expected.issuer is not set. It may in any case.
-        Boolean "sasl.oauthbearer.allow.unverified.issuer" = false, ReadOnly, Any, NoEffect;
+        /// Whether a JWT may have any issuer if sasl.oauthbearer.expected.issuer is not set. If neither key is set, it
+        /// may, with a warning; if this one is set to false, the broker needs the other.
+        Boolean "sasl.oauthbearer.allow.unverified.issuer" = false, ReadOnly, Any, Applied;
         /// Accepted audiences of a JWT. If it is empty, a JWT that has an audience is refused.
         List "sasl.oauthbearer.expected.audience" = "", ReadOnly, Any, Applied;
         /// Required issuer of a JWT.

@@ -19,6 +19,7 @@ use crate::metadata::publisher::new_id;
 use crate::metadata::quorum::Identity;
 use crate::metadata::record::control::VoterEndpoint;
 use crate::metadata::record::{MetadataRecord, MetadataVersion, UserScramCredentialRecord};
+use crate::security::sasl::scram::credential;
 
 /// What a new cluster starts with.
 #[derive(Debug, Clone)]
@@ -394,6 +395,13 @@ fn format_dir(
     let directory_id = new_directory_id();
     if let Some(new_cluster) = new_cluster {
         let identity = identity(config, directory_id);
+        let mut new_cluster = new_cluster.clone();
+        if new_cluster.level >= MetadataVersion::IBP_3_5_IV2 {
+            // The users of the configuration come first, so that those of `ottla format` replace them.
+            new_cluster
+                .credentials
+                .splice(..0, credential::of_first_users(config));
+        }
         let written = format::format(fs, &path, &identity, &new_cluster.records(), now);
         written.map_err(|error: FormatError| failed(error.to_string()))?;
     }

@@ -68,6 +68,8 @@ pub(super) struct Facts {
     pub(super) lagging: Vec<Lagging>,
     /// Certificates of the listeners.
     pub(super) certificates: Vec<Expiry>,
+    /// Listeners that check no issuer or no audience of their tokens, in words.
+    pub(super) unverified_claims: Vec<String>,
 }
 
 /// Something to look at.
@@ -155,6 +157,10 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
         let what = format!("The certificate {subject} of listener {listener} {when}.");
         let advice = "Replace its file: the broker reads it again by itself.";
         add(*left_ms <= 0, what, advice);
+    }
+    for line in &facts.unverified_claims {
+        let advice = "A provider may sign the tokens of other tenants and services with the same keys. Change the setting and restart the broker.";
+        add(false, format!("OAUTHBEARER: {line}."), advice);
     }
     problems.extend(of_groups(&facts.lagging));
     problems.sort_by_key(|problem| !problem.is_urgent);
@@ -334,6 +340,18 @@ mod tests {
     #[test]
     fn a_healthy_broker_has_no_problems() {
         assert_eq!(found(&healthy()), [""; 0]);
+    }
+
+    #[test]
+    fn claims_that_are_not_verified_are_a_warning() {
+        let facts = Facts {
+            unverified_claims: vec!["tokens of any issuer are accepted".to_owned()],
+            ..healthy()
+        };
+        assert_eq!(
+            found(&facts),
+            ["OAUTHBEARER: tokens of any issuer are accepted."]
+        );
     }
 
     #[test]

@@ -322,6 +322,7 @@ impl Reader<'_> {
             refusals,
             lagging: self.lagging(groups),
             certificates: certificates.collect(),
+            unverified_claims: self.broker.config().unverified_claims(),
         }
     }
 

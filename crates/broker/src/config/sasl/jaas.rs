@@ -59,6 +59,21 @@ pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
         Some((at, _)) => return Err(JaasError::Option(at)),
         None => return Err(JaasError::Empty),
     };
+    let module = module(&mut tokens, class)?;
+    match tokens.next()? {
+        None => Ok(module),
+        Some((at, _)) => Err(JaasError::Several(at)),
+    }
+}
+
+/// `text` in quotes, as a name or value.
+pub(crate) fn quoted(text: &str) -> String {
+    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{}\"", escaped.replace('\n', "\\n").replace('\r', "\\r"))
+}
+
+/// Parse what follows the class of a login module, up to its semicolon.
+pub(super) fn module(tokens: &mut Tokens<'_>, class: String) -> Result<LoginModule, JaasError> {
     match tokens.next()? {
         Some((_, Token::Text(flag))) if is_control_flag(&flag) => {}
         Some((at, _)) => return Err(JaasError::ControlFlag(at)),
@@ -67,7 +82,7 @@ pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
     let mut options = BTreeMap::new();
     loop {
         match tokens.next()? {
-            Some((_, Token::Semicolon)) => break,
+            Some((_, Token::Semicolon)) => return Ok(LoginModule { class, options }),
             Some((at, Token::Text(name))) => {
                 let value = match (tokens.next()?, tokens.next()?) {
                     (Some((_, Token::Equals)), Some((_, Token::Text(value)))) => value,
@@ -75,16 +90,12 @@ pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
                 };
                 options.insert(name, Password::new(value));
             }
-            Some((at, Token::Equals)) => return Err(JaasError::Option(at)),
+            Some((at, _)) => return Err(JaasError::Option(at)),
             None => {
                 let comment = tokens.comment.map(JaasError::Comment);
                 return Err(comment.unwrap_or(JaasError::Semicolon));
             }
         }
-    }
-    match tokens.next()? {
-        None => Ok(LoginModule { class, options }),
-        Some((at, _)) => Err(JaasError::Several(at)),
     }
 }
 
@@ -95,19 +106,25 @@ fn is_control_flag(word: &str) -> bool {
 }
 
 #[derive(Debug)]
-enum Token {
+pub(super) enum Token {
     Text(String),
     Equals,
     Semicolon,
+    /// `{`, in a file.
+    Open,
+    /// `}`, in a file.
+    Close,
 }
 
 /// Splits text into tokens.
-struct Tokens<'a> {
+pub(super) struct Tokens<'a> {
     rest: std::iter::Peekable<std::str::Chars<'a>>,
     /// Position of the latest character taken.
     at: usize,
     /// Where the latest comment begins.
     comment: Option<usize>,
+    /// Whether braces are tokens.
+    is_file: bool,
 }
 
 impl<'a> Tokens<'a> {
@@ -116,6 +133,14 @@ impl<'a> Tokens<'a> {
             rest: text.chars().peekable(),
             at: 0,
             comment: None,
+            is_file: false,
+        }
+    }
+
+    pub(super) fn of_file(text: &'a str) -> Self {
+        Self {
+            is_file: true,
+            ..Self::new(text)
         }
     }
 
@@ -126,7 +151,7 @@ impl<'a> Tokens<'a> {
     }
 
     /// The next token and its position.
-    fn next(&mut self) -> Result<Option<(usize, Token)>, JaasError> {
+    pub(super) fn next(&mut self) -> Result<Option<(usize, Token)>, JaasError> {
         loop {
             let Some(first) = self.take() else {
                 return Ok(None);
@@ -140,6 +165,8 @@ impl<'a> Tokens<'a> {
                 }
                 ';' => Token::Semicolon,
                 '=' => Token::Equals,
+                '{' if self.is_file => Token::Open,
+                '}' if self.is_file => Token::Close,
                 '"' | '\'' => Token::Text(self.quoted(first)?),
                 first => Token::Text(self.word(first)),
             };
@@ -149,7 +176,11 @@ impl<'a> Tokens<'a> {
 
     fn word(&mut self, first: char) -> String {
         let mut word = String::from(first);
-        let ends = |next: char| next <= ' ' || matches!(next, ';' | '=' | '"' | '\'' | '/');
+        let is_file = self.is_file;
+        let ends = |next: char| match next {
+            '{' | '}' => is_file,
+            _ => next <= ' ' || matches!(next, ';' | '=' | '"' | '\'' | '/'),
+        };
         while self.rest.peek().is_some_and(|next| !ends(*next)) {
             word.extend(self.take());
         }

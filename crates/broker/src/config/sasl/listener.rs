@@ -4,12 +4,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::jaas;
+use super::jaas_context::PLAIN_LOGIN_MODULE;
+use super::jaas_file;
 use super::oauthbearer::OAuthBearerConfig;
 use crate::config::{BrokerConfig, Listener, Password, Value};
 
-/// Class of the login module for PLAIN.
-const PLAIN_LOGIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+/// Apache Kafka's own classes that check a login, without their packages.
+const CALLBACK_HANDLERS: [&str; 5] = [
+    "PlainServerCallbackHandler",
+    "ScramServerCallbackHandler",
+    "SaslServerCallbackHandler",
+    "OAuthBearerValidatorCallbackHandler",
+    "OAuthBearerUnsecuredValidatorCallbackHandler",
+];
 /// Prefix of the options that name a user; the value is the password.
 const USER_PREFIX: &str = "user_";
 
@@ -72,7 +79,6 @@ impl SaslListener {
         listener: &Listener,
     ) -> Result<Self, String> {
         let name = &listener.name;
-        let prefix = format!("listener.name.{}", name.to_ascii_lowercase());
         let Some(Value::List(requested)) =
             config.value_for_listener(name, "sasl.enabled.mechanisms")
         else {
@@ -90,6 +96,15 @@ impl SaslListener {
             if mechanism != SaslMechanism::OAuthBearer {
                 refuse_callback_handler(config, name, mechanism)?;
             }
+            // SCRAM needs no JAAS configuration, so one that cannot be read does not matter.
+            if matches!(
+                mechanism,
+                SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512
+            ) && let Ok(Some(context)) = config.jaas_context(name, mechanism.name())
+                && context.place != "sasl.jaas.config"
+            {
+                context.check_modules()?;
+            }
             if mechanisms.iter().all(|(other, _)| *other != mechanism) {
                 mechanisms.push((mechanism, max_reauth(config, name, mechanism)));
             }
@@ -100,15 +115,7 @@ impl SaslListener {
         let has = |wanted| mechanisms.iter().any(|(mechanism, _)| *mechanism == wanted);
         let mut plain_users = BTreeMap::new();
         if has(SaslMechanism::Plain) {
-            plain_users = users_of_plain(config, name).map_err(|reason| {
-                let keys = [
-                    format!("{prefix}.plain.sasl.jaas.config"),
-                    format!("{prefix}.sasl.jaas.config"),
-                    "sasl.jaas.config".to_owned(),
-                ];
-                let set = keys.iter().find(|key| config.setting(key).is_some());
-                format!("{}: {reason}", set.unwrap_or(&keys[0]))
-            })?;
+            plain_users = users_of_plain(config, name, mechanisms.len() > 1)?;
         }
         let oauthbearer = match has(SaslMechanism::OAuthBearer) {
             true => Some(
@@ -147,33 +154,44 @@ fn max_reauth(config: &BrokerConfig, listener: &str, mechanism: SaslMechanism) -
         .map(Duration::from_millis)
 }
 
-/// The users in the JAAS configuration for PLAIN, or in the one for all mechanisms.
+/// The users in the JAAS configuration. There may be none if clients have other mechanisms.
 fn users_of_plain(
     config: &BrokerConfig,
     listener: &str,
+    has_others: bool,
 ) -> Result<BTreeMap<String, Password>, String> {
     let example = format!("{PLAIN_LOGIN_MODULE} required user_alice=\"PASSWORD\";");
-    let value = config
-        .value_for_listener(listener, "plain.sasl.jaas.config")
-        .or_else(|| config.value_for_listener(listener, "sasl.jaas.config"));
-    let Some(Value::Password(text)) = value else {
+    let Some(context) = config.jaas_context(listener, "plain")? else {
+        let (listener, property) = (listener.to_ascii_lowercase(), jaas_file::PROPERTY);
+        let in_file = match config.jaas_file() {
+            Some(_) => format!(
+                "give the file of -D{property} a section KafkaServer or {listener}.KafkaServer"
+            ),
+            None => format!(
+                "name a JAAS file in KAFKA_OPTS=-D{property}=FILE, or set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"
+            ),
+        };
         return Err(format!(
-            "PLAIN needs users, and files of java.security.auth.login.config are not read; set this key to {example}"
+            "listener.name.{listener}.plain.sasl.jaas.config: PLAIN needs users: set this key to {example} or {in_file}"
         ));
     };
-    let module = jaas::parse(text.reveal()).map_err(|error| error.to_string())?;
-    if module.class != PLAIN_LOGIN_MODULE {
+    let place = &context.place;
+    let modules: Vec<_> = context.modules_of(PLAIN_LOGIN_MODULE).collect();
+    if modules.is_empty() && !(context.is_shared && has_others) {
         return Err(format!(
-            "the login module for PLAIN is {PLAIN_LOGIN_MODULE}"
+            "{place}: the login module for PLAIN is {PLAIN_LOGIN_MODULE}"
         ));
     }
-    let options = module.options.into_iter();
-    let users: BTreeMap<_, _> = options
-        .filter_map(|(name, password)| Some((name.strip_prefix(USER_PREFIX)?.to_owned(), password)))
-        .collect();
-    if users.is_empty() {
+    context.check_modules()?;
+    // If two modules have a user, the password is that of the first.
+    let options = modules.iter().rev().flat_map(|module| &module.options);
+    let mut users = BTreeMap::new();
+    users.extend(options.filter_map(|(name, password)| {
+        Some((name.strip_prefix(USER_PREFIX)?.to_owned(), password.clone()))
+    }));
+    if users.is_empty() && !has_others {
         return Err(format!(
-            "there is no user, because username and password are only for connections between brokers; \
+            "{place}: there is no user, because username and password are only for connections between brokers; \
              each user has an option of its own, as in {example}"
         ));
     }
@@ -191,8 +209,12 @@ fn refuse_callback_handler(
     let value = config
         .value_for_listener(listener, &of_mechanism)
         .or_else(|| config.value_for_listener(listener, key));
+    let is_own = |class: &str| {
+        let name = class.rsplit('.').next().unwrap_or_default();
+        class.starts_with("org.apache.kafka.common.security.") && CALLBACK_HANDLERS.contains(&name)
+    };
     match value {
-        Some(Value::String(class)) if !class.starts_with("org.apache.kafka.") => Err(format!(
+        Some(Value::String(class)) if !is_own(&class) => Err(format!(
             "listener {listener}: {key} names the Java class {class}, which cannot run here: remove it, and use \
              the users of PLAIN or SCRAM, or OAUTHBEARER"
         )),

@@ -5,15 +5,42 @@ use std::time::Duration;
 
 use hyper::Uri;
 
-use super::jaas::{self, LoginModule};
-use crate::config::{BrokerConfig, Password, StoreConfig, Value};
+use super::jaas::LoginModule;
+use super::jaas_context::OAUTHBEARER_LOGIN_MODULE as LOGIN_MODULE;
+use crate::config::{BrokerConfig, Password, StoreConfig, Value, java_security};
 
-/// Class of the login module.
-const LOGIN_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+/// The system property with the URLs from which keys may be fetched.
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 /// The package of Apache Kafka's classes for OAUTHBEARER. Some have moved between the packages below it.
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 const SIGNED_HANDLER: &str = "OAuthBearerValidatorCallbackHandler";
 const UNSECURED_HANDLER: &str = "OAuthBearerUnsecuredValidatorCallbackHandler";
+
+/// A claim that binds a token to this cluster. A provider may sign the tokens of all its tenants with the same keys.
+struct Binding {
+    /// The key with the required value.
+    expected: &'static str,
+    /// The key that allows any value.
+    unverified: &'static str,
+    claim: &'static str,
+    /// Which tokens get in if neither key is set.
+    by_default: &'static str,
+}
+
+const BINDINGS: [Binding; 2] = [
+    Binding {
+        expected: "sasl.oauthbearer.expected.issuer",
+        unverified: "sasl.oauthbearer.allow.unverified.issuer",
+        claim: "issuer",
+        by_default: "tokens of any issuer are accepted",
+    },
+    Binding {
+        expected: "sasl.oauthbearer.expected.audience",
+        unverified: "sasl.oauthbearer.allow.unverified.audience",
+        claim: "audience",
+        by_default: "any token without an audience is accepted, and those with one are refused",
+    },
+];
 
 /// Which tokens a listener accepts.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,6 +126,23 @@ impl Keys<'_> {
         Some(value.trim().to_owned()).filter(|text| !text.is_empty())
     }
 
+    /// The claims for which no value is expected, each with the value that its other key is set to.
+    fn unbound(&self) -> impl Iterator<Item = (&'static Binding, Option<bool>)> {
+        let prefix = format!("listener.name.{}.", self.listener.to_ascii_lowercase());
+        let prefixes = [format!("{prefix}oauthbearer."), prefix, String::new()];
+        let is_unbound = |binding: &&Binding| {
+            let expected = self.text(binding.expected).unwrap_or_default();
+            expected.trim_matches(',').is_empty()
+        };
+        BINDINGS.iter().filter(is_unbound).map(move |binding| {
+            let mut keys = prefixes
+                .iter()
+                .map(|prefix| format!("{prefix}{}", binding.unverified));
+            let set = keys.find_map(|key| self.config.setting(&key));
+            (binding, set.map(|set| set.value == Value::Boolean(true)))
+        })
+    }
+
     fn duration(&self, name: &str) -> Result<Duration, String> {
         let ms = self.value(name).and_then(|value| value.as_i64());
         let ms = ms.and_then(|ms| u64::try_from(ms).ok());
@@ -106,6 +150,28 @@ impl Keys<'_> {
             Some(ms) => Ok(Duration::from_millis(ms)),
             None => Err(format!("{name} must be at least 1")),
         }
+    }
+}
+
+impl BrokerConfig {
+    /// A sentence for each listener that checks no issuer or no audience of its tokens, although nothing allows that.
+    /// Apache Kafka does not start with such settings.
+    pub fn unverified_claims(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (listener, sasl) in &self.sasl_listeners {
+            if !matches!(sasl.oauthbearer, Some(OAuthBearerConfig::Signed(_))) {
+                continue;
+            }
+            let keys = Keys {
+                config: self,
+                listener,
+            };
+            lines.extend(keys.unbound().filter(|(_, set)| set.is_none()).map(|(binding, _)| {
+                let Binding { expected, unverified, claim, by_default } = binding;
+                format!("on listener {listener} {by_default}: set {expected}, or {unverified}=true if any {claim} will do")
+            }));
+        }
+        lines
     }
 }
 
@@ -145,23 +211,49 @@ impl OAuthBearerConfig {
 
 /// The login module in the JAAS configuration, which is optional here. One for all mechanisms may be that of another.
 fn login_module(keys: &Keys<'_>) -> Result<Option<LoginModule>, String> {
-    let of = |name| match keys.config.value_for_listener(keys.listener, name) {
-        Some(Value::Password(text)) => {
-            let module = jaas::parse(text.reveal());
-            module
-                .map(Some)
-                .map_err(|error| format!("oauthbearer.sasl.jaas.config: {error}"))
-        }
-        _ => Ok(None),
+    let Some(context) = keys.config.jaas_context(keys.listener, "oauthbearer")? else {
+        return Ok(None);
     };
-    match of("oauthbearer.sasl.jaas.config")? {
-        Some(module) if module.class != LOGIN_MODULE => Err(format!(
-            "oauthbearer.sasl.jaas.config: the login module for OAUTHBEARER is {LOGIN_MODULE}"
-        )),
-        Some(module) => Ok(Some(module)),
-        None => Ok(of("sasl.jaas.config")
-            .unwrap_or_default()
-            .filter(|module| module.class == LOGIN_MODULE)),
+    let module = context.modules_of(LOGIN_MODULE).next().cloned();
+    if module.is_none() && !context.is_shared {
+        let place = &context.place;
+        return Err(format!(
+            "{place}: the login module for OAUTHBEARER is {LOGIN_MODULE}"
+        ));
+    }
+    if context.place != "sasl.jaas.config" {
+        context.check_modules()?;
+    }
+    Ok(module)
+}
+
+/// Fails if the settings ask for a check that would not take place.
+fn check_demands(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<(), String> {
+    if let Some((binding, _)) = keys.unbound().find(|(_, set)| *set == Some(false)) {
+        let Binding {
+            expected,
+            unverified,
+            claim,
+            ..
+        } = binding;
+        return Err(format!(
+            "{unverified}=false needs {expected}: set that to the {claim} that tokens must have, or this key to true"
+        ));
+    }
+    let allowed = keys.config.system_properties().get(ALLOWED_URLS);
+    if allowed.is_some_and(|urls| urls.split(',').all(|one| one.trim() != url)) {
+        return Err(format!(
+            "sasl.oauthbearer.jwks.endpoint.url is not among those of -D{ALLOWED_URLS}"
+        ));
+    }
+    let option = |name: &str| Some(module?.options.get(name)?.reveal());
+    let has_protocols =
+        option("ssl.enabled.protocols").is_some_and(|list| !list.contains("TLSv1.2"));
+    match has_protocols || option("ssl.cipher.suites").is_some_and(|list| !list.is_empty()) {
+        true => Err("the options ssl.cipher.suites and ssl.enabled.protocols of the login module cannot be applied: \
+                     connections to the identity provider use TLS 1.2 or 1.3 with any supported suite"
+            .to_owned()),
+        false => Ok(()),
     }
 }
 
@@ -176,6 +268,7 @@ fn signed(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<Jw
             "{validator} names the Java class {class}, which cannot run here: remove this key"
         ));
     }
+    check_demands(keys, url, module)?;
     let list = match keys.value("sasl.oauthbearer.expected.audience") {
         Some(Value::List(items)) => items,
         _ => Vec::new(),
@@ -189,7 +282,7 @@ fn signed(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<Jw
             retry_backoff: keys.duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
             retry_backoff_max: keys
                 .duration("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
-            truststore: truststore(module),
+            truststore: truststore(keys, module),
         },
         expected_audience: list.into_iter().filter(|one| !one.is_empty()).collect(),
         allow_unverified_audience: keys.value("sasl.oauthbearer.allow.unverified.audience")
@@ -202,18 +295,21 @@ fn signed(keys: &Keys<'_>, url: &str, module: Option<&LoginModule>) -> Result<Jw
 }
 
 /// As in Kafka, the truststore is among the options of the login module; that of the listener is for its clients.
-fn truststore(module: Option<&LoginModule>) -> StoreConfig {
+fn truststore(keys: &Keys<'_>, module: Option<&LoginModule>) -> StoreConfig {
     let option = |name: &str| {
         let value = module?.options.get(name)?;
         Some(value.clone()).filter(|value| !value.reveal().is_empty())
     };
     let text = |name| option(name).map(|value| value.reveal().to_owned());
-    StoreConfig {
+    let own = StoreConfig {
         kind: text("ssl.truststore.type").unwrap_or_else(|| "JKS".to_owned()),
         location: text("ssl.truststore.location"),
         password: option("ssl.truststore.password"),
         certificates: option("ssl.truststore.certificates"),
-    }
+    };
+    let has_none = own.location.is_none() && own.certificates.is_none();
+    let of_jvm = java_security::truststore(keys.config.system_properties());
+    of_jvm.filter(|_| has_none).unwrap_or(own)
 }
 
 fn unsecured(module: Option<&LoginModule>) -> Result<UnsecuredConfig, String> {
@@ -357,6 +453,45 @@ mod tests {
                 clock_skew_ms: 0,
             };
             assert_eq!(read, OAuthBearerConfig::Unsecured(expected));
+        }
+    }
+
+    #[test]
+    fn issuer_and_audience_are_expected_or_waived_or_warned_of() {
+        let listener = [
+            ("listeners", "APP://127.0.0.1:1"),
+            ("listener.security.protocol.map", "APP:SASL_PLAINTEXT"),
+            ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+            (KEY, URL),
+        ];
+        for (claim, prefix) in ["issuer", "audience"].into_iter().flat_map(|claim| {
+            ["", "listener.name.app.", "listener.name.app.oauthbearer."]
+                .map(|prefix| (claim, prefix))
+        }) {
+            let expected = format!("{prefix}sasl.oauthbearer.expected.{claim}");
+            let unverified = format!("{prefix}sasl.oauthbearer.allow.unverified.{claim}");
+            let warnings = |more: &[(&str, &str)]| {
+                let config = BrokerConfig::with_overrides(listener.iter().chain(more).copied());
+                let lines = config
+                    .map_err(|error| error.to_string())?
+                    .unverified_claims();
+                Ok::<_, String>(lines.iter().filter(|line| line.contains(claim)).count())
+            };
+            assert_eq!(warnings(&[]), Ok(1));
+            assert_eq!(warnings(&[(&expected, " ")]), Ok(1));
+            assert_eq!(warnings(&[(&expected, "a")]), Ok(0));
+            assert_eq!(warnings(&[(&unverified, "true")]), Ok(0));
+            assert_eq!(warnings(&[(&unverified, "false"), (&expected, "a")]), Ok(0));
+            for more in [
+                &[(&*unverified, "false")][..],
+                &[(&unverified, "FALSE"), (&expected, "")],
+            ] {
+                let error = warnings(more).unwrap_err();
+                assert!(
+                    error.contains(&format!("needs sasl.oauthbearer.expected.{claim}")),
+                    "{error}"
+                );
+            }
         }
     }
 

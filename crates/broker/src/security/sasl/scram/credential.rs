@@ -11,6 +11,7 @@ use ottla_protocol::schema::Secret;
 use uuid::Uuid;
 
 use super::hash::ScramHash;
+use crate::config::{BrokerConfig, SaslMechanism};
 use crate::metadata::record::UserScramCredentialRecord;
 
 /// Number of iterations unless another one is given.
@@ -90,6 +91,18 @@ pub(super) fn of_password(
     let salt = random_salt();
     let salted = hash.salted_password(password.as_bytes(), &salt, DEFAULT_ITERATIONS);
     record(hash, name.to_owned(), salt, &salted, DEFAULT_ITERATIONS)
+}
+
+/// The credentials of the users that the configuration has for a new cluster.
+pub(crate) fn of_first_users(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
+    let users = config.first_scram_users().iter().map(|user| {
+        let hash = match user.mechanism {
+            SaslMechanism::ScramSha256 => ScramHash::Sha256,
+            _ => ScramHash::Sha512,
+        };
+        of_password(hash, &user.name, user.password.reveal())
+    });
+    users.collect()
 }
 
 /// A password as AlterUserScramCredentials sends it (`UserScramCredentialUpsertion`).

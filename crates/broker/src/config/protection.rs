@@ -1,0 +1,179 @@
+//! Finds keys that ask for protection and would be passed over: misspelt ones, those with a prefix under which nothing
+//! reads them, and those that need Java. Apache Kafka ignores most of them; here they stop the start.
+
+use super::key::{Class, Key};
+use super::named_listeners::NamedListeners;
+use super::sasl::jaas_context::SCRAM_LOGIN_MODULE;
+use super::{KEYS, Value, sasl, security, ssl};
+
+/// The prefixes for SASL mechanisms.
+const MECHANISMS: [&str; 5] = [
+    "plain",
+    "scram-sha-256",
+    "scram-sha-512",
+    "oauthbearer",
+    "gssapi",
+];
+
+/// Keys of clients and applications that resemble those of a broker, with which they often share a file or variables.
+const OF_CLIENTS: [&str; 6] = [
+    "sasl.enabled",
+    "sasl.mechanism",
+    "sasl.mechanisms",
+    "security.protocol",
+    "ssl.enabled",
+    "ssl.key.location",
+];
+
+/// Keys that choose Java code, and the values that choose no more than what the JDK does by itself.
+const OF_THE_JDK: [(&str, &[&str]); 4] = [
+    ("security.providers", &[]),
+    ("ssl.provider", &["SunJSSE"]),
+    (
+        "ssl.keymanager.algorithm",
+        &["SunX509", "NewSunX509", "PKIX"],
+    ),
+    (
+        "ssl.trustmanager.algorithm",
+        &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"],
+    ),
+];
+
+/// Whether the key has a say in who gets in, what they may do, or how connections are encrypted.
+pub(super) fn is_protective(key: &Key) -> bool {
+    let name = key.name;
+    let mut of_security = [security::KEYS, sasl::KEYS, ssl::KEYS]
+        .into_iter()
+        .flatten();
+    (key.class != Class::NoEffect && of_security.any(|other| other.name == name))
+        || OF_THE_JDK.iter().any(|(other, _)| *other == name)
+        || name == "listener.security.protocol.map"
+        || name.ends_with(".policy.class.name")
+        || (name.starts_with("ottla.http.") && name != "ottla.http.listener")
+}
+
+/// Why the value of a key asks for Java code that has no equivalent here.
+pub(crate) fn needs_java(key: &Key, value: &Value) -> Option<String> {
+    let (_, usual) = OF_THE_JDK.iter().find(|(name, _)| *name == key.name)?;
+    let text = value.to_string();
+    let is_usual = text.is_empty() || usual.iter().any(|one| one.eq_ignore_ascii_case(&text));
+    (!is_usual).then(|| {
+        format!("{text} needs a Java security provider, which cannot run here; remove this key if the built-in TLS will do")
+    })
+}
+
+/// Whether a value cannot ask for protection, whatever its key. The users of SCRAM are not in its JAAS configuration.
+fn asks_for_nothing(text: &str) -> bool {
+    let text = text.trim();
+    text.is_empty() || text == "none" || text.starts_with(SCRAM_LOGIN_MODULE)
+}
+
+/// The protective key that the unknown key `name` with the value `text` is probably meant to be.
+pub(super) fn meant(name: &str, text: &str) -> Option<&'static str> {
+    if asks_for_nothing(text) {
+        return None;
+    }
+    let name = name.to_ascii_lowercase();
+    // Bitnami's `KAFKA_EXTRA_FLAGS` are arguments for Apache Kafka's script.
+    if name == "extra.flags" {
+        let mut named = KEYS.iter().filter(|key| text.contains(key.name));
+        return named.find(|key| is_protective(key)).map(|key| key.name);
+    }
+    let first = name.split('.').next().unwrap_or_default();
+    let prefixes = match first {
+        _ if strsim::osa_distance(first, "listener") <= 2 => usize::MAX,
+        _ if ["kafka", "cfg"].contains(&first) || MECHANISMS.contains(&first) => 1,
+        _ => 0,
+    };
+    let ends = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
+    let mut spellings = std::iter::once(name.as_str()).chain(ends.take(prefixes));
+    let found = spellings.find_map(|spelling| match OF_CLIENTS.contains(&spelling) {
+        true => Some(None),
+        false => resembled(spelling).map(Some),
+    });
+    let key = found.flatten()?;
+    let is_secured = key.name == "listeners" && (text.contains("SSL") || text.contains("SASL"));
+    (is_protective(key) || is_secured).then_some(key.name)
+}
+
+/// The key that `name` differs from by a slip, or the protective one of which it is the beginning or a longer form.
+fn resembled(name: &str) -> Option<&'static Key> {
+    let letters = |name: &str| name.replace(|next: char| !next.is_ascii_alphanumeric(), "");
+    let written = letters(name);
+    let slips = (written.len() / 5).max(2);
+    let near = KEYS.iter().filter_map(|key| {
+        let right = letters(key.name);
+        let is_near = right.len().abs_diff(written.len()) <= slips;
+        is_near.then(|| (strsim::osa_distance(&written, &right), key))
+    });
+    let nearest = near.min_by_key(|(distance, _)| *distance);
+    if let Some((_, key)) = nearest.filter(|(distance, _)| *distance <= slips) {
+        return Some(key);
+    }
+    let is_telling = written == "authorizer" || (name.contains('.') && written.len() >= 9);
+    KEYS.iter().filter(|key| is_protective(key)).find(|key| {
+        let right = letters(key.name);
+        written.starts_with(&right) || (is_telling && right.starts_with(&written))
+    })
+}
+
+/// Why nothing reads the known key `name` under its prefix `listener.name.`, if that loses protection.
+pub(super) fn misplaced(name: &str, value: &Value, listeners: &NamedListeners) -> Option<String> {
+    let key = super::key(name).filter(|key| is_protective(key))?;
+    let text = match value {
+        Value::Password(text) => text.reveal().to_owned(),
+        value => value.to_string(),
+    };
+    // These two say how the broker itself logs in.
+    if asks_for_nothing(&text) || key.name.starts_with("sasl.mechanism.") {
+        return None;
+    }
+    let prefix = name
+        .strip_prefix("listener.name.")?
+        .strip_suffix(key.name)?;
+    let (listener, mechanism) = prefix.split_once('.')?;
+    let mechanism = mechanism.trim_end_matches('.');
+    if listeners.get(listener).is_none() {
+        let is_shared = listeners.is_of_other_nodes(listener);
+        let is_split = listeners.get(&format!("{listener}_{mechanism}")).is_some();
+        return (!is_shared || is_split).then(|| {
+            format!(
+                "there is no listener {listener}, only {}; {IN_VARIABLES}",
+                listeners.names()
+            )
+        });
+    }
+    let starts = |starts: &[&str]| starts.iter().any(|start| key.name.starts_with(start));
+    let is_per_mechanism = starts(&[
+        "sasl.jaas.",
+        "sasl.server.callback.",
+        "connections.max.reauth.",
+    ]) || (mechanism == "oauthbearer" && starts(&["sasl.oauthbearer."]))
+        || key.name == "principal.builder.class";
+    if prefix != prefix.to_ascii_lowercase() {
+        Some(format!(
+            "the prefix must be in lower case: {}",
+            name.to_ascii_lowercase()
+        ))
+    } else if !starts(&["ssl.", "sasl.", "connections.max.reauth.", "principal."]) {
+        // Without one of these secrets nobody can use what it opens.
+        (!key.is_sensitive())
+            .then(|| format!("{} is for the whole broker: remove the prefix", key.name))
+    } else if mechanism.is_empty() {
+        None
+    } else if !MECHANISMS.contains(&mechanism) {
+        Some(format!(
+            "{mechanism} is not one of the mechanisms {}; {IN_VARIABLES}",
+            MECHANISMS.join(", ")
+        ))
+    } else {
+        (!is_per_mechanism).then(|| format!("{} cannot be set for {mechanism} alone", key.name))
+    }
+}
+
+/// How the names of listeners and mechanisms are written in variables.
+pub(super) const IN_VARIABLES: &str =
+    "in the name of a variable, _ is written __ and - is written ___";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,132 @@
+//! What a configuration has besides its keys: Java's system properties, the JAAS file, and the users of a new cluster.
+
+use super::bitnami::{Bitnami, ScramUser};
+use super::load::{Input, Settings};
+use super::named_listeners::{NamedListeners, prefixed};
+use super::report::{Finding, Verdict};
+use super::sasl::jaas_file::{self, JaasFile};
+use super::{BrokerConfig, Origin, Setting, SystemProperties, java_security, key, mounts};
+
+/// See the module's documentation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Supplements {
+    system_properties: SystemProperties,
+    jaas_file: Option<JaasFile>,
+    first_scram_users: Vec<ScramUser>,
+}
+
+impl Supplements {
+    /// Reads them, and adds the settings that follow from them and from the variables of Bitnami's image.
+    pub(super) fn complete(
+        input: &Input<'_>,
+        listeners: &NamedListeners,
+        has_file: bool,
+        system_properties: SystemProperties,
+        settings: &mut Settings,
+        findings: &mut Vec<Finding>,
+    ) -> Self {
+        let variable = |name: &str| input.variable(name);
+        let (mut of_bitnami, mut named) = (None, None);
+        if listeners.all.iter().any(|one| one.protocol.uses_sasl()) {
+            of_bitnami = mounts::find_for_bitnami("kafka_jaas.conf", input);
+            named = JaasFile::path(&system_properties, &variable);
+        }
+        let mut bitnami = Bitnami {
+            input,
+            listeners,
+            has_file,
+            settings,
+            findings,
+        };
+        bitnami.apply_tls();
+        let first_scram_users = bitnami.apply_sasl(of_bitnami.is_some());
+        let path =
+            of_bitnami.or_else(|| named.map(|path| mounts::original(&path, input).unwrap_or(path)));
+        let jaas_file =
+            path.map(|path| JaasFile::read(path, &system_properties, &variable, input.read));
+        findings.extend(
+            jaas_file
+                .iter()
+                .flat_map(|file| stray_sections(file, listeners)),
+        );
+        add_default_truststore(&system_properties, listeners, settings);
+        let unmet = java_security::unmet(&system_properties, input.read).into_iter();
+        findings.extend(unmet.map(|unmet| {
+            // Without TLS and SASL these options have nothing to protect.
+            let (verdict, message) = match listeners.are_secured() {
+                true => (Verdict::Unsafe, format!("rejected: {}", unmet.reason)),
+                false => (Verdict::Unsupported, unmet.reason),
+            };
+            Finding {
+                key: unmet.option,
+                origin: Some(Origin::Environment(unmet.variable.to_owned())),
+                verdict,
+                message,
+            }
+        }));
+        Self {
+            system_properties,
+            jaas_file,
+            first_scram_users,
+        }
+    }
+}
+
+/// Rejects sections that are meant for one listener, which would get the users of `KafkaServer` instead.
+fn stray_sections(file: &JaasFile, listeners: &NamedListeners) -> Vec<Finding> {
+    let is_stray = |(section, listener): &(&str, &str)| match listeners.get(listener) {
+        Some(_) => *section != format!("{}.KafkaServer", listener.to_ascii_lowercase()),
+        None => !listeners.is_of_other_nodes(listener),
+    };
+    let stray = file.listener_sections().filter(is_stray).map(|(section, _)| {
+        let (property, names) = (jaas_file::PROPERTY, listeners.names());
+        let text = format!(
+            "rejected: nothing reads the section {section} in the file of {property}; a listener's section is \
+             NAME.KafkaServer, and the names are {names}"
+        );
+        Finding::of_whole(Verdict::Unsafe, text)
+    });
+    stray.collect()
+}
+
+/// Gives the truststore of the JVM to the listeners that have none.
+fn add_default_truststore(
+    properties: &SystemProperties,
+    listeners: &NamedListeners,
+    settings: &mut Settings,
+) {
+    for listener in listeners.with_tls() {
+        let is_set = |key: &&str| {
+            settings.contains_key(*key) || settings.contains_key(&prefixed(&listener.name, key))
+        };
+        if ["ssl.truststore.location", "ssl.truststore.certificates"]
+            .iter()
+            .any(is_set)
+        {
+            continue;
+        }
+        for (name, text) in java_security::truststore_keys(properties) {
+            if let Some(value) = key(name).and_then(|key| key.parse(&text).ok()) {
+                let origin = Origin::Derived("-Djavax.net.ssl.trustStore");
+                settings.insert(prefixed(&listener.name, name), Setting { value, origin });
+            }
+        }
+    }
+}
+
+impl BrokerConfig {
+    /// The options `-Dkey=value` in `KAFKA_OPTS` and the other variables for the JVM.
+    pub fn system_properties(&self) -> &SystemProperties {
+        &self.supplements.system_properties
+    }
+
+    /// The JAAS file, if one is named and a listener has SASL.
+    pub(super) fn jaas_file(&self) -> Option<&JaasFile> {
+        self.supplements.jaas_file.as_ref()
+    }
+
+    /// The users of SCRAM that a new cluster starts with.
+    pub(crate) fn first_scram_users(&self) -> &[ScramUser] {
+        &self.supplements.first_scram_users
+    }
+}
