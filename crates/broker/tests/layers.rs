@@ -6,10 +6,10 @@ mod imports;
 use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 17] = [
+const LAYERS: [&[&str]; 18] = [
+    &["computation"],
     &[
         "clock",
-        "computation",
         "config",
         "error_code",
         "expression",

@@ -17,6 +17,7 @@ use ottla_protocol::declared::streams_group_heartbeat::{
 };
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
+use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -27,7 +28,7 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest,
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
     JoinGroupRequest, OffsetCommitRequest, ProduceRequest,
 };
@@ -67,6 +68,8 @@ impl Broker {
             "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1",
             "share.coordinator.state.topic.num.partitions=1",
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ANONYMOUS",
             "group.initial.rebalance.delay.ms=0",
             "group.streams.initial.rebalance.delay.ms=0",
             // No member times out during a test.
@@ -401,6 +404,25 @@ fn topics() {
     assert_eq!(broker.call(5, &delete).responses[0].error_code, 0);
     assert_eq!(broker.create_topic("new", 20), 0);
     assert_eq!(broker.create_topic("newer", 20), POLICY_VIOLATION);
+}
+
+#[test]
+fn acls() {
+    fill((METADATA, 16, 4), POLICY_VIOLATION, |broker, number| {
+        // Users may read topics with a prefix.
+        let creations = (0..100).map(|at| {
+            AclCreation::default()
+                .with_resource_type(2)
+                .with_resource_name(text(&format!("{at}-{number}-topic")))
+                .with_resource_pattern_type(4)
+                .with_principal(text(&format!("User:{number}-{at}")))
+                .with_host(text("*"))
+                .with_operation(3)
+                .with_permission_type(3)
+        });
+        let request = CreateAclsRequest::default().with_creations(creations.collect());
+        broker.call(3, &request).results[0].error_code
+    });
 }
 
 #[test]

@@ -22,7 +22,7 @@ const PARTITION: usize = 8 * 1024;
 /// A topic with its metrics, bytes.
 const TOPIC: usize = 4 * 1024;
 /// Any other entry without its texts, bytes.
-const ENTRY: usize = 1024;
+const ENTRY: usize = 1536;
 /// The value of a config counts at least this much, so that usual ones can change when memory is short, bytes.
 const USUAL_VALUE: usize = 32;
 

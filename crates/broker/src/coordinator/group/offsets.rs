@@ -27,7 +27,7 @@ use super::shard_state::text;
 use crate::response_budget::ResponseBudget;
 
 /// The memory of a group in a map of offsets, with the first node of its topics, bytes.
-const GROUP_BYTES: usize = 896;
+const GROUP_BYTES: usize = 1280;
 /// The memory of a topic in the offsets of a group, with the first node of its partitions, bytes.
 const TOPIC_BYTES: usize = 1152;
 /// The memory of an offset with metadata of up to [`USUAL_METADATA`], bytes.
