@@ -13,14 +13,14 @@ mod syntax;
 
 /// Maximum length of an expression, bytes: that of a string in Kafka's protocol.
 const MAX_LEN: usize = 32767;
-/// Maximum size of a compiled expression, bytes. The longest list of prefixes needs a quarter of it for names in ASCII.
+/// Maximum size of a compiled expression, bytes. The longest list of prefixes fits, also for names beyond ASCII.
 const MAX_COMPILED: usize = 16 << 20;
 /// Maximum product of the size of a compiled expression and the length of a name. The time for one name is in proportion
 /// to it in the worst case, about a second.
 const MAX_WORK: usize = 4_000_000_000;
 /// Maximum size of the automaton that is built while names are matched, bytes.
 const MAX_AUTOMATON: usize = 8 << 20;
-/// Maximum time for matching all names. Usual expressions take some milliseconds for 100,000 topics.
+/// Maximum time for matching all names.
 pub(crate) const MAX_MATCH_TIME: Duration = Duration::from_secs(2);
 
 /// Why an expression cannot be used. The text continues a sentence that begins with its name.
@@ -69,7 +69,7 @@ fn matching_within<'a, N: AsRef<str>>(
     Ok(matching)
 }
 
-/// Compile an expression that matches whole names. For names in ASCII, `.` and classes take a tenth of the memory.
+/// Compile an expression that matches whole names. For names in ASCII, `.` and classes take far less memory.
 fn compile(
     expression: &str,
     is_ascii: bool,
