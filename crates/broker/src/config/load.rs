@@ -218,7 +218,13 @@ fn refuse_misplaced(settings: &Settings, listeners: &NamedListeners, report: &mu
                 .rfind(|one| one.key == *name && one.verdict != Verdict::Warning)
             && !finding.verdict.is_fatal(false)
         {
-            (finding.verdict, finding.message) = (Verdict::Unsafe, format!("rejected: {reason}"));
+            // A key for TLS or SASL cannot be meant for a listener that has neither.
+            let is_of_connections = name.contains(".ssl.") || name.contains(".sasl.");
+            (finding.verdict, finding.message) = match is_of_connections && !listeners.are_secured()
+            {
+                true => (Verdict::Unknown, reason),
+                false => (Verdict::Unsafe, format!("rejected: {reason}")),
+            };
         }
     }
 }

@@ -165,6 +165,10 @@ fn what_does_less_than_it_seems_to_gets_a_warning() {
         ),
         ("ssl.client.auth=required".to_owned(), "no listener has TLS"),
         (
+            "listener.name.gone.ssl.client.auth=required".to_owned(),
+            "there is no listener gone",
+        ),
+        (
             "listener.name.plaintext.ssl.client.auth=required".to_owned(),
             "it has no TLS",
         ),
