@@ -18,6 +18,7 @@ TESTS = {
     "metadata_schema": ["metadata_records_match_apache_kafka", "control_records_match_apache_kafka",
                         "coordinator_records_match_apache_kafka"],
     "standard_authorizer": ["decisions_are_those_of_standard_authorizer"],
+    "trust_manager": ["certificates_are_judged_as_by_java"],
     "kafka_metadata_log": ["kafka_reads_ottla_log_and_snapshots", "ottla_reads_directories_formatted_by_kafka",
                            "ottla_reads_the_metadata_log_of_a_kafka_node"],
 }

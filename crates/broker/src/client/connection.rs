@@ -30,6 +30,7 @@ use super::config::ClientConfig;
 use super::error::ClientError;
 use crate::config::Endpoint;
 use crate::security::sasl::client::{Credentials, SaslClient};
+use crate::security::tls::Refusal;
 use crate::version;
 
 /// How long a connection may take, with TLS.
@@ -354,15 +355,14 @@ async fn dial(
 
 /// Why a handshake has failed, with the remedy.
 fn tls_reason(error: &io::Error) -> String {
-    use rustls::{CertificateError, Error};
+    use rustls::Error;
+    if let Some(refusal) = Refusal::of(error) {
+        return format!("its certificate {refusal}");
+    }
     let tls = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>());
     match tls {
-        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "its certificate is not signed by an authority in the truststore: set ssl.truststore.location"
-                .to_owned()
-        }
         Some(Error::InvalidMessage(_)) => {
             "the listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT"
                 .to_owned()

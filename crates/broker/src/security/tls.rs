@@ -2,6 +2,7 @@
 //!
 //! `store.rs` reads keystores and truststores, `engine.rs` makes a configuration for rustls of them, and `context.rs` holds
 //! it for a listener and replaces it when files or configs change, by the rules of `renewal.rs`.
+//! `trust_manager.rs` decides whose certificates are accepted.
 
 mod certificate;
 mod cipher_suite;
@@ -11,14 +12,16 @@ mod context;
 mod contexts;
 mod distinguished_name;
 mod engine;
+mod peer;
 mod pem;
 mod principal_mapper;
 mod renewal;
+mod server_auth;
 mod store;
 #[cfg(test)]
 pub(crate) mod testing;
 mod trial;
-mod version1;
+mod trust_manager;
 
 pub use cipher_suite::ProtocolError;
 pub use client::ClientTls;
@@ -27,6 +30,8 @@ pub use contexts::SslContexts;
 pub use engine::SslError;
 pub use pem::PemError;
 pub use principal_mapper::{NoMatchingRule, PrincipalMapper, RuleError};
+pub(in crate::security) use server_auth::server_verifier;
 pub(in crate::security) use store::truststore;
 pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
 pub use trial::TrialCertificates;
+pub use trust_manager::{Reason, Refusal, TrustManager};

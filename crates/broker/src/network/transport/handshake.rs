@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use rustls::{AlertDescription, CertificateError, Error as TlsError, PeerIncompatible};
+use rustls::{AlertDescription, Error as TlsError, PeerIncompatible};
 use tokio::net::TcpStream;
 
 use super::Transport;
@@ -12,7 +12,7 @@ use super::tls::session::Session;
 use super::tls::support::KernelTls;
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::linger;
-use crate::security::tls::{PrincipalError, SslContext};
+use crate::security::tls::{PrincipalError, Refusal, SslContext};
 
 /// The first byte of a TLS connection: a handshake record.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -42,6 +42,9 @@ pub enum HandshakeError {
     )]
     NoCertificate,
     /// The client's certificate is not accepted.
+    #[error("the certificate of the client {0}")]
+    Refused(Box<Refusal>),
+    /// The client's certificate cannot be used in the handshake.
     #[error("the certificate of the client {0}")]
     Certificate(&'static str),
     /// The client does not accept the broker's certificate.
@@ -170,34 +173,18 @@ fn classify(error: io::Error) -> HandshakeError {
     };
     match tls {
         TlsError::NoCertificatesPresented => HandshakeError::NoCertificate,
-        TlsError::InvalidCertificate(error) => HandshakeError::Certificate(certificate_hint(error)),
+        TlsError::InvalidCertificate(_) => match Refusal::of(&error) {
+            Some(refusal) => HandshakeError::Refused(Box::new(refusal)),
+            None => HandshakeError::Certificate(
+                "has a key that does not fit the signature of the handshake",
+            ),
+        },
         TlsError::AlertReceived(alert) if is_about_certificate(*alert) => {
             HandshakeError::Rejected(*alert)
         }
         TlsError::AlertReceived(alert) => HandshakeError::Ended(*alert),
         TlsError::PeerIncompatible(reason) => HandshakeError::Incompatible(reason.clone()),
         other => HandshakeError::Tls(other.clone()),
-    }
-}
-
-fn certificate_hint(error: &CertificateError) -> &'static str {
-    match error {
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "has expired: renew it"
-        }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "is not valid yet: check the clocks of client and broker"
-        }
-        CertificateError::UnknownIssuer => {
-            "is not signed by a certificate in ssl.truststore.location: add that of its CA"
-        }
-        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "is not meant for clients: its extended key usage needs clientAuth"
-        }
-        CertificateError::BadSignature => "has a signature that does not match",
-        _ => {
-            "cannot be verified: issue one for a client, with basicConstraints CA:FALSE and clientAuth"
-        }
     }
 }
 

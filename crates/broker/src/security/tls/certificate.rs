@@ -9,6 +9,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
 use super::distinguished_name::rfc2253;
+use super::trust_manager::x509::X509;
 
 /// The fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,22 +76,40 @@ pub(super) fn chain(
     certificates: Vec<(CertificateDer<'static>, Certificate)>,
     public_key: &[u8],
 ) -> Option<Vec<(CertificateDer<'static>, Certificate)>> {
-    let mut left = certificates;
+    let mut left: Vec<_> = (certificates.into_iter())
+        .map(|(der, certificate)| (X509::parse(&der).ok(), (der, certificate)))
+        .collect();
     let mut chain = Vec::new();
-    let mut next = left
-        .iter()
-        .position(|(_, known)| known.public_key == public_key);
-    next?;
+    let mut next = Some((left.iter()).position(|(_, (_, known))| known.public_key == public_key)?);
     while let Some(index) = next {
-        let found = left.swap_remove(index);
-        let issuer = found.1.issuer_der.clone();
-        let is_root = found.1.subject_der == issuer;
+        let (parsed, found) = left.remove(index);
+        next = match parsed {
+            Some(parsed) => issuer(&parsed, left.iter().map(|(parsed, _)| parsed.as_ref())),
+            // Peers other than Java may read it.
+            None => {
+                (left.iter()).position(|(_, (_, known))| known.subject_der == found.1.issuer_der)
+            }
+        };
         chain.push(found);
-        next = left
-            .iter()
-            .position(|(_, known)| !is_root && known.subject_der == issuer);
     }
     Some(chain)
+}
+
+/// The position of the issuer of `certificate`. Several can have its name, for example after a CA has changed its key.
+fn issuer<'a>(
+    certificate: &X509,
+    candidates: impl Iterator<Item = Option<&'a X509>>,
+) -> Option<usize> {
+    let named = (candidates.enumerate()).filter_map(|(index, known)| Some((index, known?)));
+    let named: Vec<_> = (named.filter(|(_, known)| known.subject == certificate.issuer)).collect();
+    let has_signed = |issuer: &X509| certificate.check_signature(issuer).is_ok();
+    if has_signed(certificate) {
+        return None;
+    }
+    // A signature that is too weak for us may do for the peer.
+    let by_name = (named.first()).filter(|_| certificate.subject != certificate.issuer);
+    let found = named.iter().find(|(_, known)| has_signed(known));
+    found.or(by_name).map(|(index, _)| *index)
 }
 
 #[cfg(test)]

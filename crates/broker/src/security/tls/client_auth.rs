@@ -1,85 +1,50 @@
-//! Verifies the certificates of clients (`ssl.client.auth`) as Java does.
-//!
-//! webpki does the work. It is stricter than Java in two cases that Kafka's users rely on: the truststore can contain the
-//! client's own certificate instead of that of a CA, and the client's certificate can have version 1 (`version1.rs`).
+//! Lets the trust manager judge the certificates of clients (`ssl.client.auth`) in rustls's handshakes.
 
-use std::collections::HashSet;
-use std::sync::Arc;
-
-use ottla_protocol::ids::Timestamp;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key,
-};
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
-};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::certificate::Certificate;
-use super::version1;
+use super::peer::{HandshakeSignatures, sent_chain, timestamp};
+use super::trust_manager::TrustManager;
 
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
-    webpki: Arc<dyn ClientCertVerifier>,
-    algorithms: WebPkiSupportedAlgorithms,
-    trusted: HashSet<CertificateDer<'static>>,
+    trust: TrustManager,
+    is_required: bool,
+    /// The subjects in the truststore, by which clients choose their certificate.
+    subjects: Vec<DistinguishedName>,
+    signatures: HandshakeSignatures,
 }
 
 impl ClientVerifier {
-    /// Trust `certificates` and what they have signed. The error is the reason why one cannot be used.
+    /// Trust `certificates` and what the CAs among them have signed. The error is the reason why one cannot be used.
     pub(super) fn new(
         certificates: Vec<CertificateDer<'static>>,
         is_required: bool,
-        provider: &Arc<CryptoProvider>,
+        provider: &CryptoProvider,
     ) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        for certificate in &certificates {
-            let added = roots.add(certificate.clone());
-            added.map_err(|error| error.to_string())?;
-        }
-        let builder =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-        let builder = match is_required {
-            true => builder,
-            false => builder.allow_unauthenticated(),
-        };
+        let trust = TrustManager::new(&certificates).map_err(|reason| format!("it {reason}"))?;
+        let parsed = certificates.iter().filter_map(Certificate::parse);
         Ok(Self {
-            webpki: builder.build().map_err(|error| error.to_string())?,
-            algorithms: provider.signature_verification_algorithms,
-            trusted: certificates.into_iter().collect(),
+            trust,
+            is_required,
+            subjects: parsed.map(|known| known.subject_der.into()).collect(),
+            signatures: HandshakeSignatures::new(provider),
         })
-    }
-
-    /// Whether a trusted certificate has signed `certificate`.
-    fn is_signed(&self, der: &CertificateDer<'_>, certificate: &Certificate) -> bool {
-        let trusted = self.trusted.iter().filter_map(Certificate::parse);
-        let mut issuers = trusted.filter(|known| known.subject_der == certificate.issuer_der);
-        issuers.any(|issuer| version1::is_signed_by(der, &issuer.public_key, self.algorithms.all))
-    }
-}
-
-/// A certificate that has signed itself often is one of a CA, too. webpki reports that first, but it would be accepted if it
-/// was in the truststore.
-fn cause(error: Error, certificate: &CertificateDer<'_>) -> Error {
-    let is_other = matches!(error, Error::InvalidCertificate(CertificateError::Other(_)));
-    match Certificate::parse(certificate).filter(|_| is_other) {
-        Some(own) if own.subject_der == own.issuer_der => CertificateError::UnknownIssuer.into(),
-        _ => error,
     }
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.webpki.client_auth_mandatory()
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.webpki.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -88,22 +53,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let is_trusted = self.trusted.contains(end_entity);
-        if !is_trusted && !version1::is_old(end_entity) {
-            let verified = (self.webpki).verify_client_cert(end_entity, intermediates, now);
-            return verified.map_err(|error| cause(error, end_entity));
-        }
-        let certificate = Certificate::parse(end_entity).ok_or(CertificateError::BadEncoding)?;
-        if !is_trusted && !self.is_signed(end_entity, &certificate) {
-            return Err(CertificateError::UnknownIssuer.into());
-        }
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let now = Timestamp(now.saturating_mul(1000));
-        match certificate.is_valid_at(now) {
-            true => Ok(ClientCertVerified::assertion()),
-            false if now < certificate.not_before => Err(CertificateError::NotValidYet.into()),
-            false => Err(CertificateError::Expired.into()),
-        }
+        let chain = sent_chain(end_entity, intermediates);
+        self.trust.check_client(&chain, timestamp(now))?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -112,19 +64,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if !version1::is_old(certificate) {
-            return (self.webpki).verify_tls12_signature(message, certificate, signature);
-        }
-        let key = Certificate::parse(certificate).ok_or(CertificateError::BadEncoding)?;
-        let mut algorithms = (self.algorithms.mapping.iter())
-            .filter(|(scheme, _)| *scheme == signature.scheme)
-            .flat_map(|(_, algorithms)| algorithms.iter());
-        match algorithms.any(|algorithm| {
-            version1::verify(*algorithm, &key.public_key, message, signature.signature())
-        }) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
-        }
+        HandshakeSignatures::verify_tls12(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -133,15 +73,10 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        if !version1::is_old(certificate) {
-            return (self.webpki).verify_tls13_signature(message, certificate, signature);
-        }
-        let key = Certificate::parse(certificate).ok_or(CertificateError::BadEncoding)?;
-        let key = SubjectPublicKeyInfoDer::from(key.public_key);
-        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+        (self.signatures).verify_tls13(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.webpki.supported_verify_schemes()
+        HandshakeSignatures::schemes()
     }
 }

@@ -1,8 +1,9 @@
 //! Distinguished names as text, exactly as Java's `X500Principal.getName()` prints them (RFC 2253). Mapping rules and ACLs
-//! are written for that form.
+//! are written for that form. [`Name`] is the form in which Java compares them.
 
 use std::fmt::Write;
 
+use unicode_normalization::UnicodeNormalization;
 use x509_parser::der_parser::asn1_rs::{Any, Oid, Tag, ToDer, oid};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -18,6 +19,68 @@ static KEYWORDS: [(Oid<'static>, &str); 9] = [
     (oid!(0.9.2342.19200300.100.1.25), "DC"),
     (oid!(0.9.2342.19200300.100.1.1), "UID"),
 ];
+
+/// A distinguished name that equals its other spellings: in another case, with more spaces, in another Unicode form, or
+/// as `PrintableString` instead of `UTF8String`. Values of other types, and of attributes without a keyword, must be the same.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Name(Vec<Vec<(Vec<u8>, Value)>>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+enum Value {
+    Text(String),
+    Encoded(Vec<u8>),
+}
+
+impl Name {
+    pub(super) fn new(name: &X509Name<'_>) -> Self {
+        let components = name.iter_rdn().map(|component| {
+            let attributes = component.iter().map(|attribute| {
+                let id = attribute.attr_type().as_bytes().to_vec();
+                (id, canonical(attribute))
+            });
+            let mut attributes: Vec<_> = attributes.collect();
+            attributes.sort();
+            attributes
+        });
+        Self(components.collect())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether `other` is this name or one below it.
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        other.0.starts_with(&self.0)
+    }
+}
+
+fn canonical(attribute: &AttributeTypeAndValue<'_>) -> Value {
+    let value = attribute.attr_value();
+    let has_keyword = KEYWORDS.iter().any(|(id, _)| id == attribute.attr_type());
+    if !has_keyword || !matches!(value.tag(), Tag::Utf8String | Tag::PrintableString) {
+        return Value::Encoded(value.to_der_vec().unwrap_or_default());
+    }
+    let text = String::from_utf8_lossy(value.data);
+    let words = text.trim_matches(|c| c <= ' ').split(' ');
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let folded = words.join(" ").to_uppercase().to_lowercase();
+    Value::Text(folded.nfkd().collect())
+}
+
+/// The values of the attribute `id` in `name`, the most specific first; `None` for one that is no text.
+pub(super) fn texts(name: &X509Name<'_>, id: &str) -> Vec<Option<String>> {
+    let components: Vec<_> = name.iter_rdn().collect();
+    let attributes = components.into_iter().rev().flat_map(|it| it.iter());
+    let values = attributes.filter(|attribute| attribute.attr_type().to_id_string() == id);
+    let text = |value: &Any<'_>| match value.tag() {
+        Tag::UniversalString => (value.data.chunks(4))
+            .map(|unit| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?)))
+            .collect(),
+        _ => decode(value),
+    };
+    values.map(|value| text(value.attr_value())).collect()
+}
 
 /// The text of `name`: its last component comes first.
 pub(super) fn rfc2253(name: &X509Name<'_>) -> String {

@@ -8,7 +8,7 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 
-use super::version1;
+use super::trust_manager::der::{self, SEQUENCE};
 use crate::config::{BrokerConfig, SslConfig};
 
 /// A day on which the certificates of this module are valid.
@@ -100,14 +100,22 @@ pub(crate) fn version1(ca: &Made, name: &str) -> Made {
     params.use_authority_key_identifier_extension = true;
     let mut made = signed_by(ca, params);
     let der = made.der();
-    let [signed, algorithm, _] = version1::elements(&der).unwrap();
+    let [signed, algorithm, _] = elements(&der);
     // Without the version in front and the extensions at the end.
-    let [_, fields @ .., _] = version1::elements::<8>(signed.encoded).unwrap();
-    let signed = encode(0x30, &fields.map(|field| field.encoded).concat());
+    let [_, fields @ .., _] = elements::<8>(signed);
+    let signed = encode(0x30, &fields.concat());
     let signature = [&[0], &ca.key.sign(&signed).unwrap()[..]].concat();
-    let parts = [&signed, algorithm.encoded, &encode(3, &signature)].concat();
+    let parts = [&signed, algorithm, &encode(3, &signature)].concat();
     made.old = Some(encode(0x30, &parts).into());
     made
+}
+
+/// The `N` encoded elements of a sequence.
+fn elements<const N: usize>(encoded: &[u8]) -> [&[u8]; N] {
+    der::elements(SEQUENCE, encoded)
+        .unwrap()
+        .try_into()
+        .unwrap()
 }
 
 fn encode(tag: u8, content: &[u8]) -> Vec<u8> {

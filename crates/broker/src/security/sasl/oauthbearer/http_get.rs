@@ -26,6 +26,7 @@ use self::abrupt_end::AbruptEnd;
 pub(super) use self::proxy::Proxies;
 use self::proxy::{Protocol, Proxy, Route};
 use self::url::Target;
+use crate::security::tls::Refusal;
 
 /// Largest body, bytes.
 const MAX_BODY: usize = 1024 * 1024;
@@ -148,12 +149,15 @@ async fn ask(
     let name = ServerName::try_from(target.name().to_owned());
     let name = name.map_err(|error| HttpError::Connect(io::Error::other(error)))?;
     let shaken = TlsConnector::from(Arc::clone(tls)).connect(name, stream);
-    request(
-        target,
-        None,
-        AbruptEnd(shaken.await.map_err(HttpError::Tls)?),
-    )
-    .await
+    request(target, None, AbruptEnd(shaken.await.map_err(tls_error)?)).await
+}
+
+/// The error of a handshake, in plain words if the certificate is its cause.
+fn tls_error(error: io::Error) -> HttpError {
+    HttpError::Tls(match Refusal::of(&error) {
+        Some(refusal) => io::Error::new(error.kind(), format!("its certificate {refusal}")),
+        None => error,
+    })
 }
 
 /// `proxy` is at the other end of `stream`, and passes the request on.

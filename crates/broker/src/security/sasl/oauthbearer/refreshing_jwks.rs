@@ -12,15 +12,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper::http::uri::Scheme;
+use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::http_get::{self, HttpError, Proxies};
 use super::jwk_set::JwkSet;
 use crate::config::{BrokerConfig, JwksConfig, JwksUrl, OAuthBearerConfig, StoreConfig};
-use crate::security::tls::{StoreError, truststore};
+use crate::security::tls::{StoreError, server_verifier, truststore};
 use crate::shutdown::Shutdown;
 
 /// Interval between checks for a changed file.
@@ -258,19 +258,12 @@ fn unreadable(path: &std::path::Path, error: io::Error) -> JwksError {
 
 /// Trust the truststore, or without one the system's certificates.
 fn client_config(store: &StoreConfig) -> Result<Arc<ClientConfig>, JwksError> {
-    let trusted = match truststore(store)? {
-        Some(trusted) => trusted,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted);
-    if roots.is_empty() {
-        return Err(JwksError::NoTrust);
-    }
     let provider = Arc::new(aws_lc_rs::default_provider());
+    let verifier = server_verifier(truststore(store)?, true, &provider);
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(verifier.ok_or(JwksError::NoTrust)?)
         .with_no_client_auth();
     Ok(Arc::new(config))
 }

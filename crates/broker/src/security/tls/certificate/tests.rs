@@ -26,3 +26,15 @@ fn fields_are_read() {
     assert_eq!(certificate.alternative_names.len(), 1);
     assert_eq!(Certificate::parse(&vec![0x30, 0x82, 1].into()), None);
 }
+
+#[test]
+fn a_chain_follows_signatures_where_names_are_the_same() {
+    let (root, former) = (ca("acme"), ca("acme"));
+    let server = signed_by(&root, params("acme"));
+    let made = [&former, &root, &server];
+    let certificates = made.map(|made| (made.der(), Certificate::parse(&made.der()).unwrap()));
+    let key = certificates[2].1.public_key.clone();
+    let ordered = chain(certificates.to_vec(), &key).unwrap();
+    let ordered: Vec<_> = ordered.into_iter().map(|(der, _)| der).collect();
+    assert_eq!(ordered, [server.der(), root.der()]);
+}
