@@ -5,11 +5,11 @@ use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use ottla_protocol::messages::*;
-use ottla_tests::TestBroker;
-use ottla_tests::client::Client;
+use ottla_tests::client::{Client, produce_request};
 use ottla_tests::transactions::{
     TransactionalProducer, Version, committed_values, fetch_committed,
 };
+use ottla_tests::{TestBroker, records};
 
 const TIMEOUT_MS: i32 = 60_000;
 
@@ -247,5 +247,120 @@ async fn the_coordinator_starts_again_after_its_topic_is_deleted() {
         producer(&broker, "one", Version::V2).await;
         assert_eq!(committed_values(&mut client, "t").await.len(), round + 1);
         client.delete_topic("__transaction_state").await;
+    }
+}
+
+/// The error codes of one Produce request with a batch for each of these partitions of `t`.
+async fn produce_to_all(
+    producer: &mut TransactionalProducer,
+    version: i16,
+    partitions: std::ops::Range<i32>,
+    sequence: i32,
+) -> Vec<i16> {
+    let batch = records::transactional(producer.producer_id, producer.epoch, sequence, &["x"]);
+    let id = StrBytes::from_string(producer.id.clone());
+    let mut request = produce_request("t", 0, batch, -1).with_transactional_id(Some(id.into()));
+    let data = &mut request.topic_data[0].partition_data;
+    let one = data.remove(0);
+    data.extend(partitions.map(|index| one.clone().with_index(index)));
+    let response = producer.client.call(version, &request).await;
+    let partitions = response.responses[0].partition_responses.iter();
+    partitions.map(|partition| partition.error_code).collect()
+}
+
+#[tokio::test]
+async fn the_partitions_of_a_request_join_the_transaction_together() {
+    let broker = TestBroker::start_with(&[("transaction.state.log.num.partitions", "1")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 5, &[]).await;
+    let mut producer = producer(&broker, "id", Version::V2).await;
+    let before = client
+        .list_offset("__transaction_state", 0, -1)
+        .await
+        .offset;
+    // The last one does not exist.
+    let codes = produce_to_all(&mut producer, 12, 0..6, 0).await;
+    assert_eq!(codes, [0, 0, 0, 0, 0, 3]);
+    let after = client
+        .list_offset("__transaction_state", 0, -1)
+        .await
+        .offset;
+    assert_eq!(after, before + 1);
+}
+
+#[tokio::test]
+async fn each_partition_of_a_request_is_verified_and_keeps_the_order_of_its_batches() {
+    let broker = TestBroker::start().await;
+    broker.client().await.create_topic("t", 3, &[]).await;
+    let mut producer = producer(&broker, "id", Version::V1).await;
+    assert_eq!(producer.add_partition("t", 1).await, 0);
+    // TRANSACTION_ABORTABLE
+    let codes = produce_to_all(&mut producer, 11, 0..3, 0).await;
+    assert_eq!(codes, [120, 0, 120]);
+    assert_eq!(producer.add_partition("t", 0).await, 0);
+    // OUT_OF_ORDER_SEQUENCE_NUMBER: the first batch is still missing.
+    let codes = produce_to_all(&mut producer, 11, 0..3, 1).await;
+    assert_eq!(codes, [45, 0, 120]);
+    for sequence in [0, 1] {
+        assert_eq!(produce_to_all(&mut producer, 11, 0..1, sequence).await, [0]);
+    }
+}
+
+#[tokio::test]
+async fn a_late_marker_ends_neither_records_nor_offsets_of_the_next_transaction() {
+    use ottla_protocol::declared::write_txn_markers as markers;
+    let broker = TestBroker::start_with(&[("offsets.topic.num.partitions", "1")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await;
+    let mut producer = producer(&broker, "id", Version::V2).await;
+    for (value, offset) in [("committed", 1), ("aborted", 2)] {
+        assert_eq!(producer.write("t", 0, &[value]).await.0, 0);
+        assert_eq!(producer.commit_offset("g", "t", offset).await, 0);
+        if value == "committed" {
+            assert_eq!(producer.end(true).await, 0);
+        }
+    }
+    let topics = ["__consumer_offsets", "none", "t"].map(|name| markers::WritableTxnMarkerTopic {
+        name: name.to_owned(),
+        partition_indexes: vec![0],
+    });
+    let again = markers::WritableTxnMarker {
+        producer_id: producer.producer_id,
+        producer_epoch: producer.epoch,
+        transaction_result: true,
+        topics: topics.into(),
+        coordinator_epoch: 0,
+        transaction_version: 2,
+    };
+    let request = markers::WriteTxnMarkersRequest {
+        markers: vec![again],
+    };
+    let response = client.call(2, &request).await;
+    let topics = response.markers[0].topics.iter();
+    let codes: Vec<_> = topics.map(|topic| topic.partitions[0].error_code).collect();
+    // INVALID_PRODUCER_EPOCH
+    assert_eq!(codes, [47, 3, 47]);
+    assert_eq!(producer.end(false).await, 0);
+    // InitProducerId returns after the markers are written.
+    assert_eq!(producer.initialize(TIMEOUT_MS).await, 0);
+    assert_eq!(committed_values(&mut client, "t").await, ["committed"]);
+    assert_eq!(group_offset(&mut client, "g", true).await, (0, 1));
+}
+
+#[tokio::test]
+async fn a_producer_is_told_to_retry_and_why_while_there_is_no_coordinator() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await;
+    let batch = records::transactional(7, 0, 0, &["x"]);
+    let id = StrBytes::from_static_str("id");
+    let request = produce_request("t", 0, batch, -1).with_transactional_id(Some(id.into()));
+    for version in [11, 12] {
+        let response = client.call(version, &request).await;
+        let answer = &response.responses[0].partition_responses[0];
+        // NOT_ENOUGH_REPLICAS
+        assert_eq!(answer.error_code, 19);
+        let message = answer.error_message.as_deref().unwrap();
+        assert!(message.contains("NotCoordinator"), "{message}");
     }
 }
