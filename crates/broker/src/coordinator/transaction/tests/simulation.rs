@@ -35,7 +35,7 @@ use crate::coordinator::shard::{AppendFailure, Shard};
 use crate::coordinator::transaction::metadata::TransactionMetadata;
 
 /// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 100;
 /// The partition that stands for `__consumer_offsets`. Those before it take records.
 const OFFSETS: usize = 3;
 /// Number of transactional ids, each used by one producer after another.

@@ -215,7 +215,9 @@ impl World {
         }
         for record in records {
             let encoded = record.encode().unwrap();
-            replay(&mut self.shard, self.log.len(), &encoded);
+            // As in the runtime, the live shard gets the record as it has made it.
+            let origin = RecordOrigin::at(Offset(i64::try_from(self.log.len()).unwrap()));
+            self.shard.replay(origin, record.clone());
             replay(&mut self.reloaded, self.log.len(), &encoded);
             self.log.push(encoded);
         }
@@ -226,11 +228,12 @@ impl World {
         let all = |shard: &TransactionShard| -> BTreeMap<_, _> {
             let transactions = shard.transactions();
             let transactions = transactions.map(|(id, metadata)| {
-                // This field is not in the log.
-                let metadata = TransactionMetadata {
-                    last_producer_epoch: ProducerEpoch::NONE,
-                    ..metadata.clone()
-                };
+                // These fields are not in the log.
+                let mut metadata = metadata.clone();
+                metadata.last_producer_epoch = ProducerEpoch::NONE;
+                if self.level == 0 {
+                    metadata.previous_producer_id = ProducerId::NONE;
+                }
                 (Arc::clone(id), metadata)
             });
             transactions.collect()
