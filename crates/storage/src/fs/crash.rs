@@ -33,6 +33,8 @@ struct Shared {
     observer: Mutex<Option<Arc<Observer>>>,
     /// Directories on other file systems.
     mounts: Mutex<Vec<PathBuf>>,
+    /// What [`Fs::available`] returns, if it is limited.
+    available: Mutex<Option<u64>>,
 }
 
 #[derive(Clone)]
@@ -73,6 +75,19 @@ impl CrashFs {
     /// Turn `dir` into a mount point, so that [`WholeFs::sync_all`] does not sync its contents.
     pub fn mount(&self, dir: &Path) {
         lock(&self.0.mounts).push(dir.to_owned());
+    }
+
+    /// Report this many free bytes, or unlimited space for `None`. Writes succeed regardless.
+    pub fn set_available(&self, bytes: Option<u64>) {
+        *lock(&self.0.available) = bytes;
+    }
+
+    /// The file system after the process was killed: nothing is lost, and nothing more is synced, so that a later
+    /// [`Self::crash`] can still lose it.
+    pub fn kill(&self) -> Self {
+        let killed = Self::default();
+        *killed.disk() = self.disk().clone();
+        killed
     }
 
     /// The file system after a power failure. About `percent` percent of the unsynced changes are kept, selected by
@@ -246,7 +261,7 @@ impl Fs for CrashFs {
     }
 
     fn available(&self, _path: &Path) -> io::Result<u64> {
-        Ok(u64::MAX)
+        Ok(lock(&self.0.available).unwrap_or(u64::MAX))
     }
 }
 
@@ -495,6 +510,8 @@ mod tests {
         write_all_at(&*file, &[&[2; 1000]], 500).unwrap();
         assert_eq!(content(&fs.crash(1, 0), "/d/f").unwrap(), [1; 1000]);
         assert_eq!(content(&fs.crash(1, 100), "/d/f"), content(&fs, "/d/f"));
+        assert_eq!(content(&fs.kill(), "/d/f"), content(&fs, "/d/f"));
+        assert_eq!(content(&fs.kill().crash(1, 0), "/d/f").unwrap(), [1; 1000]);
         let torn: Vec<_> = (0..50)
             .filter_map(|seed| content(&fs.crash(seed, 50), "/d/f"))
             .collect();

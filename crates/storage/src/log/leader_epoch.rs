@@ -118,6 +118,32 @@ impl LeaderEpochs {
         true
     }
 
+    /// Make the entries agree with a batch of `epoch` from offset `base` to `last`, in a log that starts at `log_start`.
+    /// Recovery passes the batches in order, up to the end of the log. True if the entries have changed.
+    ///
+    /// The file may be older than a truncation, and name epochs whose records were replaced since. The batches are right:
+    /// an entry that contradicts one is removed with all later ones, which the following batches bring back.
+    pub(crate) fn recover(
+        &mut self,
+        epoch: LeaderEpoch,
+        base: Offset,
+        last: Offset,
+        log_start: Offset,
+    ) -> bool {
+        // The epochs of deleted records were removed on purpose.
+        let is_deleted = last < log_start && !self.entries.is_empty();
+        let agrees = |offset| self.epoch_at(offset) == Some(epoch);
+        // The first entry starts within the batch if the log does.
+        let starts_well = agrees(base) || self.epoch_at(base).is_none();
+        if epoch.0 < 0 || is_deleted || starts_well && agrees(last) {
+            return false;
+        }
+        self.entries
+            .retain(|entry| entry.start_offset < base && entry.epoch <= epoch);
+        self.assign(epoch, base);
+        true
+    }
+
     /// Remove the epochs that start at or above `end`. True if there were any.
     pub(crate) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let count = self.entries.partition_point(|e| e.start_offset < end);
@@ -192,6 +218,37 @@ mod tests {
         assert_eq!(list(&cache), [(1, 0), (5, 10)]);
         assert!(cache.assign(LeaderEpoch(1), Offset(12)));
         assert_eq!(list(&cache), [(1, 12)]);
+    }
+
+    #[test]
+    fn recovery_believes_the_batches() {
+        type Entries<'a> = &'a [(i32, i64)];
+        // The file, the epoch and base offset of batches with five records, and the result.
+        let table: [(Entries<'_>, Entries<'_>, Entries<'_>); 9] = [
+            (&[(1, 0), (3, 10)], &[(1, 5), (3, 10)], &[(1, 0), (3, 10)]),
+            (&[(1, 0)], &[(1, 5), (3, 10)], &[(1, 0), (3, 10)]),
+            (&[(1, 0), (3, 10)], &[(1, 5), (1, 10)], &[(1, 0)]),
+            (&[(1, 0), (3, 12)], &[(1, 10)], &[(1, 0)]),
+            (&[(1, 0), (3, 10)], &[(2, 10)], &[(1, 0), (2, 10)]),
+            (&[(1, 0), (3, 10)], &[(1, 10), (3, 15)], &[(1, 0), (3, 15)]),
+            (&[(1, 0), (3, 12)], &[(3, 10)], &[(1, 0), (3, 10)]),
+            (&[(1, 0), (3, 7), (4, 9)], &[(1, 20)], &[(1, 0)]),
+            (&[(3, 10)], &[(-1, 5), (3, 10)], &[(3, 10)]),
+        ];
+        for (file, batches, expected) in table {
+            let mut cache = epochs(file);
+            let mut changed = false;
+            for &(epoch, base) in batches {
+                let (base, last) = (Offset(base), Offset(base + 4));
+                changed |= cache.recover(LeaderEpoch(epoch), base, last, Offset(0));
+            }
+            assert_eq!(list(&cache), expected, "{file:?} {batches:?}");
+            assert_eq!(changed, file != expected, "{file:?} {batches:?}");
+        }
+        // The log starts within the second batch.
+        let mut cache = epochs(&[(3, 12), (4, 15)]);
+        assert!(!cache.recover(LeaderEpoch(1), Offset(5), Offset(9), Offset(12)));
+        assert!(!cache.recover(LeaderEpoch(3), Offset(10), Offset(14), Offset(12)));
     }
 
     #[test]

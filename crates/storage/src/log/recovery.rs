@@ -145,7 +145,8 @@ impl Log {
             .map_err(|error| read_error(dir, error))?;
         let recovered = loading.recovered.clone();
         let mut log = Self::assemble(loading, topic_id, start, end, producers, now);
-        log.new_dir = id_written;
+        // A killed process may have created the directory and never synced it.
+        log.new_dir = id_written || !opening.clean && opening.recovery_point == Offset(0);
         log.linked = files.linked;
         Ok((log, recovered))
     }

@@ -14,6 +14,9 @@ use crate::log::{Log, RollState, jitter_ms};
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, SUFFIXES, Segment, TIME_INDEX_SUFFIX, file_name};
 
+/// A roll waits for the disk only if at most this many bytes of the segment are not flushed.
+const MAX_SYNC_AT_ROLL: u64 = 16 << 20;
+
 impl Log {
     /// Roll to a new segment at the log end offset, unless the active one is empty.
     pub fn roll(&mut self, now: Timestamp) -> Result<(), AppendError> {
@@ -72,6 +75,7 @@ impl Log {
             return Ok(());
         }
         self.seal_active().map_err(|error| self.io_error(error))?;
+        self.sync_before_roll()?;
         let next = match self.create_segment(base) {
             Ok(next) => next,
             Err(error) => {
@@ -96,6 +100,30 @@ impl Log {
         self.reserved = 0;
         self.roll = self.fresh_roll_state(now);
         self.preallocate();
+        Ok(())
+    }
+
+    /// Keep a power failure from leaving the next segment without records before it, where recovery would not notice: a
+    /// missing first segment looks like retention, and a gap in a compacted log like compaction. A replica with such a log
+    /// would count as complete.
+    fn sync_before_roll(&mut self) -> Result<(), AppendError> {
+        let (active, flushed) = (Arc::clone(&self.active), self.recovery_point);
+        let is_quick = || {
+            let first = active.find(flushed.max(active.base()), active.size(), Source::Disk);
+            let position = first.ok().flatten().map_or(0, |batch| batch.position);
+            u64::from(active.size()) - position <= MAX_SYNC_AT_ROLL
+        };
+        let syncs_records = self.config.compact && flushed < self.end && is_quick();
+        if syncs_records {
+            let file = active.log.get().map_err(|error| self.io_error(error))?;
+            file.sync_data().map_err(|error| self.fail(error))?;
+        }
+        let is_new = self.dir_synced == 0 && flushed <= self.reader.segments.load().first().base();
+        if (syncs_records || is_new) && self.dir_synced < self.dir_changes {
+            let synced = self.fs.sync_dir(&self.dir.get());
+            synced.map_err(|error| self.io_error(error))?;
+            self.dir_synced = self.dir_changes;
+        }
         Ok(())
     }
 

@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering;
 use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::error::{AppendError, ReadError};
-use crate::fs::{Fs, OpenMode, Source, remove_if_exists, temporary};
+use crate::fs::{Fs, OpenMode, Source, is_no_space, remove_if_exists, temporary};
+use crate::lock::lock;
 use crate::log::Log;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::ProducerState;
@@ -25,7 +26,8 @@ impl Log {
     ///
     /// The files are truncated in place, so a slice that includes removed batches is sent with zeros or newer data.
     /// Consumers never see the removed batches, unless an unclean election has lost committed records; followers check the
-    /// CRC and the leader epoch of what they receive. The remaining log is on disk when this returns.
+    /// CRC and the leader epoch of what they receive. The remaining log and its leader epochs are on disk when this
+    /// returns.
     /// Before anything is appended, the caller must lower the checkpointed recovery point to [`Log::recovery_point`].
     pub fn truncate_to(&mut self, to: Offset, now: Timestamp) -> Result<(), AppendError> {
         self.check_online()?;
@@ -33,6 +35,7 @@ impl Log {
             // A leader epoch that has no records may not exist in the log of the next leader.
             if self.epochs.truncate_from_end(self.end) {
                 self.publish_epochs();
+                self.save_epochs().map_err(|error| self.fail(error))?;
             }
             return Ok(());
         }
@@ -254,6 +257,19 @@ impl Log {
         self.changed = true;
         self.epochs.truncate_from_end(end);
         self.publish_epochs();
+        self.save_epochs()
+    }
+
+    /// Save the leader epochs after a truncation, before records of other epochs take the place of the removed ones. On a
+    /// full disk they are left to the next flush: a truncation frees space and must not fail for lack of it, and until
+    /// that flush recovery compares the file with the new batches.
+    fn save_epochs(&self) -> io::Result<()> {
+        let mut saved = lock(&self.saved_epochs);
+        match self.epochs.save(&*self.fs, &self.dir.get()) {
+            Ok(()) => *saved = self.epochs_version,
+            Err(error) if is_no_space(&error) => {}
+            Err(error) => return Err(error),
+        }
         Ok(())
     }
 

@@ -4,7 +4,8 @@
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
 use ottla_storage::error::AppendError;
-use ottla_storage::{AppendOrigin, Log, LogConfig};
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::{AppendOrigin, LeaderEpochs, Log, LogConfig, leader_epoch};
 
 use crate::manager::{id, start, tp};
 use crate::support::{Opening, Random, batch, bytes, open, read_on, small_config};
@@ -189,6 +190,121 @@ fn an_epoch_without_records_is_removed_by_a_truncation_to_the_end() {
     assert_eq!(latest(&log), Some(LeaderEpoch(3)));
     log.truncate_fully(Offset(1000), NOW).unwrap();
     assert_eq!(latest(&log), None);
+}
+
+/// The leader epochs in the file of a log.
+fn saved_epochs(dir: &std::path::Path) -> LeaderEpochs {
+    LeaderEpochs::parse(&std::fs::read(dir.join(leader_epoch::FILE_NAME)).unwrap()).unwrap()
+}
+
+#[test]
+fn each_truncation_saves_the_leader_epochs() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), small_config(), Opening::UNKNOWN);
+    let mut random = Random(1);
+    append(&mut random, &mut log, LeaderEpoch(1));
+    let second = log.log_end_offset();
+    append(&mut random, &mut log, LeaderEpoch(3));
+    log.start_epoch(LeaderEpoch(5));
+    log.flush().unwrap();
+    let latest = || saved_epochs(dir.path()).latest().map(|entry| entry.epoch.0);
+    assert_eq!(latest(), Some(5));
+    log.truncate_to(log.log_end_offset(), NOW).unwrap();
+    assert_eq!(latest(), Some(3));
+    log.truncate_to(second, NOW).unwrap();
+    assert_eq!(latest(), Some(1));
+    log.truncate_fully(Offset(1000), NOW).unwrap();
+    assert_eq!(latest(), None);
+}
+
+/// The broker can be killed between a truncation and the saving of its epochs, and again before the next flush.
+#[test]
+fn recovery_drops_leader_epochs_that_the_batches_contradict() {
+    for seed in 0..30 {
+        let mut random = Random(seed);
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), small_config(), Opening::UNKNOWN);
+        let grow = |random: &mut Random, log: &mut Log| {
+            let mut ends = Vec::new();
+            for _ in 0..1 + random.below(12) {
+                let latest = log.epochs().latest().map_or(0, |entry| entry.epoch.0);
+                let step = random.below(6).saturating_sub(3) as i32;
+                append(random, log, LeaderEpoch(latest + step));
+                ends.push(log.log_end_offset());
+            }
+            ends
+        };
+        let ends = grow(&mut random, &mut log);
+        log.flush().unwrap();
+        let file = dir.path().join(leader_epoch::FILE_NAME);
+        let stale = std::fs::read(&file).unwrap();
+        let to = ends[random.below(ends.len() as u64) as usize];
+        log.truncate_to(to, NOW).unwrap();
+        grow(&mut random, &mut log);
+        let expected = log.epochs().clone();
+        drop(log);
+        std::fs::write(&file, stale).unwrap();
+        let opening = Opening {
+            recovery_point: to,
+            ..Opening::UNKNOWN
+        };
+        let mut log = open(dir.path(), small_config(), opening);
+        assert_eq!(*log.epochs(), expected, "seed {seed}");
+        log.flush().unwrap();
+        assert_eq!(saved_epochs(dir.path()), expected, "seed {seed}");
+    }
+}
+
+/// A replica fetches from the end of its log, so nothing would fill a hole before that.
+#[test]
+fn a_power_failure_leaves_no_hole_in_a_log_that_was_never_flushed() {
+    let dir = std::path::Path::new("/t-0");
+    for compact in [false, true] {
+        let open = |disk: &CrashFs| {
+            let config = LogConfig {
+                compact,
+                ..small_config()
+            };
+            let fs = std::sync::Arc::new(disk.clone());
+            let opened = Log::open(fs, dir, None, config, Opening::UNKNOWN, NOW);
+            opened.unwrap().0
+        };
+        let disk = CrashFs::default();
+        let (mut log, mut random) = (open(&disk), Random(1));
+        (0..30).for_each(|_| append(&mut random, &mut log, LeaderEpoch(0)));
+        assert!(log.reader().segments() > 2);
+        let all = read_on(&log.reader(), Offset(0), 5000);
+        for seed in 0..100 {
+            let log = open(&disk.crash(seed, 70));
+            assert_eq!(log.log_start_offset(), Offset(0), "seed {seed}");
+            let left = read_on(&log.reader(), Offset(0), 5000);
+            assert!(all.starts_with(&left), "seed {seed}");
+            let end = left
+                .last()
+                .map_or(Offset(0), |(last, _)| last.next_offset());
+            assert_eq!(log.log_end_offset(), end, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_flush_after_a_kill_syncs_the_directory_that_the_killed_process_created() {
+    let open = |disk: &CrashFs| {
+        let (fs, dir) = (
+            std::sync::Arc::new(disk.clone()),
+            std::path::Path::new("/t-0"),
+        );
+        let opened = Log::open(fs, dir, Some(id(9)), small_config(), Opening::UNKNOWN, NOW);
+        opened.unwrap().0
+    };
+    let disk = CrashFs::default();
+    drop(open(&disk));
+    let disk = disk.kill();
+    let mut log = open(&disk);
+    append(&mut Random(1), &mut log, LeaderEpoch(0));
+    log.flush().unwrap();
+    let again = open(&disk.crash(0, 0));
+    assert_eq!(again.log_end_offset(), log.log_end_offset());
 }
 
 /// An unclean election can make a leader of a replica that ends below the log start offset of another one.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::ids::Offset;
 
 use super::Loading;
 use super::removed::{Tail, set_aside};
@@ -85,8 +85,12 @@ impl Loading<'_> {
                 indexer.add(segment, &batch)?;
             }
             let header = &batch.header;
-            self.epochs_changed |=
-                self.assign_later_epoch(header.leader_epoch(), header.base_offset());
+            self.epochs_changed |= self.epochs.recover(
+                header.leader_epoch(),
+                header.base_offset(),
+                header.last_offset(),
+                self.opening.log_start_offset,
+            );
             end = batch.end();
             next = header.next_offset();
         }
@@ -147,12 +151,6 @@ impl Loading<'_> {
             Err(ReadError::Io(error)) => Err(error.into()),
             _ => Ok(0),
         }
-    }
-
-    /// Add an epoch if it is above the latest known one. Lower ones may have been removed with the start of the log.
-    fn assign_later_epoch(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
-        let latest = self.epochs.latest();
-        latest.is_none_or(|latest| epoch > latest.epoch) && self.epochs.assign(epoch, start)
     }
 
     /// Remove the segments from `index` on, which are after the recovered end of the log. Their batches are kept.
