@@ -39,6 +39,15 @@ def start(brokers: list[Started]) -> str:
     return ",".join(broker.bootstrap for broker in brokers)
 
 
+def start_with_small_disk(brokers: list[Started], small: Started) -> str:
+    """As `start`; one of them gets a disk of 64 MiB that only its process has."""
+    small.launcher = (tools.program("unshare", "util-linux"), "--map-root-user", "--mount", "sh", "-c",
+                      'mount -t tmpfs -o size=64m tmpfs "$0" && exec "$@"', small.data)
+    bootstrap = start(brokers)
+    small.data = Path(f"/proc/{small.process.pid}/root{small.data}")
+    return bootstrap
+
+
 def create(brokers: list[Started], topic: str, replicas: list[int], min_in_sync: int) -> None:
     with wire.Connection(brokers[0].bootstrap) as connection:
         [answer] = connection.call(schema.CREATE_TOPICS, 5, {"timeout_ms": 15000, "topics": [{
@@ -68,11 +77,7 @@ def disk_of_a_follower_fills(context: Context) -> None:
     """The follower leaves the ISR and shows its lag, producers go on, and it catches up once there is space."""
     _, brokers = fresh(context)
     follower = brokers[2]
-    # A small disk that only this process has.
-    follower.launcher = (tools.program("unshare", "util-linux"), "--map-root-user", "--mount", "sh", "-c",
-                         'mount -t tmpfs -o size=64m tmpfs "$0" && exec "$@"', follower.data)
-    bootstrap = start(brokers)
-    follower.data = Path(f"/proc/{follower.process.pid}/root{follower.data}")
+    bootstrap = start_with_small_disk(brokers, follower)
     create(brokers, "filling", [1, 2, 3], 2)
     ballast, lines = follower.data / "ballast", b"".join(b"%01023d\n" % number for number in range(16 * 1024))
     ballast.write_bytes(bytes(54 * MIB))
@@ -87,6 +92,26 @@ def disk_of_a_follower_fills(context: Context) -> None:
     expect(brokers, MAX_LAG, 0, 0, 0)
     equal_replicas(brokers, "filling-0", PATIENCE_S)
     assert kcat.kcat("-b", bootstrap, "-C", "-t", "filling", "-e", "-q", stdout=subprocess.PIPE).stdout == lines
+
+
+@SUITE.case
+def disk_of_a_leader_fills(context: Context) -> None:
+    """The controller elects another replica, producers go on, and the first is back once there is space."""
+    _, brokers = fresh(context)
+    leader = brokers[0]
+    bootstrap = start_with_small_disk(brokers, leader)
+    create(brokers, "filling", [1, 2, 3], 2)
+    ballast = leader.data / "ballast"
+    ballast.write_bytes(bytes(62 * MIB))
+    expect([leader], "ottla_log_dir_full", 1)
+    kcat.kcat("-b", bootstrap, "-P", "-t", "filling", "-X", "acks=all", input=b"record\n")
+    wait_for_partitions(brokers, "filling", lambda partition: partition["leader_id"] == 2 and partition["offline_replicas"] == [1],
+                        "another leader", PATIENCE_S)
+    ballast.unlink()
+    wait_for_partitions(brokers, "filling", lambda partition: has_full_isr(partition) and not partition["offline_replicas"],
+                        "three replicas in sync", PATIENCE_S)
+    equal_replicas(brokers, "filling-0", PATIENCE_S)
+    assert kcat.kcat("-b", bootstrap, "-C", "-t", "filling", "-e", "-q", stdout=subprocess.PIPE).stdout == b"record\n"
 
 
 @SUITE.case

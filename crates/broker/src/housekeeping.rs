@@ -17,7 +17,7 @@ pub mod scheduler;
 
 /// Interval between checks for logs that are due for a flush, unless `log.flush.scheduler.interval.ms` is set.
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
-/// Interval between checks of the data directories for free space and failures.
+/// Interval between checks of the data directories for free space and failures, and of the replicas in them.
 const DIRS_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for offline partitions that are due for a retry.
 const OFFLINE_PERIOD: Duration = Duration::from_secs(1);
@@ -82,6 +82,7 @@ pub fn start(broker: &Arc<Broker>) {
         period(replication.replica_lag_time_max_ms / 2),
         PartitionManager::shrink_isrs,
     );
+    job("replicas", DIRS_PERIOD, PartitionManager::check_replicas);
     job(
         "high watermarks",
         period(replication.replica_high_watermark_checkpoint_interval_ms),

@@ -62,6 +62,7 @@ pub mod topic_rules;
 pub mod trash;
 pub mod verification;
 pub mod waiters;
+mod write_health;
 
 /// Isolation level of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -339,7 +340,7 @@ impl Partition {
         acks_all: bool,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        if !self.space.load().take(batch.size()) {
+        if !self.take_space(batch.size()) {
             let full = io::Error::new(
                 io::ErrorKind::StorageFull,
                 "only the disk space reserved by ottla.disk.reserve.bytes is left",
@@ -347,24 +348,14 @@ impl Partition {
             return Err(AppendError::NoSpace(Arc::new(full)).into());
         }
         let commit = Commit::new(acks_all, &self.rules());
-        let produced = self.append_if(
-            batch,
-            AppendOrigin::Client,
-            commit,
-            guard,
-            now,
-            |header, log| match header.is_transactional() {
-                true => {
-                    self.check_verified(header, log, guard)?;
-                    Ok(self.check_first_sequence(header, log)?)
-                }
-                false => Ok(()),
-            },
-        );
-        if let Err(NotAppended::Log(AppendError::NoSpace(_))) = produced {
-            self.space.load().ran_out();
-        }
-        produced
+        let origin = AppendOrigin::Client;
+        self.append_if(batch, origin, commit, guard, now, |header, log| {
+            if header.is_transactional() {
+                self.check_verified(header, log, guard)?;
+                self.check_first_sequence(header, log)?;
+            }
+            Ok(())
+        })
     }
 
     /// Append `batch` if this broker is the leader and `check` succeeds, which is called with the log's lock held.
@@ -389,7 +380,8 @@ impl Partition {
             self.check_min_isr()?;
         }
         check(batch.header(), &log)?;
-        let info = log.append(batch, leader_epoch, origin, now)?;
+        let info = log.append(batch, leader_epoch, origin, now);
+        let info = info.inspect_err(|error| self.write_failed(error))?;
         if has_followers && !info.duplicate {
             self.appended_for_followers(info.base_offset);
         }

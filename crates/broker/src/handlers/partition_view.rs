@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::nodes::Node;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::metadata::record::NO_LEADER;
+use crate::metadata::record::{DIRECTORY_LOST, NO_LEADER};
 use crate::partition::manager::PartitionManager;
 
 /// The leader of a partition that clients of the listener can reach.
@@ -46,15 +46,14 @@ pub(super) fn leader(
     }
 }
 
-/// The replicas of `partition` on brokers that are offline.
+/// The replicas of `partition` on brokers that are offline, and those that their brokers cannot write.
 pub(super) fn offline(
     nodes: &[Node],
     partition: &PartitionRegistration,
 ) -> Vec<messages::BrokerId> {
-    let offline = partition
-        .replicas
-        .iter()
-        .filter(|broker| !is_up(nodes, **broker));
+    let offline = partition.replicas.iter().filter(|broker| {
+        !is_up(nodes, **broker) || partition.directory(**broker) == Some(DIRECTORY_LOST)
+    });
     offline.map(|broker| messages::BrokerId(broker.0)).collect()
 }
 

@@ -73,7 +73,8 @@ impl Partition {
     /// Flush the log on this thread, commit the flushed records and complete the requests waiting for them. True if
     /// the caller must queue another flush.
     pub(super) fn flush(&self) -> bool {
-        let is_done = self.log.flush().is_ok();
+        let outcome = self.log.flush();
+        let is_done = (outcome.inspect_err(|error| self.write_failed(error))).is_ok();
         let mut log = self.log.lock();
         // Not what the flush has returned: the log may have been truncated since.
         let flushed = is_done.then(|| log.recovery_point());

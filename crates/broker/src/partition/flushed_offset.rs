@@ -5,8 +5,11 @@
 //! All requests that arrive during a flush share the next one. The first waiting request queues a flush; further ones
 //! are queued as long as requests are left waiting. The [`flusher`](super::flusher) runs the flushes.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::task::{Context, Wake, Waker};
+use std::thread::{self, Thread};
 
 use ottla_protocol::ids::Offset;
 use tokio::sync::Notify;
@@ -34,6 +37,18 @@ impl CommitWait {
             match self.0.deadline.get() {
                 Some(deadline) => drop(timeout_at(*deadline, finished).await),
                 None => finished.await,
+            }
+        }
+    }
+
+    /// Block this thread until all steps have succeeded or failed, whatever the deadline.
+    pub(super) fn block(&self) {
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        while self.is_unfinished() {
+            let mut finished = pin!(self.0.done.notified());
+            let mut context = Context::from_waker(&waker);
+            while finished.as_mut().poll(&mut context).is_pending() {
+                thread::park();
             }
         }
     }
@@ -67,6 +82,15 @@ impl CommitWait {
         if self.0.steps.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.done.notify_one();
         }
+    }
+}
+
+/// Wakes a thread in [`CommitWait::block`].
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Thread pool that flushes partitions for waiting requests (group commit).
+//! Thread pool that flushes partitions for waiting requests (group commit), and for followers before their next fetch.
 //!
 //! The threads are started on demand, up to a limit, and take partitions from one queue. Each partition is queued at
 //! most once, so that one `fdatasync` serves all its waiting producers. Different partitions are flushed in parallel,
@@ -34,6 +34,8 @@ struct Queue {
     threads: usize,
     idle: usize,
     stopped: bool,
+    /// The threads take nothing from the queue: a simulation decides when each flush happens.
+    held: bool,
 }
 
 /// Histogram of flush times (`kafka.log:type=LogFlushStats`).
@@ -75,6 +77,29 @@ impl Flusher {
         drop(queue);
         self.0.work.notify_one();
     }
+
+    /// As [`Self::submit`], but flush on this thread, which would only wait otherwise.
+    pub(super) fn flush_here(&self, partition: Arc<Partition>) {
+        if self.0.flush(&partition) {
+            self.submit(partition);
+        }
+    }
+}
+
+#[cfg(test)]
+impl Partition {
+    /// Let the flushes of this broker wait for [`Self::run_flushes`] from now on.
+    pub(crate) fn hold_flushes(&self) {
+        self.flusher.0.lock().held = true;
+    }
+
+    /// Run all queued flushes of this broker on this thread.
+    pub(crate) fn run_flushes(&self) {
+        let next = || self.flusher.0.lock().partitions.pop_front();
+        while let Some(partition) = next() {
+            self.flusher.flush_here(partition);
+        }
+    }
 }
 
 impl fmt::Debug for Flusher {
@@ -103,22 +128,29 @@ impl Shared {
 
     fn run(&self) {
         while let Some(partition) = self.next() {
-            let started = self.clock.monotonic();
-            // A panic in one flush must not leave the producers of all other partitions waiting.
-            let again = catch_unwind(AssertUnwindSafe(|| partition.flush()));
-            let again = again.unwrap_or_else(|_| partition.flush_failed());
-            (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
-            if again {
+            if self.flush(&partition) {
                 let mut queue = self.lock();
                 queue.partitions.push_back(partition);
             }
         }
     }
 
+    /// Flush a partition. True if it must be queued again.
+    fn flush(&self, partition: &Partition) -> bool {
+        let started = self.clock.monotonic();
+        // A panic in one flush must not leave the producers of all other partitions waiting.
+        let again = catch_unwind(AssertUnwindSafe(|| partition.flush()));
+        let again = again.unwrap_or_else(|_| partition.flush_failed());
+        (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
+        again
+    }
+
     fn next(&self) -> Option<Arc<Partition>> {
         let mut queue = self.lock();
         loop {
-            if let Some(partition) = queue.partitions.pop_front() {
+            if !queue.held
+                && let Some(partition) = queue.partitions.pop_front()
+            {
                 return Some(partition);
             }
             if queue.stopped {

@@ -3,18 +3,30 @@
 //!
 //! The role may change at any time, even between a request and its response. Everything here therefore names the leader
 //! epoch in which this broker follows, and does nothing once that has ended.
+//!
+//! A fetch tells the leader what the follower has, and the leader answers clients on that ground. So what they must find
+//! after a power failure is on disk before it is reported ([`PartitionManager::sync_followers`]): the log start offset,
+//! and with `ottla.flush.on.acks.all` all records, because a follower cannot know which of them a producer waits for.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::record::BatchHeader;
+use ottla_protocol::record::batch::MAGIC_V2;
 use ottla_storage::Log;
 use ottla_storage::error::AppendError;
 
 use crate::lock::lock;
+use crate::metadata::topic_name;
 use crate::partition::Partition;
+use crate::partition::flushed_offset::CommitWait;
 use crate::partition::manager::PartitionManager;
 use crate::partition::role::{Assignment, Role};
+use crate::telemetry::log::Repeats;
+
+/// The checkpoint is tried again after each backoff.
+static FAILED_CHECKPOINTS: Repeats = Repeats::new(10_000);
 
 /// Where a follower's log ends, for its next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,14 +78,47 @@ pub enum FollowError {
 }
 
 impl Partition {
-    /// Where the log ends, if this broker follows the leader of epoch `epoch`.
+    /// Where the log ends, if this broker follows the leader of epoch `epoch` and may report it: the log has not failed, and
+    /// does not [need a sync](Self::needs_sync).
     pub fn position_as_follower(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
         let log = self.log.lock();
-        self.follows(epoch).then(|| LogPosition {
+        (self.can_follow(epoch) && self.is_synced(&log)).then(|| LogPosition {
             start: log.log_start_offset(),
             end: log.log_end_offset(),
             latest_epoch: (log.epochs().latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
         })
+    }
+
+    /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`PartitionManager::sync_followers`].
+    pub fn needs_sync(&self, epoch: LeaderEpoch) -> bool {
+        let log = self.log.lock();
+        self.can_follow(epoch) && !self.is_synced(&log)
+    }
+
+    fn is_synced(&self, log: &Log) -> bool {
+        !self.must_flush_to_report(log) && !self.has_unsaved_start()
+    }
+
+    fn must_flush_to_report(&self, log: &Log) -> bool {
+        log.recovery_point() < log.log_end_offset()
+            && (self.rules().flush_on_acks_all || log.flush_messages_reached())
+    }
+
+    fn has_unsaved_start(&self) -> bool {
+        self.replication.has_unsaved_start.load(Ordering::Acquire)
+    }
+
+    /// Add the flush to `wait` that the next fetch needs, if any. True if the caller must run or queue it.
+    fn request_flush_to_report(&self, epoch: LeaderEpoch, wait: &CommitWait) -> bool {
+        // With the lock held, so that a change of the role ends the wait before the log can be truncated.
+        let log = self.log.lock();
+        self.can_follow(epoch)
+            && self.must_flush_to_report(&log)
+            && self.flushed_offset.wait_for(log.log_end_offset(), wait)
+    }
+
+    fn can_follow(&self, epoch: LeaderEpoch) -> bool {
+        self.follows(epoch) && self.log.failure().is_none()
     }
 
     fn follows(&self, epoch: LeaderEpoch) -> bool {
@@ -88,7 +133,8 @@ impl Partition {
     /// that were appended.
     ///
     /// # Errors
-    /// See [`FollowError`]. If the log cannot be written, some batches may have been appended.
+    /// See [`FollowError`]. If the log cannot be written, some batches may have been appended. The offsets are taken over
+    /// on a full disk, too: deleting records is the way out.
     pub fn append_as_follower(
         &self,
         fetched: &FetchedFromLeader<'_>,
@@ -98,36 +144,49 @@ impl Partition {
         if !self.follows(fetched.leader_epoch) || log.log_end_offset() != fetched.fetch_offset {
             return Err(FollowError::Outdated);
         }
-        // Also before the append, because a follower that cannot write falls behind.
-        self.set_lag(fetched.high_watermark, fetched.fetch_offset);
-        if !fetched.records.is_empty() && !self.space.load().take(fetched.records.len()) {
-            return Err(FollowError::DiskFull);
-        }
-        let appended = log.append_as_follower(fetched.records, fetched.leader_epoch, now);
-        if let Err(AppendError::NoSpace(_)) = appended {
-            self.space.load().ran_out();
-        }
-        let appended = appended?;
-        // The next fetch tells the leader that this broker has the records.
-        if log.flush_messages_reached() {
-            log.flush()?;
-            self.flushed_offset.advance(log.recovery_point());
-        }
+        let appended = self.append_fetched(&mut log, fetched, now);
         let end = log.log_end_offset();
         self.set_lag(fetched.high_watermark, end);
+        if let Err(FollowError::Log(error)) = &appended
+            && !matches!(error, AppendError::NoSpace(_))
+        {
+            return appended;
+        }
         let committed = fetched.high_watermark.min(end);
         let mut has_changed = self.raise_high_watermark(&mut log, committed);
         // Records that this follower has not received are not deleted, but never fetched.
         let start = fetched.log_start.min(self.offsets().high_watermark);
-        if start > log.log_start_offset() {
-            // The offset is within the log.
-            has_changed |= log.advance_start(start).is_ok();
+        // The offset is within the log.
+        if start > log.log_start_offset() && log.advance_start(start).is_ok() {
+            let unsaved = &self.replication.has_unsaved_start;
+            unsaved.store(true, Ordering::Release);
+            has_changed = true;
         }
         drop(log);
         if has_changed {
             self.waiters.wake_all();
         }
-        Ok(appended)
+        appended
+    }
+
+    /// Append the batches for which there is space. What a leader may write into the reserve of its disk, its followers may
+    /// as well: the records of coordinators, and transaction markers.
+    fn append_fetched(
+        &self,
+        log: &mut Log,
+        fetched: &FetchedFromLeader<'_>,
+        now: Timestamp,
+    ) -> Result<usize, FollowError> {
+        let mut records = fetched.records;
+        let is_free = records.is_empty() || topic_name::is_internal(&self.id.topic);
+        if !is_free && !self.take_space(records.len()) {
+            records = leading_markers(records);
+            if records.is_empty() {
+                return Err(FollowError::DiskFull);
+            }
+        }
+        let appended = log.append_as_follower(records, fetched.leader_epoch, now);
+        Ok(appended.inspect_err(|error| self.write_failed(error))?)
     }
 
     fn set_lag(&self, committed: Offset, end: Offset) {
@@ -160,7 +219,59 @@ impl Partition {
     }
 }
 
+/// The whole control batches at the start of `records`.
+fn leading_markers(records: &[u8]) -> &[u8] {
+    let mut end = 0;
+    while let Some(header) = BatchHeader::read(&records[end..])
+        && header.magic() == MAGIC_V2
+        && header.is_control()
+        && let Some(size) = header.size().filter(|size| *size <= records.len() - end)
+    {
+        end += size;
+    }
+    &records[..end]
+}
+
 impl PartitionManager {
+    /// Write to disk what these partitions are about to report to the leaders of these epochs, and wait for it. The logs are
+    /// flushed in parallel, and their log start offsets checkpointed in one write. A partition for which this has failed
+    /// still [needs a sync](Partition::needs_sync), unless its log is offline.
+    pub fn sync_followers(&self, partitions: &[(Arc<Partition>, LeaderEpoch)]) {
+        let wait = CommitWait::default();
+        let mut unqueued = (partitions.iter())
+            .filter(|(partition, epoch)| partition.request_flush_to_report(*epoch, &wait))
+            .map(|(partition, _)| Arc::clone(partition));
+        if let Some(first) = unqueued.next() {
+            let flusher = Arc::clone(&first.flusher);
+            unqueued.for_each(|partition| flusher.submit(partition));
+            flusher.flush_here(first);
+        }
+        wait.block();
+        self.save_starts(partitions.iter().map(|(partition, _)| partition));
+    }
+
+    /// Checkpoint the log start offsets that were taken over from leaders, and delete the segments below them.
+    fn save_starts<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) {
+        let take = |partition: &&Arc<Partition>| {
+            let unsaved = &partition.replication.has_unsaved_start;
+            unsaved.swap(false, Ordering::AcqRel) && partition.log.failure().is_none()
+        };
+        let moved: Vec<_> = partitions.filter(take).collect();
+        if moved.is_empty() {
+            return;
+        }
+        let logs: Vec<_> = (moved.iter().map(|partition| Arc::clone(&partition.log))).collect();
+        if let Err(error) = self.logs().release(&logs) {
+            if let Some(suppressed) = FAILED_CHECKPOINTS.pass(self.now()) {
+                tracing::error!(%error, suppressed, "cannot checkpoint the log start offsets of followers");
+            }
+            for partition in moved {
+                let unsaved = &partition.replication.has_unsaved_start;
+                unsaved.store(true, Ordering::Release);
+            }
+        }
+    }
+
     /// Truncate the log of a partition whose leader of epoch `epoch` this broker follows.
     ///
     /// # Errors

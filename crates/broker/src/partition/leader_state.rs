@@ -16,6 +16,7 @@ use crate::partition::in_sync_replicas::{
     InSyncReplicas, IsrAnswer, IsrChange, ProposalId, Refusal,
 };
 use crate::partition::replica::{Replica, ReplicaFetch};
+use crate::partition::write_health::is_lost;
 
 /// See the module documentation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct LeaderState {
     /// Log end offset at the start of the leader epoch.
     epoch_start: Offset,
     followers: BTreeMap<BrokerId, Replica>,
+    /// Followers that have reported that they cannot write.
+    unwritable: Vec<BrokerId>,
     isr: InSyncReplicas,
     /// Below this offset, the leader has done its part for the records: they are on its disk, if they have to be.
     own_end: Offset,
@@ -97,6 +100,7 @@ impl LeaderState {
             partition_epoch: registration.partition_epoch,
             epoch_start: offsets.epoch_start,
             followers: BTreeMap::new(),
+            unwritable: Vec::new(),
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
             own_end: offsets.own_end,
             high_watermark: offsets.high_watermark,
@@ -149,6 +153,8 @@ impl LeaderState {
             let new = || Replica::new(isr.contains(&broker), now);
             self.followers.entry(broker).or_insert_with(new);
         }
+        let followers = self.followers.keys().copied();
+        self.unwritable = (followers.filter(|broker| is_lost(registration, *broker))).collect();
     }
 
     /// The ISR.
@@ -246,6 +252,7 @@ impl LeaderState {
             self.isr.is_in_maximal(broker)
                 || follower.is_caught_up(at.leader_end, at.now, at.max_lag)
                     && is_eligible(follower, at.cluster, broker)
+                    && !self.unwritable.contains(&broker)
         };
         let mut end = self.own_end.min(at.leader_end);
         for (broker, follower) in &self.followers {
@@ -258,13 +265,16 @@ impl LeaderState {
 
     /// Propose that a follower joins the ISR, if it has all committed records and everything from before the leader epoch.
     /// Records between the high watermark and the start of the epoch may be committed, too: only the previous leader knew.
+    /// A follower that cannot write needs all records, because it would hold up the commit of the next one.
     pub(super) fn expand(
         &mut self,
         follower: BrokerId,
         cluster: &ClusterImage,
     ) -> Option<IsrProposal> {
         let replica = self.followers.get(&follower)?;
-        let is_in_sync = replica.end >= self.high_watermark && replica.end >= self.epoch_start;
+        let is_in_sync = replica.end >= self.high_watermark
+            && replica.end >= self.epoch_start
+            && (replica.end >= self.own_end || !self.unwritable.contains(&follower));
         let may_join = !self.isr.is_changing()
             && !self.isr.committed().contains(&follower)
             && is_in_sync

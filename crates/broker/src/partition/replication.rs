@@ -26,6 +26,7 @@ use crate::partition::leader_state::{
 use crate::partition::replica::ReplicaFetch;
 use crate::partition::role::Assignment;
 use crate::partition::throttling::ReplicationQuotas;
+use crate::partition::write_health::{RefusedWrite, is_lost};
 use crate::partition::{NotAppended, Partition, Uncommitted};
 use crate::telemetry::sample::ReplicationSample;
 
@@ -42,6 +43,10 @@ pub(super) struct Replication {
     pub(super) role_change: Mutex<()>,
     /// Number of committed records that this follower does not have yet.
     pub(super) lag: AtomicU64,
+    /// This follower has taken over a log start offset that is not checkpointed yet.
+    pub(super) has_unsaved_start: AtomicBool,
+    /// Set while the log may be unable to take records. No other lock is taken while this one is held.
+    pub(super) refused_write: Mutex<Option<RefusedWrite>>,
     context: Option<Arc<ReplicaContext>>,
 }
 
@@ -239,19 +244,31 @@ impl Partition {
             Some(leader) => {
                 let isr = leader.isr();
                 let (before, was_changing) = (isr.committed().len(), isr.is_changing());
+                let has_left =
+                    |id: &BrokerId| is_lost(registration, *id) && !registration.isr.contains(id);
+                // A follower that cannot write leaves before it is found to lag.
+                let has_given_way = isr.committed().iter().any(has_left);
                 leader.apply(registration, epoch_start, now);
                 // The metadata with a proposed change often arrives before the controller's answer.
-                if was_changing {
+                if was_changing || has_given_way {
                     let after = leader.isr().committed().len();
                     self.context().count_isr_update(before, after, false);
                 }
             }
             None => {
-                // As the only replica, this broker has done its part for the committed records.
                 let high_watermark = self.offsets().high_watermark;
+                let own_end = if old.is_leader() {
+                    // As the only replica, this broker has done its part for the committed records.
+                    high_watermark
+                } else if self.rules().flush_on_acks_all {
+                    // A producer may wait for any of the others, so `apply` requests a flush.
+                    log.recovery_point()
+                } else {
+                    end
+                };
                 let offsets = LeaderOffsets {
                     epoch_start,
-                    own_end: if old.is_leader() { high_watermark } else { end },
+                    own_end,
                     high_watermark,
                 };
                 let state = LeaderState::new(self.context().broker, registration, offsets, now);

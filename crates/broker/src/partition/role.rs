@@ -107,6 +107,12 @@ impl Partition {
             is_raised |= self.commit(&mut log, flushed);
         }
         let upto = log.log_end_offset();
+        let is_incomplete = match self.has_followers() {
+            true => {
+                !old.is_leader() && self.rules().flush_on_acks_all && log.recovery_point() < upto
+            }
+            false => self.offsets().high_watermark < upto,
+        };
         drop(log);
         if had_followers && !self.has_followers() {
             self.release_waits(new);
@@ -120,8 +126,8 @@ impl Partition {
                 // The waiting producers fail, because this broker is no longer the leader.
                 self.flushed_offset.release();
             }
-        } else if !self.has_followers() && self.offsets().high_watermark < upto {
-            // The leadership was interrupted before these records were committed.
+        } else if is_incomplete {
+            // The role has changed before these records were on disk, or committed.
             self.commit_soon(Uncommitted {
                 upto,
                 leader_epoch: new.leader_epoch,

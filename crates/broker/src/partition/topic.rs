@@ -143,6 +143,28 @@ impl Topic {
         slots.filter_map(|slot| slot.partition.get())
     }
 
+    /// Whether a log could not be opened of a partition that has replicas on other brokers, too.
+    pub(super) fn has_offline_replica(&self) -> bool {
+        (self.slots.iter()).any(|slot| slot.is_offline() && slot.has_other_replicas())
+    }
+
+    /// The topic with another slot for one partition.
+    pub(super) fn with_slot(&self, index: PartitionIndex, slot: Slot) -> Self {
+        let mut slots = self.slots.clone();
+        let position = usize::try_from(index.0).ok();
+        if let Some(known) = position.and_then(|position| slots.get_mut(position)) {
+            *known = Arc::new(slot);
+        }
+        Self {
+            name: Arc::clone(&self.name),
+            id: self.id,
+            internal: self.internal,
+            counters: Arc::clone(&self.counters),
+            rules: ArcSwap::new(self.rules.load_full()),
+            slots,
+        }
+    }
+
     /// The role of this broker for the partition with that index; `None` if the partition does not exist.
     pub fn assignment(&self, index: PartitionIndex) -> Option<Assignment> {
         Some(self.slot(index)?.assignment())
@@ -214,6 +236,11 @@ impl Slot {
     /// The role of this broker, even if the log is not open.
     pub(super) fn assignment(&self) -> Assignment {
         self.assignment.load()
+    }
+
+    /// The latest registration, if there are replicas on other brokers, too.
+    pub(super) fn registration(&self) -> Option<Arc<PartitionRegistration>> {
+        self.registration.load_full()
     }
 
     /// Whether there are replicas on other brokers, too.

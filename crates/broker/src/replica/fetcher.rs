@@ -5,7 +5,8 @@
 //! answers with the point up to which the logs may be equal instead of records; the follower truncates its log there and
 //! asks again, until the rest is equal.
 //!
-//! The requests are those of a fetch session, so that they have only partitions that have changed.
+//! The requests are those of a fetch session, so that they have only partitions that have changed. Between a response and
+//! the next request, [`Fetcher::sync`] writes to disk what that request is going to report.
 //!
 //! | Answer of the leader | Reaction |
 //! |---|---|
@@ -13,6 +14,7 @@
 //! | a diverging epoch | truncate the log |
 //! | OFFSET_OUT_OF_RANGE | ask for the leader's offsets, and truncate or restart the log |
 //! | FENCED_LEADER_EPOCH | wait for new metadata |
+//! | OFFSET_MOVED_TO_TIERED_STORAGE | leave the log as it is, and ask again after 30 s |
 //! | any other error | retry after `replica.fetch.backoff.ms` |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +41,8 @@ use crate::telemetry::log::Repeats;
 const REPLICA_STATE_FROM: i16 = 15;
 /// How soon the leader hears of a log start offset that has changed while nothing was fetched.
 const COMPARE_ALL_INTERVAL: Duration = Duration::from_secs(5);
+/// Pause after the leader has said that the next records are in tiered storage, which only an operator can change.
+const TIERED_BACKOFF: Duration = Duration::from_secs(30);
 
 /// On a full disk each partition fails at each attempt.
 static FAILED_APPENDS: Repeats = Repeats::new(10_000);
@@ -60,6 +64,10 @@ pub struct Fetcher {
     behind: BTreeSet<PartitionKey>,
     /// Partitions that were left out of the last request because of the quota for throttled replicas.
     throttled: BTreeSet<PartitionKey>,
+    /// Partitions that cannot be part of a request before [`Self::sync`].
+    unsynced: BTreeSet<PartitionKey>,
+    /// Topics that were reported to use tiered storage.
+    tiered: BTreeSet<TopicId>,
     /// Set after a request without an answer.
     pause_until: Option<Duration>,
     /// Number of partitions that have received records, for their order in a request that lists all.
@@ -155,6 +163,8 @@ impl Fetcher {
             out_of_range: BTreeSet::new(),
             behind: BTreeSet::new(),
             throttled: BTreeSet::new(),
+            unsynced: BTreeSet::new(),
+            tiered: BTreeSet::new(),
             pause_until: None,
             turns: 0,
             manager,
@@ -173,6 +183,8 @@ impl Fetcher {
         };
         self.partitions.insert(key, followed);
         self.behind.insert(key);
+        // After a restart, or after it has led the partition, this broker has records that are only in the page cache.
+        self.check_synced(key);
     }
 
     /// Stop fetching a partition.
@@ -182,6 +194,39 @@ impl Fetcher {
         self.partitions.remove(&key);
         self.behind.remove(&key);
         self.throttled.remove(&key);
+        self.unsynced.remove(&key);
+    }
+
+    /// Note a partition for [`Self::sync`], if it needs that.
+    fn check_synced(&mut self, key: PartitionKey) {
+        let followed = self.partitions.get(&key);
+        if followed.is_some_and(|followed| followed.partition.needs_sync(followed.leader_epoch)) {
+            self.unsynced.insert(key);
+        }
+    }
+
+    /// Whether some partitions are left out of requests until [`Self::sync`] is called.
+    pub fn needs_sync(&self) -> bool {
+        !self.unsynced.is_empty()
+    }
+
+    /// Write to disk what the next request reports, for all partitions together. This waits for the disk.
+    pub fn sync(&mut self, now: Duration) {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        let followed = unsynced.iter().filter_map(|key| self.partitions.get(key));
+        let partitions: Vec<_> = followed
+            .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
+            .collect();
+        self.manager.sync_followers(&partitions);
+        for (partition, leader_epoch) in partitions {
+            let key = key(&partition);
+            self.changed.insert(key);
+            if self.partitions[&key].state == FetchState::Ready
+                && partition.needs_sync(leader_epoch)
+            {
+                self.set_state(key, FetchState::Delayed(now + self.settings.backoff));
+            }
+        }
     }
 
     /// Whether there is nothing to fetch.
@@ -218,8 +263,11 @@ impl Fetcher {
             return None;
         }
         let leader_epoch = followed.leader_epoch;
-        // Otherwise the role has changed, and `follow` or `stop_following` will be called.
-        let position = followed.partition.position_as_follower(leader_epoch)?;
+        let Some(position) = followed.partition.position_as_follower(leader_epoch) else {
+            // Unless it needs a sync, the log has failed, or `follow` or `stop_following` will be called for a new role.
+            self.check_synced(key);
+            return None;
+        };
         Some(Wanted {
             leader_epoch,
             position,
@@ -319,12 +367,14 @@ impl Fetcher {
     pub fn next_retry(&self, now: Duration) -> Option<Duration> {
         let delayed = self.delayed.first().map(|(until, _)| *until);
         let throttled = (!self.throttled.is_empty()).then(|| now + self.settings.backoff);
-        let first = delayed.into_iter().chain(throttled).min();
+        let unsynced = self.needs_sync().then_some(now);
+        let first = delayed.into_iter().chain(throttled).chain(unsynced).min();
         // After a pause there may be something to fetch, whatever is delayed.
         self.pause_until.or(first)
     }
 
-    /// Apply the response to the last request. This writes to the logs, and may wait for the disk.
+    /// Apply the response to the last request. This writes to the logs, and may wait for the disk. [`Self::sync`] comes
+    /// next.
     pub fn handle_response(&mut self, response: &FetchResponse, now: Duration) {
         let error = ResponseError::try_from_code(response.error_code);
         self.session.answered(match error {
@@ -374,8 +424,17 @@ impl Fetcher {
             self.turns += 1;
             followed.turn = self.turns;
         }
+        let is_tiered = data.error_code == ResponseError::OffsetMovedToTieredStorage.code();
+        if is_tiered && self.tiered.insert(key.0) {
+            let topic = &followed.partition.id.topic;
+            tracing::error!(
+                topic,
+                "the topic uses tiered storage, which this broker does not support: its replicas here stay as they are and do not catch up; move them to other brokers"
+            );
+        }
         let state = self.handle_partition(&self.partitions[&key], asked, data, now);
         self.set_state(key, state);
+        self.check_synced(key);
         let partition = &self.partitions[&key].partition;
         let (end, high_watermark) = (
             partition.reader().log_end_offset().0,
@@ -423,6 +482,9 @@ impl Fetcher {
             }
             None => self.append(followed, asked, data, now),
             Some(ResponseError::OffsetOutOfRange) => FetchState::OutOfRange,
+            Some(ResponseError::OffsetMovedToTieredStorage) => {
+                FetchState::Delayed(now + TIERED_BACKOFF)
+            }
             Some(ResponseError::FencedLeaderEpoch) => {
                 tracing::info!(partition = %partition.id, epoch = %followed.leader_epoch, "the leader has a newer epoch, waiting for new metadata");
                 FetchState::Parked

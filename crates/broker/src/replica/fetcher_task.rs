@@ -67,6 +67,9 @@ impl FetcherTask {
             if !out_of_range.is_empty() {
                 self.ask_offsets(out_of_range).await;
             }
+            if lock(&self.fetcher).needs_sync() {
+                self.sync().await;
+            }
             let version = fetch_version(self.metadata_version());
             let (now, epoch) = (self.clock.monotonic(), self.metadata.broker_epoch.get());
             let next = lock(&self.fetcher).next_request(version, epoch, now);
@@ -124,7 +127,10 @@ impl FetcherTask {
             }
             Ok(response) => {
                 let work = move || {
-                    lock(&fetcher).handle_response(&response, clock.monotonic());
+                    let mut fetcher = lock(&fetcher);
+                    fetcher.handle_response(&response, clock.monotonic());
+                    drop(response);
+                    fetcher.sync(clock.monotonic());
                 };
                 if let Err(error) = tokio::task::spawn_blocking(work).await {
                     tracing::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
@@ -135,6 +141,16 @@ impl FetcherTask {
                 self.report(&error);
                 lock(&fetcher).handle_failure(clock.monotonic());
             }
+        }
+    }
+
+    /// Write to disk what the next request reports.
+    async fn sync(&mut self) {
+        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
+        let work = move || lock(&fetcher).sync(clock.monotonic());
+        if let Err(error) = tokio::task::spawn_blocking(work).await {
+            tracing::error!(leader = %self.leader, %error, "cannot flush the records of the leader");
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
 

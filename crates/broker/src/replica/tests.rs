@@ -1,8 +1,11 @@
 //! Whole clusters in a deterministic simulation: three replicas of a partition, the controller, and a network that loses,
-//! delays and repeats messages. Brokers are killed and lose power at any time. Each seed is another history.
+//! delays and repeats messages. The brokers run on the simulated file system of the storage crate. Their disks fill up, and
+//! they are killed and lose power at any time, also in the middle of a write; with `ottla.flush.on.acks.all`, which half of
+//! the seeds have, also all at once. Each seed is another history.
 //!
 //! Checked all the time: what one replica considers committed is committed, with the same bytes, on all of them and in all
-//! later leaders. Records that were acknowledged with acks=all are among these.
+//! later leaders. Records that were acknowledged with acks=all are among these. After each start, the leader epochs of a
+//! replica are those of its batches.
 
 mod checker;
 mod metadata;
@@ -23,7 +26,7 @@ fn run(seeds: std::ops::Range<u64>, fault: Option<Fault>) {
 
 #[test]
 fn acknowledged_records_survive_and_all_replicas_are_equal() {
-    run(0..40, None);
+    run(0..60, None);
 }
 
 /// `cargo test --release -p ottla-broker --lib -- --ignored many_histories`, with the number of seeds in `SEEDS`.

@@ -1,6 +1,8 @@
 use super::*;
 use crate::metadata::image::MetadataImage;
-use crate::metadata::record::{BrokerRegistrationChangeRecord, RegisterBrokerRecord};
+use crate::metadata::record::{
+    BrokerRegistrationChangeRecord, DIRECTORY_LOST, RegisterBrokerRecord,
+};
 
 const LAG: Duration = Duration::from_secs(30);
 const ONE: BrokerId = BrokerId(1);
@@ -151,6 +153,23 @@ fn a_leader_that_has_not_flushed_its_records_holds_the_high_watermark_back() {
     assert_eq!(world.advance(), 10);
     world.state.raise_own_end(Offset(20));
     assert_eq!(world.advance(), 20);
+}
+
+#[test]
+fn a_follower_that_cannot_write_is_not_waited_for_and_joins_only_with_everything() {
+    let mut world = World::new(&[ONE, THREE]);
+    world.registration.directories = vec![DIRECTORY_LOST; 3];
+    world.registration.partition_epoch += 1;
+    (world.state).apply(&world.registration, Offset(10), world.now);
+    world.fetch(TWO, 10);
+    world.append(5);
+    world.fetch(THREE, 10);
+    assert_eq!(world.advance(), 10);
+    assert_eq!(world.expand(TWO), None);
+    world.fetch(THREE, 15);
+    assert_eq!(world.advance(), 15);
+    world.fetch(TWO, 15);
+    assert!(world.expand(TWO).is_some());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The data directories of this broker's replicas, and those that the metadata name for them (KIP-858).
 //!
-//! The broker decides where a replica is, and reports it to the controller.
+//! The broker decides where a replica is, and reports it to the controller. It reports a replica that it cannot write as
+//! lost, so that another one leads (`write_health.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -14,8 +15,13 @@ use super::PartitionManager;
 use crate::lock::lock;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::metadata::record::MetadataVersion;
+use crate::metadata::record::{DIRECTORY_LOST, MetadataVersion};
 use crate::partition::topic::Topic;
+use crate::partition::write_health::{Wanted, WriteHealth, awaits_election, is_lost};
+use crate::telemetry::log::Repeats;
+
+/// On a full disk, partitions give way one after the other.
+static GIVING_WAY: Repeats = Repeats::new(10_000);
 
 /// A replica of this broker, and the id of the data directory that it is in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +30,7 @@ pub struct ReplicaDirectory {
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionIndex,
-    /// `directory.id` of the data directory.
+    /// `directory.id` of the data directory, or `DirectoryId.LOST`.
     pub directory: Uuid,
 }
 
@@ -73,9 +79,28 @@ impl PartitionManager {
         let unchecked: Vec<_> = lock(&self.unchecked.ids).extract_if(.., ready).collect();
         let topics = (unchecked.into_iter())
             .filter_map(|(id, _)| Some((self.topic_by_id(id)?, image.topics.get(id)?)));
-        topics
-            .flat_map(|(topic, registered)| self.misplaced_in(&topic, registered))
-            .collect()
+        let mut misplaced = Vec::new();
+        for (topic, registered) in topics {
+            let replicas = self.misplaced_in(&topic, registered, image);
+            for replica in (replicas.iter()).filter(|one| one.directory == DIRECTORY_LOST) {
+                self.give_way(&topic, registered, replica.partition);
+            }
+            misplaced.extend(replicas);
+        }
+        misplaced
+    }
+
+    /// A replica is about to be reported as lost.
+    fn give_way(&self, topic: &Topic, registered: &TopicImage, index: PartitionIndex) {
+        let registration = registered.partition(index);
+        if registration.is_some_and(|known| is_lost(known, self.config.node_id())) {
+            if let Ok(partition) = topic.replica(index) {
+                partition.note_leaving();
+            }
+        } else if let Some(suppressed) = GIVING_WAY.pass(self.now()) {
+            let partition = format!("{}-{index}", topic.name);
+            tracing::warn!(%partition, suppressed, "cannot write the replica: it leaves the ISR, and other replicas lead until it can be written again");
+        }
     }
 
     /// Check the topics that the metadata have changed, or all if the metadata had no directories before.
@@ -92,7 +117,7 @@ impl PartitionManager {
         let is_misplaced = |id: &&TopicId| {
             let topic = self.topic_by_id(**id).zip(image.topics.get(**id));
             topic.is_some_and(|(topic, registered)| {
-                !self.misplaced_in(&topic, registered).is_empty()
+                !self.misplaced_in(&topic, registered, image).is_empty()
             })
         };
         let unchecked: Vec<TopicId> = match self.is_loaded() {
@@ -104,19 +129,34 @@ impl PartitionManager {
         }
     }
 
-    fn misplaced_in(&self, topic: &Topic, registered: &TopicImage) -> Vec<ReplicaDirectory> {
+    fn misplaced_in(
+        &self,
+        topic: &Topic,
+        registered: &TopicImage,
+        image: &MetadataImage,
+    ) -> Vec<ReplicaDirectory> {
         let directories: Vec<Option<Uuid>> = self.directory_ids().collect();
-        let misplaced = topic.partitions().filter_map(|partition| {
-            let log = partition.log();
-            // A move reports the new directory before the log is there.
-            if log.is_moving() || partition.is_offline() {
-                return None;
-            }
-            let index = partition.id.partition;
-            let named = registered
-                .partition(index)?
-                .directory(self.config.node_id())?;
-            let directory = directories[log.dir_index()].filter(|id| *id != named)?;
+        let (broker, cluster) = (self.config.node_id(), &image.cluster);
+        let misplaced = registered.partitions().filter_map(|(index, registration)| {
+            let named = registration.directory(broker)?;
+            let partition = topic.replica(index).ok();
+            let health = match partition {
+                Some(partition) => partition.write_health(registration),
+                None if topic.slot(index)?.is_offline() => WriteHealth::Closed,
+                // The log is being opened, or its directory has failed, which the heartbeats report.
+                None => return None,
+            };
+            let directory = match health.wanted(broker, registration, cluster) {
+                Wanted::Unchanged => return None,
+                Wanted::Lost => DIRECTORY_LOST,
+                Wanted::Own => {
+                    // A move reports the new directory before the log is there.
+                    let log = Some(partition?.log()).filter(|log| !log.is_moving())?;
+                    let is_due =
+                        |id: &Uuid| *id != named || awaits_election(registration, broker, cluster);
+                    directories[log.dir_index()].filter(is_due)?
+                }
+            };
             Some(ReplicaDirectory {
                 topic_id: topic.id,
                 partition: index,

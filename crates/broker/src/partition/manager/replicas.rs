@@ -6,9 +6,14 @@ use tokio::sync::mpsc;
 
 use super::PartitionManager;
 use crate::lock::lock;
+use crate::metadata::image::PartitionRegistration;
 use crate::partition::Partition;
+use crate::partition::offline::Cause;
 use crate::partition::replication::ReplicaEvent;
+use crate::partition::role::{Assignment, Role};
 use crate::partition::throttling::ReplicationQuotas;
+use crate::partition::topic::Slot;
+use crate::partition::write_health::is_lost;
 use crate::telemetry::sample::ReplicationSample;
 
 impl PartitionManager {
@@ -47,6 +52,63 @@ impl PartitionManager {
     /// Remove replicas from the ISR that are not caught up. To be called at least twice per `replica.lag.time.max.ms`.
     pub fn shrink_isrs(&self) {
         (self.with_other_replicas().iter()).for_each(|partition| partition.shrink_isr());
+    }
+
+    /// Have replicas that cannot be written reported to the controller, and those that can be written again. To be called
+    /// every second.
+    pub fn check_replicas(&self) {
+        for topic in self.topics() {
+            let mut is_due = topic.has_offline_replica();
+            for partition in topic.with_other_replicas() {
+                is_due |= partition.check_write_health();
+                if partition.log().failure().is_some() {
+                    // Within a fetch session the leader would go on seeing the last offset that was reported.
+                    let event = ReplicaEvent::StopFollowing(Arc::clone(partition));
+                    self.replicas.send(event);
+                    self.replace_vanished(partition);
+                }
+            }
+            if is_due {
+                self.check_directories([topic.id]);
+            }
+        }
+    }
+
+    /// Have a new log created for a failed one whose directory has disappeared, once nothing depends on this replica.
+    fn replace_vanished(&self, partition: &Arc<Partition>) {
+        let _guard = self.lock_updates();
+        let (index, broker) = (partition.id.partition, self.config.node_id());
+        let Some(topic) = self.topic_by_id(partition.topic_id) else {
+            return;
+        };
+        let Some(slot) = topic.slot(index) else {
+            return;
+        };
+        // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
+        let has_given_way = |known: &Arc<PartitionRegistration>| {
+            known.has_leader()
+                && is_lost(known, broker)
+                && !known.isr.contains(&broker)
+                && !known.eligible_leader_replicas.contains(&broker)
+        };
+        let Some(registration) = slot.registration().filter(has_given_way) else {
+            return;
+        };
+        if !self.logs.forget_vanished(partition.log()) {
+            return;
+        }
+        tracing::warn!(partition = %partition.id, "the directory of the log has disappeared: copying the partition from its leader again");
+        let assignment = slot.assignment();
+        let role = Role::None;
+        slot.apply(Assignment { role, ..assignment }, None);
+        let empty = Slot::new(assignment, Some(registration));
+        empty.set_offline();
+        self.write().put(&Arc::new(topic.with_slot(index, empty)));
+        let cause = Cause {
+            message: "the directory of the log has disappeared".to_owned(),
+            is_transient: true,
+        };
+        (self.offline).add(&partition.id, cause, self.clock.monotonic());
     }
 
     /// Checkpoint the high watermarks of partitions with several replicas.

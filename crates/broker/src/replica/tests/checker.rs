@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
+use ottla_protocol::record::BatchHeader;
 use ottla_storage::fs::read_up_to;
 
 use crate::partition::Partition;
@@ -45,6 +46,22 @@ impl Checker {
             places.any(|place| place == value),
             "an acknowledged record is missing"
         );
+    }
+}
+
+/// Check that a replica knows the leader epoch of each of its batches. Followers and consumers truncate by them.
+pub(super) fn check_epochs(partition: &Partition) {
+    let reader = partition.reader();
+    let (all, _) = content(partition, reader.log_end_offset());
+    let mut rest = &all[..];
+    while let Some(header) = BatchHeader::read(rest) {
+        let offset = header.base_offset();
+        assert_eq!(
+            reader.epoch_at(offset),
+            Some(header.leader_epoch()),
+            "the leader epochs contradict the batch at offset {offset}"
+        );
+        rest = &rest[header.size().unwrap()..];
     }
 }
 

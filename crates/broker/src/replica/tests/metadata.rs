@@ -16,13 +16,20 @@ use crate::metadata::controller::{Controller, Decision};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::metadata::record::{
-    ConfigRecord, FeatureLevelRecord, MetadataRecord, MetadataVersion, PartitionRecord, TopicRecord,
+    ConfigRecord, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord, MetadataVersion,
+    PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 use crate::metadata::testing::{CLUSTER_ID, registration};
+use crate::partition::manager::ReplicaDirectory;
 
 pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(700));
 pub(super) const ONLY: PartitionIndex = PartitionIndex(0);
+
+/// The id of the only data directory of a broker.
+pub(super) fn directory_of(broker: BrokerId) -> Uuid {
+    Uuid::from_u128(500 + broker.0 as u128)
+}
 
 pub(super) struct Metadata {
     pub(super) records: Vec<MetadataRecord>,
@@ -58,28 +65,94 @@ impl Metadata {
             metadata.register(*broker, -1);
             metadata.run(|controller| controller.unfence_broker(*broker));
         }
-        let min_isr = ConfigRecord {
+        metadata.add_topic(TOPIC, 1);
+        metadata.configure("min.insync.replicas", &min_isr.to_string());
+        metadata.configure("segment.ms", "20000");
+        metadata
+    }
+
+    /// Set a config of the topic.
+    pub(super) fn configure(&mut self, name: &str, value: &str) {
+        let record = ConfigRecord {
             resource_type: crate::metadata::image::ConfigResourceType::TOPIC.0,
             resource_name: TOPIC.to_owned(),
-            name: "min.insync.replicas".to_owned(),
-            value: Some(min_isr.to_string()),
+            name: name.to_owned(),
+            value: Some(value.to_owned()),
         };
-        let topic = TopicRecord {
-            name: TOPIC.to_owned(),
-            topic_id: TOPIC_ID,
-        };
-        let partition = PartitionRecord {
-            topic_id: TOPIC_ID,
-            partition_id: ONLY,
-            replicas: brokers.to_vec(),
-            isr: brokers.to_vec(),
-            leader: brokers[0],
-            leader_epoch: LeaderEpoch(0),
-            directories: vec![Uuid::from_u128(500); brokers.len()],
-            ..Default::default()
-        };
-        metadata.append(vec![topic.into(), min_isr.into(), partition.into()]);
-        metadata
+        self.append(vec![record.into()]);
+    }
+
+    /// Add a topic with replicas on all brokers, of which the first one leads.
+    pub(super) fn add_topic(&mut self, name: &str, partitions: i32) {
+        let brokers: Vec<_> = self.image.cluster.brokers().map(|one| one.id()).collect();
+        let number = TOPIC_ID.0.as_u128() + self.image.topics.len() as u128;
+        let (name, topic_id) = (name.to_owned(), TopicId(Uuid::from_u128(number)));
+        self.append(vec![TopicRecord { name, topic_id }.into()]);
+        for index in 0..partitions {
+            let partition = PartitionRecord {
+                topic_id,
+                partition_id: PartitionIndex(index),
+                replicas: brokers.clone(),
+                isr: brokers.clone(),
+                leader: brokers[0],
+                leader_epoch: LeaderEpoch(0),
+                directories: brokers.iter().copied().map(directory_of).collect(),
+                ..Default::default()
+            };
+            self.append(vec![partition.into()]);
+        }
+    }
+
+    pub(super) fn delete_topic(&mut self) {
+        self.append(vec![RemoveTopicRecord { topic_id: TOPIC_ID }.into()]);
+    }
+
+    /// Make another member of the ISR the leader. False if `broker` is none, or cannot be elected.
+    pub(super) fn elect(&mut self, broker: BrokerId) -> bool {
+        let known = self.partition();
+        let is_valid = known.leader != broker
+            && known.isr.contains(&broker)
+            && known.directory(broker) != Some(DIRECTORY_LOST)
+            && self.image.cluster.is_active(broker);
+        if is_valid {
+            let change = PartitionChangeRecord {
+                topic_id: TOPIC_ID,
+                partition_id: ONLY,
+                leader: broker,
+                ..Default::default()
+            };
+            self.append(vec![change.into()]);
+        }
+        is_valid
+    }
+
+    /// Record the directory of a replica as Apache Kafka's controller does: a lost one leaves the ISR, and a report that
+    /// changes nothing leads to an election if there is no leader.
+    pub(super) fn assign(&mut self, broker: BrokerId, replica: &ReplicaDirectory) {
+        assert_eq!((replica.topic_id, replica.partition), (TOPIC_ID, ONLY));
+        let known = self.partition().clone();
+        let mut directories = known.directories.clone();
+        directories[broker.0 as usize - 1] = replica.directory;
+        if directories != known.directories {
+            let change = PartitionChangeRecord {
+                topic_id: TOPIC_ID,
+                partition_id: ONLY,
+                directories: Some(directories),
+                ..Default::default()
+            };
+            self.append(vec![change.into()]);
+        } else if replica.directory != DIRECTORY_LOST && !known.has_leader() {
+            self.fence(broker);
+            self.unfence(broker);
+        }
+        if replica.directory == DIRECTORY_LOST {
+            self.run(|controller| {
+                let mut decision = controller.fence_broker(broker);
+                // The last record would fence the broker.
+                decision.records.pop();
+                decision
+            });
+        }
     }
 
     fn append(&mut self, records: Vec<MetadataRecord>) {
@@ -110,7 +183,7 @@ impl Metadata {
         self.incarnations += 1;
         let request = registration(self.incarnations)
             .with_broker_id(WireId(broker.0))
-            .with_log_dirs(vec![Uuid::from_u128(500 + broker.0 as u128)])
+            .with_log_dirs(vec![directory_of(broker)])
             .with_previous_broker_epoch(previous_epoch);
         let registered = self.run(|controller| {
             let decision = controller.register_broker(&request, CLUSTER_ID);
@@ -149,14 +222,6 @@ impl Metadata {
 
     pub(super) fn partition(&self) -> &PartitionRegistration {
         self.image.topics.partition(TOPIC_ID, ONLY).unwrap()
-    }
-
-    /// The image after the first `count` records.
-    pub(super) fn image_at(&self, count: usize) -> Arc<MetadataImage> {
-        let mut image = MetadataImage::default();
-        let records = self.records[..count].iter();
-        records.for_each(|record| image.replay(record).unwrap());
-        Arc::new(image)
     }
 
     /// The changes by the records in a range.

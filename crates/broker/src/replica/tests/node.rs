@@ -15,20 +15,21 @@ use ottla_protocol::messages::{FetchRequest, FetchResponse};
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::{Source, read_up_to};
 use ottla_storage::read::FileRange;
-use ottla_storage::{Fs, LogDir};
+use ottla_storage::{Fs, LogDir, MetaProperties};
 use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
-use super::metadata::{Metadata, ONLY, TOPIC};
+use super::metadata::{Metadata, ONLY, TOPIC, directory_of};
 use crate::clock::{Clock, ManualClock};
 use crate::config::BrokerConfig;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::MetadataPublisher;
+use crate::metadata::testing::CLUSTER_ID;
 use crate::partition::Partition;
 use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::fetch_session::{Answer, CachedPartitions, INITIAL_EPOCH, KnownOffsets};
 use crate::partition::follower_fetch::FollowerQuery;
-use crate::partition::manager::PartitionManager;
+use crate::partition::manager::{PartitionManager, ReplicaDirectory};
 use crate::partition::replication::ReplicaEvent;
 use crate::replica::alter_partition_manager::{AlterPartitionManager, PendingAlterPartition};
 use crate::replica::fetcher::{FetchSettings, Fetcher, LeaderLog};
@@ -40,6 +41,16 @@ static TELEMETRY: LazyLock<Arc<Telemetry>> = LazyLock::new(|| {
     let clock = Arc::new(crate::clock::SystemClock);
     Arc::new(Telemetry::new(&BrokerConfig::default(), clock))
 });
+
+/// What is the same for all brokers of a simulation.
+#[derive(Clone, Copy)]
+pub(super) struct Setup {
+    /// `ottla.flush.on.acks.all`
+    pub(super) flushes: bool,
+    /// Flushes happen only when the simulation runs them, so that a seed is the same history each time. A fetcher can then
+    /// have one partition only.
+    pub(super) holds_flushes: bool,
+}
 
 pub(super) struct Node {
     pub(super) id: BrokerId,
@@ -57,24 +68,44 @@ pub(super) struct Node {
     image: Arc<MetadataImage>,
     /// Number of metadata records that it knows.
     pub(super) applied: usize,
+    /// It has truncated its log, and appended nothing since.
+    pub(super) has_truncated: bool,
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // A queued partition keeps the flush threads alive.
+        self.run_flushes();
+    }
 }
 
 impl Node {
-    /// Start on `disk`, with the first `applied` metadata records.
+    /// Start on `disk`, with all metadata records so far.
     pub(super) fn start(
         id: BrokerId,
         disk: CrashFs,
         epoch: i64,
         clock: Arc<ManualClock>,
         metadata: &Metadata,
-        applied: usize,
+        setup: Setup,
     ) -> Self {
-        let image = metadata.image_at(applied);
-        let node_id = id.to_string();
-        let overrides = [("node.id", &*node_id), ("ottla.flush.on.acks.all", "false")];
+        let (image, applied) = (Arc::new(metadata.image.clone()), metadata.records.len());
+        let (node_id, flushes) = (id.to_string(), setup.flushes.to_string());
+        let overrides = [
+            ("node.id", &*node_id),
+            ("ottla.flush.on.acks.all", &*flushes),
+        ];
         let config = Arc::new(BrokerConfig::with_overrides(overrides).unwrap());
         let fs: Arc<dyn Fs> = Arc::new(disk.clone());
-        let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+        let mut dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+        if dir.meta().is_none() {
+            let meta = MetaProperties {
+                cluster_id: CLUSTER_ID.to_owned(),
+                node_id: id,
+                directory_id: Some(directory_of(id)),
+            };
+            dir.format(meta).unwrap();
+        }
         let (dirs, lost) = (vec![dir], Vec::new());
         let telemetry = Arc::clone(&TELEMETRY);
         let manager =
@@ -94,9 +125,43 @@ impl Node {
             pending_isr_changes: None,
             image,
             applied,
+            has_truncated: false,
         };
+        if setup.holds_flushes {
+            node.partition().unwrap().hold_flushes();
+        }
         node.handle_events();
         node
+    }
+
+    pub(super) fn run_flushes(&self) {
+        if let Some(partition) = self.partition() {
+            partition.run_flushes();
+        }
+    }
+
+    /// Let the fetchers write to disk what they are going to report.
+    pub(super) fn sync(&mut self) {
+        let now = self.now();
+        if (self.fetchers.values()).any(|(fetcher, _)| fetcher.needs_sync()) {
+            // It would wait for a flush that is queued from when this broker was the leader.
+            self.run_flushes();
+            (self.fetchers.values_mut()).for_each(|(fetcher, _)| fetcher.sync(now));
+        }
+    }
+
+    /// Run the periodic checks of disk and logs. Returns the reports for the controller.
+    pub(super) fn check_disk(&mut self) -> Vec<ReplicaDirectory> {
+        self.manager.check_dirs().unwrap();
+        self.manager.check_replicas();
+        self.manager.retry_offline();
+        self.handle_events();
+        self.manager.misplaced_replicas(&self.image)
+    }
+
+    /// The log end offset, if the log is open.
+    pub(super) fn end(&self) -> Option<Offset> {
+        Some(self.partition()?.reader().log_end_offset())
     }
 
     /// Apply the next `count` metadata records together.
@@ -222,8 +287,8 @@ impl Node {
                 offsets,
                 is_error,
                 has_records: !records.is_empty(),
-                idle: self
-                    .partition()
+                idle: (self.manager.topic_by_id(TopicId(topic)))
+                    .and_then(|topic| topic.replica(PartitionIndex(query.partition)).ok().cloned())
                     .filter(|partition| !is_error && !diverges && is_idle(partition)),
             });
             if !records.is_empty() || offsets != marked.known || is_error || diverges {
@@ -316,6 +381,15 @@ impl FetchAnswer {
             .with_partitions(vec![data]);
         self.response.responses.push(topic);
         self.records.push(ranges);
+    }
+
+    /// Answer all partitions with an error instead.
+    pub(super) fn fail(&mut self, error: ResponseError) {
+        let topics = self.response.responses.iter_mut();
+        for data in topics.flat_map(|topic| &mut topic.partitions) {
+            data.error_code = error.code();
+        }
+        self.records.iter_mut().for_each(Vec::clear);
     }
 
     /// Send the records. `None` if a file has become too short: the leader then closes the connection.

@@ -1,4 +1,4 @@
-//! The history of one seed: random events of producers, brokers, the controller and the network.
+//! The history of one seed: random events of producers, brokers, their disks, the controller and the network.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,16 +7,23 @@ use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse,
 };
-use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::record::{BatchBuilder, ValidBatch};
 use ottla_storage::fs::crash::CrashFs;
 
-use super::checker::{Checker, content};
+use super::checker::{Checker, check_epochs, content};
 use super::metadata::Metadata;
-use super::node::{FETCH_VERSION, FetchAnswer, Node};
-use crate::clock::ManualClock;
+use super::node::{FETCH_VERSION, FetchAnswer, Node, Setup};
+use crate::clock::{Clock, ManualClock};
+use crate::metadata::record::DIRECTORY_LOST;
 use crate::partition::pending_commits::PendingCommits;
 
+mod failures;
+mod scenarios;
+
 const BROKERS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
+
+/// The value and the end offset of a record that a producer waits for.
+type Unacknowledged = PendingCommits<(Vec<u8>, Offset)>;
 
 /// A fault that the checks have to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,14 +36,17 @@ pub(super) enum Fault {
     OwnIsr,
     /// Followers claim to have records that they have only asked for.
     EarlyFetchOffset,
+    /// Brokers that are relied on to flush what they acknowledge do not.
+    NoFlush,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 5] = [
         Self::HighWatermark,
         Self::NoTruncation,
         Self::OwnIsr,
         Self::EarlyFetchOffset,
+        Self::NoFlush,
     ];
 }
 
@@ -80,14 +90,18 @@ pub(super) struct Simulation {
     fault: Option<Fault>,
     clock: Arc<ManualClock>,
     metadata: Metadata,
-    /// Records survive a power failure only if another replica must have them.
-    loses_unsynced: bool,
+    min_isr: u64,
+    /// `ottla.flush.on.acks.all` is set, and all producers use acks=all.
+    is_durable: bool,
+    setup: Setup,
     brokers: [Broker; 3],
     network: Vec<Message>,
     next_id: u64,
     checker: Checker,
-    /// Records that producers wait for.
-    unacknowledged: Vec<PendingCommits<(Vec<u8>, Offset)>>,
+    /// With the broker that the producer waits for.
+    unacknowledged: Vec<(BrokerId, Unacknowledged)>,
+    /// A follower that has just replaced records after a truncation, which is a bad moment to be killed.
+    exposed: Option<BrokerId>,
     /// No message is lost and no broker fails any more.
     is_healing: bool,
     /// What has happened, for a failed test.
@@ -105,28 +119,45 @@ impl Drop for Simulation {
 
 impl Simulation {
     pub(super) fn new(seed: u64, fault: Option<Fault>) -> Self {
-        let mut random = Random(seed);
-        let min_isr = 1 + random.below(2);
-        let metadata = Metadata::new(&BROKERS, min_isr);
+        let (min_isr, is_durable) = (1 + seed % 2, seed % 4 < 2);
+        let mut metadata = Metadata::new(&BROKERS, min_isr);
+        if seed % 3 == 2 {
+            // Nothing is compacted, but recovery accepts gaps between the segments.
+            metadata.configure("cleanup.policy", "compact");
+        }
+        let setup = Setup {
+            flushes: is_durable && fault != Some(Fault::NoFlush),
+            holds_flushes: true,
+        };
+        let mut simulation = Self::start(seed, metadata, setup);
+        (simulation.min_isr, simulation.is_durable) = (min_isr, is_durable);
+        simulation.fault = fault;
+        simulation
+    }
+
+    /// A cluster for acks=all and `min.insync.replicas=2`, without planted faults.
+    fn start(seed: u64, metadata: Metadata, setup: Setup) -> Self {
         let clock = Arc::new(ManualClock::new(Timestamp(0)));
-        let known = metadata.records.len();
         let brokers = BROKERS.map(|id| {
             let epoch = metadata.image.cluster.broker(id).unwrap().epoch();
             let (disk, clock) = (CrashFs::default(), Arc::clone(&clock));
-            let node = Node::start(id, disk, epoch, clock, &metadata, known);
+            let node = Node::start(id, disk, epoch, clock, &metadata, setup);
             Broker::Up(Box::new(node))
         });
         Self {
-            random,
-            fault,
+            random: Random(seed),
+            fault: None,
             clock,
             metadata,
-            loses_unsynced: min_isr > 1,
+            min_isr: 2,
+            is_durable: true,
+            setup,
             brokers,
             network: Vec::new(),
             next_id: 0,
             checker: Checker::default(),
             unacknowledged: Vec::new(),
+            exposed: None,
             is_healing: false,
             history: Vec::new(),
         }
@@ -172,6 +203,13 @@ impl Simulation {
         }
     }
 
+    fn running(&self, id: BrokerId) -> Option<&Node> {
+        match &self.brokers[id.0 as usize - 1] {
+            Broker::Up(node) => Some(node),
+            Broker::Down { .. } => None,
+        }
+    }
+
     fn any(&mut self) -> BrokerId {
         BROKERS[self.random.below(3) as usize]
     }
@@ -179,44 +217,105 @@ impl Simulation {
     /// One random event.
     pub(super) fn step(&mut self) {
         let any = self.any();
-        match self.random.below(100) {
-            0..15 => self.produce(any),
-            15..55 => self.deliver(),
-            55..75 => self.send(any),
-            75..83 => self.learn(any),
-            83..87 => {
+        let event = self.random.below(200);
+        match event {
+            0..30 => self.produce(any),
+            30..90 => self.deliver(),
+            90..124 => self.send(any),
+            124..138 => self.learn(any),
+            138..144 => {
                 let seconds = self.random.below(12);
                 self.clock.advance(Duration::from_secs(seconds));
             }
-            87..90 => self.shrink(any),
-            90..92 => self.checkpoint(any),
-            92..94 => self.metadata.elect_preferred(),
-            94..97 => self.fail(any),
+            144..149 => self.shrink(any),
+            149..153 => self.checkpoint(any),
+            153..163 => self.flush(any),
+            163..165 => self.metadata.elect_preferred(),
+            165..173 => self.elect(any),
+            173..183 => self.round(),
+            183..187 => self.check_disk(any),
+            187..189 => {
+                let is_full = self.random.chance(40);
+                self.set_disk(any, is_full);
+            }
+            189 if self.is_durable => self.cut_all_power(),
+            189..193 => self.fail(any),
             _ => self.recover(any),
         }
-        self.note("step");
+        self.note(&format!("event {event} at {any}"));
         self.check();
     }
 
+    /// For a moment everything goes as it should.
+    fn round(&mut self) {
+        for id in BROKERS {
+            self.recover(id);
+            self.learn(id);
+            self.check_disk(id);
+            self.flush(id);
+            self.send(id);
+        }
+        while !self.network.is_empty() {
+            self.deliver();
+        }
+        self.clock.advance(Duration::from_millis(200));
+    }
+
+    /// A batch with one record. Its timestamp rolls segments now and then.
+    fn record(&self, value: &[u8]) -> ValidBatch {
+        let mut batch = BatchBuilder::new();
+        batch.append(self.clock.now(), None, Some(value));
+        batch.build().unwrap()
+    }
+
     fn produce(&mut self, at: BrokerId) {
-        let (value, acks_all) = (
-            self.random.next().to_be_bytes().to_vec(),
-            self.random.chance(70),
-        );
+        let value = self.random.next().to_be_bytes().to_vec();
+        // A power failure may take any other record, even if consumers have seen it.
+        let acks_all = self.is_durable || self.random.chance(70);
         let Some(partition) = self.node(at).and_then(|node| node.led()) else {
             return;
         };
-        let mut batch = BatchBuilder::new();
-        batch.append(Timestamp(5), None, Some(&value));
-        let batch = batch.build().unwrap();
-        if let Ok(produced) = partition.produce(batch, None, acks_all, Timestamp(5))
+        let batch = self.record(&value);
+        if let Ok(produced) = partition.produce(batch, None, acks_all, self.clock.now())
             && let Some(records) = produced.commit_upto
         {
             let mut pending = PendingCommits::default();
             pending.add((value, records.upto), &partition, records);
-            self.unacknowledged.push(pending);
+            self.unacknowledged.push((at, pending));
         }
         self.settle(at);
+    }
+
+    /// Run the flushes that a leader has queued.
+    fn flush(&mut self, id: BrokerId) {
+        if let Some(node) = self.node(id) {
+            node.run_flushes();
+        }
+    }
+
+    /// Make a broker the leader, as a reassignment would. It often begins to write before the others know of it.
+    fn elect(&mut self, id: BrokerId) {
+        if self.metadata.elect(id) && self.random.chance(60) {
+            (0..3).for_each(|_| self.learn(id));
+            self.produce(id);
+            self.flush(id);
+            self.checkpoint(id);
+        }
+    }
+
+    fn set_disk(&mut self, id: BrokerId, is_full: bool) {
+        if let Some(node) = self.node(id) {
+            node.disk.set_available(is_full.then_some(0));
+            node.manager.check_dirs().unwrap();
+        }
+    }
+
+    /// Run the periodic checks of a broker, and tell the controller what they have found.
+    fn check_disk(&mut self, id: BrokerId) {
+        let reports = self.node(id).map(Node::check_disk);
+        for replica in reports.into_iter().flatten() {
+            self.metadata.assign(id, &replica);
+        }
     }
 
     /// Handle what the partitions of a broker want from others.
@@ -230,7 +329,12 @@ impl Simulation {
     fn send(&mut self, from: BrokerId) {
         let mut next_id = self.next_id;
         let fault = self.fault;
+        // A fetcher that has not synced yet must not report too much either.
+        let syncs = self.is_healing || self.random.chance(85);
         let Some(node) = self.node(from) else { return };
+        if syncs {
+            node.sync();
+        }
         let (now, epoch) = (node.now(), node.epoch);
         let mut sent = Vec::new();
         for (leader, (fetcher, pending)) in &mut node.fetchers {
@@ -304,6 +408,17 @@ impl Simulation {
         let at = self.random.below(self.network.len() as u64) as usize;
         let message = self.network.swap_remove(at);
         let is_lost = !self.is_healing && self.random.chance(5);
+        self.exposed = None;
+        self.receive(message, is_lost);
+        if let Some(id) = self.exposed.take()
+            && !self.is_healing
+            && self.random.chance(50)
+        {
+            self.kill(id);
+        }
+    }
+
+    fn receive(&mut self, message: Message, is_lost: bool) {
         let is_repeated = !self.is_healing && self.random.chance(5);
         match message {
             Message::Fetch {
@@ -367,7 +482,7 @@ impl Simulation {
     fn fetched(&mut self, from: BrokerId, to: BrokerId, id: u64, response: Option<FetchResponse>) {
         let fault = self.fault;
         let Some(node) = self.node(to) else { return };
-        let now = node.now();
+        let (now, before) = (node.now(), node.end());
         let Some((fetcher, pending)) = node.fetchers.get_mut(&from) else {
             return;
         };
@@ -383,6 +498,11 @@ impl Simulation {
                 fetcher.handle_response(&response, now);
             }
             None => fetcher.handle_failure(now),
+        }
+        let after = node.end();
+        node.has_truncated |= after < before;
+        if after > before && std::mem::take(&mut node.has_truncated) {
+            self.exposed = Some(to);
         }
         self.settle(to);
     }
@@ -437,56 +557,6 @@ impl Simulation {
         }
     }
 
-    /// Stop a broker: cleanly, killed, or by a power failure.
-    ///
-    /// Until a failed broker registers again, the controllers can elect it, although committed records may be missing from its
-    /// log. Apache Kafka survives fewer than `min.insync.replicas` such brokers at once, here one: two of them are still enough
-    /// for the ISR when the third replica shuts down, which is then no longer eligible as leader (KIP-966). The only eligible
-    /// replica keeps its log, and is killed only while it leads: once no replica is eligible, the controllers elect the last
-    /// leader.
-    fn fail(&mut self, id: BrokerId) {
-        let known = self.metadata.partition();
-        let (isr, elr) = (&known.isr, &known.eligible_leader_replicas);
-        let is_only_one = isr.iter().chain(elr).all(|member| *member == id);
-        let has_failed = |other: &BrokerId| {
-            let broker = &self.brokers[other.0 as usize - 1];
-            let may_lead = self.metadata.image.cluster.is_active(*other) || elr.contains(other);
-            may_lead && matches!(broker, Broker::Down { clean: None, .. })
-        };
-        let must_be_clean = BROKERS.iter().any(has_failed) || is_only_one && known.leader != id;
-        let percent = match self.loses_unsynced && !is_only_one {
-            true => self.random.below(101),
-            false => 100,
-        };
-        let (seed, is_clean) = (self.random.next(), must_be_clean || self.random.chance(30));
-        let Broker::Up(node) = &self.brokers[id.0 as usize - 1] else {
-            return;
-        };
-        let epoch = node.epoch;
-        if is_clean {
-            node.manager.checkpoint_high_watermarks();
-            node.manager.logs().close(epoch).unwrap();
-            self.metadata.shut_down(id);
-        }
-        let disk = match is_clean {
-            true => node.disk.clone(),
-            false => node.disk.crash(seed, percent),
-        };
-        self.brokers[id.0 as usize - 1] = Broker::Down {
-            disk,
-            clean: is_clean.then_some(epoch),
-        };
-        self.network.retain(|message| !matches!(message, Message::Fetched { to, .. } | Message::AlteredPartition { to, .. } if *to == id));
-        // Its connections are closed.
-        for message in &mut self.network {
-            if let Message::Fetched { from, answer, .. } = message
-                && *from == id
-            {
-                *answer = None;
-            }
-        }
-    }
-
     /// Start a broker that is down, or let its session expire.
     fn recover(&mut self, id: BrokerId) {
         let starts = self.is_healing || self.random.chance(60);
@@ -499,9 +569,9 @@ impl Simulation {
         let disk = disk.clone();
         let epoch = self.metadata.register(id, clean.unwrap_or(-1));
         // Its partitions open only with the metadata of its registration, which has taken all leaderships away from it.
-        let known = self.metadata.records.len();
         let clock = Arc::clone(&self.clock);
-        let node = Node::start(id, disk, epoch, clock, &self.metadata, known);
+        let node = Node::start(id, disk, epoch, clock, &self.metadata, self.setup);
+        check_epochs(&node.partition().unwrap());
         self.brokers[id.0 as usize - 1] = Broker::Up(Box::new(node));
     }
 
@@ -513,9 +583,9 @@ impl Simulation {
                 self.checker.check(&partition);
             }
         }
-        for pending in std::mem::take(&mut self.unacknowledged) {
+        for (leader, pending) in std::mem::take(&mut self.unacknowledged) {
             if !pending.wait().is_done() {
-                self.unacknowledged.push(pending);
+                self.unacknowledged.push((leader, pending));
                 continue;
             }
             for ((value, upto), outcome) in pending.into_results() {
@@ -526,30 +596,44 @@ impl Simulation {
         }
     }
 
+    /// Whether all replicas are in sync, can be elected, and have committed all that they have.
+    fn is_settled(&self) -> bool {
+        let known = self.metadata.partition();
+        let leader_end = (known.has_leader().then(|| self.running(known.leader)))
+            .flatten()
+            .and_then(Node::end);
+        let has_all = |id: &BrokerId| {
+            self.running(*id).is_some_and(|node| {
+                let committed = (node.partition()).map(|one| one.offsets().high_watermark);
+                node.applied == self.metadata.records.len()
+                    && node.end() == leader_end
+                    && committed == leader_end
+            })
+        };
+        known.isr.len() == BROKERS.len()
+            && !known.directories.contains(&DIRECTORY_LOST)
+            && BROKERS.iter().all(has_all)
+    }
+
     /// Let everything recover. All replicas must then be in sync and equal.
     pub(super) fn heal(&mut self) {
         self.is_healing = true;
-        for _ in 0..300 {
-            for id in BROKERS {
-                self.recover(id);
-                self.learn(id);
-                self.send(id);
+        BROKERS.into_iter().for_each(|id| self.set_disk(id, false));
+        for round in 0.. {
+            if round >= 10 && self.is_settled() {
+                break;
             }
-            while !self.network.is_empty() {
-                self.deliver();
-            }
-            self.clock.advance(Duration::from_millis(200));
+            assert!(round < 300, "{:?}", self.metadata.partition());
+            self.round();
             self.note("healing");
             self.check();
         }
-        let partition = self.metadata.partition();
-        assert_eq!(partition.isr.len(), BROKERS.len(), "{partition:?}");
         let mut contents = Vec::new();
         for id in BROKERS {
             let partition = self.node(id).unwrap().partition().unwrap();
-            let end = partition.reader().log_end_offset();
-            assert_eq!(partition.offsets().high_watermark, end, "broker {id}");
-            contents.push(content(&partition, end));
+            self.checker.check_leader(&partition);
+            check_epochs(&partition);
+            contents.push(content(&partition, partition.reader().log_end_offset()));
         }
         assert!(contents.iter().all(|content| *content == contents[0]));
     }

@@ -8,19 +8,20 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::{Timestamp, TopicPartition};
 use uuid::Uuid;
 
-use super::LogManager;
 use super::unopened::{Deleted, Found};
+use super::{LogManager, PartitionLog};
 use crate::checkpoint::partition_metadata;
 use crate::fs::EntryKind;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::files::{is_of_a_log, remove_deleted_dirs};
 use crate::log::truncate::{remove_file, remove_garbage};
-use crate::log_dir::{DELETE_SUFFIX, DirName};
+use crate::log_dir::{DELETE_SUFFIX, DirName, meta_properties};
 
 /// A log directory renamed for deletion.
 pub(super) struct PendingDelete {
@@ -47,6 +48,26 @@ impl LogManager {
             Deleted::Later => Ok(true),
             Deleted::Unknown => self.delete_open(partition, now),
         }
+    }
+
+    /// Forget a failed log whose directory has disappeared, so that [`Self::create`] begins an empty one. False, and
+    /// nothing changes, if anything is left of it, even a symbolic link, or if its data directory is in doubt.
+    pub fn forget_vanished(&self, log: &Arc<PartitionLog>) -> bool {
+        let (partition, dir) = (log.topic_partition(), log.dir_index());
+        let (path, parent) = (self.path_of(partition, dir), self.dirs[dir].log_dir.path());
+        let has_vanished = log.failure().is_some()
+            && !log.is_offline()
+            && self.is_current(log)
+            && matches!(self.fs.stat(&path), Ok(None))
+            && !matches!(self.fs.read_link(&path), Ok(Some(_)))
+            // A disk that is no longer mounted has lost this file as well.
+            && matches!(self.fs.stat(&parent.join(meta_properties::FILE_NAME)), Ok(Some(_)));
+        if has_vanished {
+            unpoisoned(self.logs.write()).remove(partition);
+            self.end_move_of(partition);
+            self.dirs[dir].logs.fetch_sub(1, Ordering::Relaxed);
+        }
+        has_vanished
     }
 
     pub(super) fn delete_unopened(
