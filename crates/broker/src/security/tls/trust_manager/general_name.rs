@@ -206,7 +206,11 @@ fn network_relation(own: &[u8], other: &[u8]) -> Result<Relation, Reason> {
     let (found, relation) = match (is_network(own), is_network(other)) {
         _ if own == other => (true, Relation::Same),
         (true, true) if own.len() == other.len() => {
-            return Ok(relation(own, other, network_contains));
+            let bits = |network| masked(network).map(|(base, mask)| (base & mask, mask));
+            return Ok(match bits(own).eq(bits(other)) {
+                true => Relation::Same,
+                false => relation(own, other, network_contains),
+            });
         }
         (_, true) => (has_address(other, own)?, Relation::Within),
         (true, false) => (has_address(own, other)?, Relation::Contains),

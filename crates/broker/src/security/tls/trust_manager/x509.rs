@@ -111,7 +111,9 @@ impl X509 {
         if issuer.is_empty() {
             return Err(Reason::Damaged("has no issuer"));
         }
-        if subject.is_empty() && !extensions.has_critical_names {
+        // Java only misses the subject in version 1, and where there are extensions.
+        let needs_name = parsed.version() == X509Version::V1 || !parsed.extensions().is_empty();
+        if subject.is_empty() && needs_name && !extensions.has_critical_names {
             return Err(Reason::Damaged(
                 "has neither a subject nor a critical subjectAltName",
             ));
