@@ -345,7 +345,11 @@ pub fn validate_broker_value(name: &str, text: &str, cluster_default: bool) -> R
 /// Why a stored value of a known broker config does not take effect; `None` if it does.
 pub fn why_ignored(name: &str, text: &str, cluster_default: bool) -> Option<String> {
     let key = super::key(name)?;
-    let checked = check_update_mode(key, name, cluster_default);
+    let checked = match name {
+        // These cannot be set, but the first release stored and applied them. Without them, records could be deleted.
+        "log.retention.hours" | "log.retention.minutes" => Ok(()),
+        _ => check_update_mode(key, name, cluster_default),
+    };
     (checked.err()).or_else(|| key.parse(text).err().map(|error| error.to_string()))
 }
 

@@ -189,7 +189,7 @@ fn stored_values_that_cannot_take_effect_are_neither_used_nor_shown() {
     let broker = map(&[
         ("max.connections", "many"),
         ("log.retention.ms", "7d"),
-        ("log.retention.hours", "1"),
+        ("log.roll.hours", "1"),
         ("auto.create.topics.enable", "false"),
     ]);
     let cluster = map(&[("max.connections", "20"), ("cordoned.log.dirs", "/data")]);
@@ -202,6 +202,7 @@ fn stored_values_that_cannot_take_effect_are_neither_used_nor_shown() {
     let plain = Layers::of(&fixed);
     for name in [
         "log.retention.ms",
+        "log.roll.ms",
         "auto.create.topics.enable",
         "cordoned.log.dirs",
     ] {
@@ -214,4 +215,17 @@ fn stored_values_that_cannot_take_effect_are_neither_used_nor_shown() {
     assert_eq!(broker_config(&layers).network.max_connections, 20);
     let source = describe("max.connections", &layers).source;
     assert_eq!(source, ConfigSource::DynamicDefaultBroker);
+}
+
+#[test]
+fn a_stored_retention_in_hours_keeps_its_records() {
+    let (fixed, cluster) = (
+        BrokerConfig::default(),
+        map(&[("log.retention.hours", "8760")]),
+    );
+    let layers = Layers {
+        cluster: &cluster,
+        ..Layers::of(&fixed)
+    };
+    assert_eq!(topic_config(&layers).retention_ms, 8760 * 3_600_000);
 }
