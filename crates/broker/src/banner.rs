@@ -23,11 +23,18 @@ pub(crate) struct Started {
     pub(crate) listeners: Vec<(String, SocketAddr, SecurityProtocol)>,
     /// Address of the HTTP listener for metrics and health.
     pub(crate) http: Option<SocketAddr>,
+    /// Whether the HTTP listener uses TLS.
+    pub(crate) is_https: bool,
     /// Time since the start of the process.
     pub(crate) took: Duration,
 }
 
 impl Started {
+    fn http_url(&self) -> Option<String> {
+        let scheme = if self.is_https { "https" } else { "http" };
+        self.http.map(|address| format!("{scheme}://{address}"))
+    }
+
     /// The banner for a terminal, with commands to copy and paste.
     pub(crate) fn banner(&self) -> String {
         let mut text = format!(
@@ -52,9 +59,9 @@ impl Started {
                 security_note(*address, *protocol)
             );
         }
-        if let Some(http) = self.http {
-            let _ = writeln!(text, "  status   http://{http}/");
-            let _ = writeln!(text, "  metrics  http://{http}/metrics");
+        if let Some(url) = self.http_url() {
+            let _ = writeln!(text, "  status   {url}/");
+            let _ = writeln!(text, "  metrics  {url}/metrics");
         }
         let listeners = self.listeners.iter();
         if let Some(address) = local_address(listeners.map(|(_, at, protocol)| (*at, *protocol))) {
@@ -78,7 +85,7 @@ impl Started {
         serde_json::json!({
             "bootstrap_servers": self.listeners.first().map(|(_, address, _)| address.to_string()),
             "listeners": listeners,
-            "http": self.http.map(|http| format!("http://{http}")),
+            "http": self.http_url(),
             "cluster_id": self.cluster_id,
             "node_id": self.node_id,
             "log_dirs": self.log_dirs,
@@ -153,6 +160,7 @@ mod tests {
                 SecurityProtocol::Plaintext,
             )],
             http: Some("127.0.0.1:9404".parse().unwrap()),
+            is_https: false,
             took: Duration::from_millis(12),
         };
         let banner = started.banner();

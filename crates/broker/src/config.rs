@@ -32,6 +32,7 @@ pub mod dynamic_group;
 pub mod environment;
 mod foreign_variables;
 mod group;
+mod http;
 pub(crate) mod java_security;
 pub mod key;
 pub mod listener;
@@ -68,6 +69,7 @@ pub use cluster::NodeListener;
 pub use connection_limits::ConnectionLimits;
 pub use dynamic_group::{DynamicGroupConfig, GROUP_KEYS};
 pub use group::GroupSettings;
+pub use http::HTTP_LISTENER;
 pub use key::{Class, InvalidValue, Key, Synonym, UpdateMode};
 pub use listener::{Endpoint, Listener, Listeners, SecurityProtocol};
 pub use log::LogSettings;
@@ -353,11 +355,6 @@ impl BrokerConfig {
         }
     }
 
-    /// The address of the HTTP listener; `None` if it is disabled.
-    pub fn http_listener(&self) -> Option<Endpoint> {
-        http_endpoint(&self.ottla.ottla_http_listener).ok()
-    }
-
     /// How clients of a listener authenticate; `None` if it does not use SASL.
     pub fn sasl_listener(&self, name: &str) -> Option<&Arc<SaslListener>> {
         self.sasl_listeners.get(name)
@@ -452,11 +449,7 @@ impl BrokerConfig {
         {
             check(false, error);
         }
-        let http = &self.ottla.ottla_http_listener;
-        check(
-            http.is_empty() || http_endpoint(http).is_ok(),
-            format!("ottla.http.listener: {http} is not host:port"),
-        );
+        errors.extend(self.http_fault());
         if !is_alone {
             errors.extend(self.faults_of_member());
         }
@@ -468,13 +461,6 @@ impl BrokerConfig {
 fn is_cluster_id(text: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     text.len() <= 64 && text.bytes().all(is_plain)
-}
-
-/// Parses `host:port` or `http://host:port`.
-fn http_endpoint(text: &str) -> Result<Endpoint, String> {
-    let address = text.trim();
-    let address = address.strip_prefix("http://").unwrap_or(address);
-    Endpoint::parse(address.strip_suffix('/').unwrap_or(address))
 }
 
 #[cfg(test)]

@@ -7,8 +7,14 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Child, ChildStderr, Command, Stdio};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use ottla_broker::clock::{Clock, SystemClock};
+use ottla_broker::security::tls::TrialCertificates;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 
 /// A broker process with JSON logging, which is killed on drop.
 struct Process {
@@ -473,4 +479,97 @@ fn metadata_is_handed_over_to_controllers_and_taken_back() {
     assert_eq!(code, Some(0), "{printed}");
     restart(&[], &[]);
     refused(&export, 1, "controllers is not empty");
+}
+
+/// The response to a request over TLS, which trusts `ca`.
+fn get_with_tls(address: SocketAddr, ca: &str, path: &str, login: Option<&str>) -> String {
+    let mut roots = rustls::RootCertStore::empty();
+    roots
+        .add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap())
+        .unwrap();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = rustls::ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let session = rustls::ClientConnection::new(config.into(), "localhost".try_into().unwrap());
+    let mut stream =
+        rustls::StreamOwned::new(session.unwrap(), TcpStream::connect(address).unwrap());
+    let login = login.map(|login| format!("authorization: Basic {}\r\n", STANDARD.encode(login)));
+    let login = login.unwrap_or_default();
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nhost: x\r\n{login}connection: close\r\n\r\n"
+    )
+    .unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn with_tls_and_a_login_only_the_health_checks_are_open() {
+    let dir = tempfile::tempdir().unwrap();
+    let issued =
+        TrialCertificates::new(&["localhost".to_owned()], "me", SystemClock.now()).unwrap();
+    std::fs::write(dir.path().join("broker.pem"), &issued.broker).unwrap();
+    let mut process = Process::start(
+        dir.path(),
+        &[
+            "ottla.http.listener=https://127.0.0.1:0",
+            "listener.name.http.ssl.keystore.type=PEM",
+            "listener.name.http.ssl.keystore.location=broker.pem",
+            "ottla.http.password=pa:ss",
+        ],
+    );
+    let http = address(&process.wait_for("ready"), "http");
+    let secure = |path, login| get_with_tls(http, &issued.ca, path, login);
+    for path in [
+        "/",
+        "/topics",
+        "/metrics",
+        "/config",
+        "/version",
+        "/status.js",
+    ] {
+        assert!(get(http, path).starts_with("HTTP/1.1 400 "), "{path}");
+        let response = secure(path, None);
+        assert!(
+            response.starts_with("HTTP/1.1 401 ") && response.contains("Basic realm"),
+            "{path}"
+        );
+        assert!(
+            secure(path, Some("ottla:pa:ss")).starts_with("HTTP/1.1 200 "),
+            "{path}"
+        );
+    }
+    for login in ["ottla:pa", "other:pa:ss"] {
+        assert!(
+            secure("/config", Some(login)).starts_with("HTTP/1.1 401 "),
+            "{login}"
+        );
+    }
+    for path in ["/livez", "/readyz?verbose", "/healthz"] {
+        for response in [get(http, path), secure(path, None)] {
+            assert!(
+                response.starts_with("HTTP/1.1 200 ") && response.ends_with("\r\n\r\nok\n"),
+                "{response}"
+            );
+        }
+    }
+    assert!(secure("/readyz?verbose", Some("ottla:pa:ss")).contains("[+]broker ok"));
+    assert!(secure("/metrics", Some("ottla:pa:ss")).contains("listener=\"HTTP\""));
+}
+
+#[test]
+fn https_without_a_certificate_stops_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let (code, log) =
+        Process::start(dir.path(), &["ottla.http.listener=https://127.0.0.1:0"]).end();
+    assert_eq!(code, Some(78), "{log}");
+    assert!(
+        log.contains("ottla.http.listener") && log.contains("ssl.keystore"),
+        "{log}"
+    );
 }

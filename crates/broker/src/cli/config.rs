@@ -1,10 +1,12 @@
 //! `ottla config check | print | docs`.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load, print as write};
-use crate::config::docs as text;
+use crate::clock::{Clock, SystemClock};
+use crate::config::{HTTP_LISTENER, docs as text};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
 
@@ -30,7 +32,16 @@ pub(super) fn check(file: PathBuf, strict: bool) -> Exit {
             let key = "sasl.oauthbearer.jwks.endpoint.url";
             (name, format!("{key}: {error}"))
         });
-        for (listener, error) in [certificates, keys].into_iter().filter_map(Result::err) {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let http = match config.is_https() {
+            true => SslContexts::of_http(&Arc::new(config.clone()), &clock).map(drop),
+            false => Ok(()),
+        };
+        let http = http.map_err(|error| (HTTP_LISTENER.to_owned(), error.to_string()));
+        for (listener, error) in [certificates, keys, http]
+            .into_iter()
+            .filter_map(Result::err)
+        {
             lines.push_str(&format!("listener {listener}: {error}\n"));
             is_valid = false;
         }

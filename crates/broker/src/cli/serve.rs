@@ -15,10 +15,11 @@ use super::{ServeArgs, ephemeral, load};
 use crate::banner::Started;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
-use crate::config::BrokerConfig;
 use crate::config::report::Verdict;
+use crate::config::{BrokerConfig, HTTP_LISTENER};
 use crate::metadata::raft_log::MetadataLogError;
 use crate::preflight;
+use crate::security::tls::SslContexts;
 use crate::server::{DataDirError, RunningBroker, StartError};
 use crate::shutdown::{Shutdown, Signals};
 use crate::supervisor;
@@ -194,7 +195,15 @@ async fn serve(config: Arc<BrokerConfig>, launch: Launch, stop_with_stdin: bool)
     telemetry.set_state(BrokerState::Starting);
     // Health checks are served until the end of the shutdown, so the HTTP server has a separate signal.
     let http_shutdown = Shutdown::new();
-    let http = match start_http(&config, &telemetry, &http_shutdown).await {
+    let certificates = match config
+        .is_https()
+        .then(|| SslContexts::of_http(&config, &clock))
+        .transpose()
+    {
+        Ok(certificates) => certificates.map(Arc::new),
+        Err(error) => return fail_logged(Exit::Config, &format!("ottla.http.listener: {error}")),
+    };
+    let http = match start_http(&config, &telemetry, certificates, &http_shutdown).await {
         Ok(http) => http,
         Err(reason) => return fail_to_listen(&config, &reason),
     };
@@ -218,6 +227,7 @@ fn fail_to_listen(config: &BrokerConfig, reason: &str) -> Exit {
 async fn start_http(
     config: &Arc<BrokerConfig>,
     telemetry: &Arc<Telemetry>,
+    certificates: Option<Arc<SslContexts>>,
     shutdown: &Shutdown,
 ) -> Result<Option<SocketAddr>, String> {
     let Some(endpoint) = config.http_listener() else {
@@ -228,8 +238,22 @@ async fn start_http(
             "cannot listen on {endpoint} for metrics and health: {error}; set ottla.http.listener to another address, or leave it empty to disable it"
         )
     };
-    let server = HttpServer::bind(&endpoint).await.map_err(failed)?;
+    let mut server = HttpServer::bind(&endpoint).await.map_err(failed)?;
     let address = server.local_addr().map_err(failed)?;
+    if let Some(certificates) = certificates
+        && let Some(context) = certificates.of_listener(HTTP_LISTENER)
+    {
+        server = server.with_tls(Arc::new(move || context.server_config()));
+        certificates.watch(shutdown);
+        telemetry.add(Arc::clone(&certificates) as _);
+        on_hangup(move || certificates.reload());
+    } else if config.ottla.ottla_http_password.is_some()
+        && !address.ip().to_canonical().is_loopback()
+    {
+        tracing::warn!(
+            "ottla.http.password travels unencrypted: begin ottla.http.listener with https://"
+        );
+    }
     let context = HttpContext {
         telemetry: Arc::clone(telemetry),
         config: Arc::clone(config),
@@ -324,6 +348,7 @@ fn announce(
             .map(|(name, address, protocol)| (name.to_string(), *address, *protocol))
             .collect(),
         http,
+        is_https: config.is_https(),
         took,
     };
     if ephemeral {

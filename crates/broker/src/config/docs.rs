@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::key::{Class, Key};
-use super::{BrokerConfig, KEYS, SUBJECTS, TOPIC_KEYS};
+use super::{BrokerConfig, KEYS, SUBJECTS, TOPIC_KEYS, sasl, security, ssl};
 
 /// All broker keys by subject, followed by all topic configs.
 pub fn markdown() -> String {
@@ -50,13 +50,40 @@ fn section(text: &mut String, title: &str, keys: &[Key]) {
 /// The effective configuration as a properties file, with the source of each value (`ottla config print`, `/config`).
 /// Secrets are hidden.
 pub fn effective(config: &BrokerConfig) -> String {
+    effective_of(config, |_| true)
+}
+
+/// As [`effective`], without the keys that tell who may connect, and how.
+pub fn effective_without_security(config: &BrokerConfig) -> String {
+    effective_of(config, |name| !concerns_security(name))
+}
+
+fn concerns_security(name: &str) -> bool {
+    let Some(key) = super::key(name) else {
+        return true;
+    };
+    let mut subjects = [security::KEYS, sasl::KEYS, ssl::KEYS]
+        .into_iter()
+        .flatten();
+    let others = [
+        "config.providers",
+        "listener.security.",
+        "max.connections.per.ip.overrides",
+        "ottla.http.username",
+    ];
+    key.is_sensitive()
+        || subjects.any(|known| known.name == key.name)
+        || others.iter().any(|start| key.name.starts_with(start))
+}
+
+fn effective_of(config: &BrokerConfig, is_shown: fn(&str) -> bool) -> String {
     let mut text = String::new();
     let prefixed = config
         .settings()
         .filter(|(name, _)| name.starts_with("listener.name."))
         .map(|(name, _)| name);
     for name in KEYS.iter().map(|key| key.name).chain(prefixed) {
-        let Some(value) = config.get(name) else {
+        let Some(value) = config.get(name).filter(|_| is_shown(name)) else {
             continue;
         };
         match config.setting(name) {
@@ -75,4 +102,34 @@ fn escape(value: &str) -> String {
         .replace('\n', "\\n")
         .replace('\r', "\\r")
         .replace('\t', "\\t")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn security_settings_can_be_left_out() {
+        let config = BrokerConfig::with_overrides([
+            ("super.users", "User:boss"),
+            ("listener.name.plaintext.ssl.keystore.location", "/keys"),
+            ("listener.name.plaintext.max.connections", "7"),
+            ("ottla.http.username", "alice"),
+            ("ottla.http.password", "secret"),
+        ])
+        .unwrap();
+        let (all, public) = (effective(&config), effective_without_security(&config));
+        for word in [
+            "boss",
+            "/keys",
+            "alice",
+            "\nsasl.",
+            "\nssl.",
+            "security",
+            "allow.everyone",
+        ] {
+            assert!(all.contains(word) && !public.contains(word), "{word}");
+        }
+        assert!(public.contains("max.connections=7\n") && public.contains("num.partitions=1\n"));
+    }
 }

@@ -375,7 +375,9 @@ fn evaluate(
     if key.name.ends_with("store.location") {
         text = mounts::original(text.trim(), input).unwrap_or(text);
     }
-    if key.kind != super::ConfigType::String && key.default.is_none() && text.trim().is_empty() {
+    // A password that has come out empty must not leave the HTTP listener open.
+    let is_kept = key.kind == super::ConfigType::String || key.name == "ottla.http.password";
+    if !is_kept && key.default.is_none() && text.trim().is_empty() {
         return Ok((
             Verdict::NoEffect,
             "an empty value is the same as none".into(),

@@ -1,13 +1,18 @@
 //! Keys that Apache Kafka does not have. Their names begin with `ottla.` or `metrics.topic.`.
 
 use super::key::config_keys;
+use super::value::Password;
 
 config_keys! {
     /// Keys that Apache Kafka does not have.
     pub struct OttlaSettings, keys KEYS {
         /// Address of the HTTP listener for the status page, metrics and health, as `host:port`. Without a host it
-        /// listens on all addresses; empty disables it.
+        /// listens on all addresses; empty disables it. With `https://` before it, it uses TLS and the `ssl.*` keys.
         ottla_http_listener: String, "ottla.http.listener" = "127.0.0.1:9404", ReadOnly, Any, Applied;
+        /// User for the login of the HTTP listener; `ottla` if only a password is set.
+        ottla_http_username: Option<String>, "ottla.http.username" = null, ReadOnly, NonEmpty, Applied;
+        /// Password for the login of the HTTP listener. Without one, everybody who can connect sees its pages.
+        ottla_http_password: Option<Password>, "ottla.http.password" = null, ReadOnly, Any, Applied;
         /// Cluster id for new data directories; generated if empty. Data directories with another cluster id are
         /// rejected.
         ottla_cluster_id: String, "ottla.cluster.id" = "", ReadOnly, Any, Applied;

@@ -93,7 +93,7 @@ fn http_listener_can_be_a_url() {
             "{text}"
         );
     }
-    assert!(BrokerConfig::with_overrides([("ottla.http.listener", "https://:9404")]).is_err());
+    assert!(BrokerConfig::with_overrides([("ottla.http.listener", "ftp://:9404")]).is_err());
 }
 
 #[test]

@@ -9,8 +9,10 @@
 //! | `/readyz`, `/healthz` | 200 if the broker is ready, else 503; lists offline partitions; `?verbose` lists the
 //! checks |
 //! | `/version` | version and build information as JSON |
-//! | `/config` | every key with its value and source; secrets are hidden |
+//! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
 //! | `/` | status pages for people ([`StatusPages`]) |
+//!
+//! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
 //!
 //! Connections, header sizes and timeouts are limited. Request bodies are not read.
 
@@ -24,14 +26,18 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{
-    ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
-    HeaderMap, HeaderValue, VARY, X_CONTENT_TYPE_OPTIONS,
+    ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, VARY, WWW_AUTHENTICATE,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use rustls::ServerConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
 
 use super::log::Repeats;
 use super::{Telemetry, health};
@@ -39,6 +45,9 @@ use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, Endpoint, docs};
 use crate::shutdown::Shutdown;
 use crate::version;
+use login::Login;
+
+mod login;
 
 /// Maximum number of connections; further ones wait in the accept queue.
 const MAX_CONNECTIONS: usize = 64;
@@ -59,6 +68,16 @@ const PAGE_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src 'self
 /// Pause after a failed accept, for example when no file descriptors are left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Timeout for the first byte of a connection to a listener with TLS, and for the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 22;
+/// A wrong password is answered after this time, which limits the rate of guesses.
+const WRONG_LOGIN_DELAY: Duration = Duration::from_millis(500);
+
+/// Returns the TLS configuration for the next handshake.
+pub type Certificates = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+
 /// Pages about the broker for people. They are added once the broker has started.
 pub trait StatusPages: Send + Sync {
     /// The HTML of the page at `path` with the query string `query`; `None` if the broker is stopping. May block.
@@ -75,9 +94,17 @@ pub struct StatusPage {
 }
 
 /// A bound listener that does not accept connections yet.
-#[derive(Debug)]
 pub struct HttpServer {
     listener: TcpListener,
+    certificates: Option<Certificates>,
+}
+
+impl std::fmt::Debug for HttpServer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HttpServer")
+            .field("listener", &self.listener)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The sources of the responses.
@@ -95,6 +122,18 @@ struct SharedContext {
     context: HttpContext,
     scrapes: Arc<Semaphore>,
     renderings: Arc<Semaphore>,
+    certificates: Option<Certificates>,
+    login: Option<Login>,
+    /// Only this machine can connect.
+    is_loopback: bool,
+}
+
+/// What a request lacks to be answered.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lack {
+    Tls,
+    Login,
+    RightPassword,
 }
 
 impl HttpServer {
@@ -107,7 +146,18 @@ impl HttpServer {
                 break;
             }
         }
-        Ok(Self { listener: bound? })
+        Ok(Self {
+            listener: bound?,
+            certificates: None,
+        })
+    }
+
+    /// Serves HTTPS with these certificates.
+    pub fn with_tls(self, certificates: Certificates) -> Self {
+        Self {
+            certificates: Some(certificates),
+            ..self
+        }
     }
 
     /// The bound address, with the actual port.
@@ -117,7 +167,11 @@ impl HttpServer {
 
     /// Serves until `shutdown` is requested, which also closes open connections.
     pub async fn serve(self, context: HttpContext, shutdown: Shutdown) {
+        let address = self.local_addr();
         let context = SharedContext {
+            certificates: self.certificates.clone(),
+            login: Login::of(&context.config),
+            is_loopback: address.is_ok_and(|address| address.ip().to_canonical().is_loopback()),
             context,
             scrapes: Arc::new(Semaphore::new(MAX_SCRAPES)),
             renderings: Arc::new(Semaphore::new(MAX_RENDERINGS)),
@@ -163,9 +217,48 @@ impl HttpServer {
 
 /// An invalid request only ends the client's own connection.
 async fn serve_connection(stream: TcpStream, context: SharedContext) {
+    let Some(certificates) = &context.certificates else {
+        return serve_requests(Box::new(stream), context, false).await;
+    };
+    let handshake = handshake(stream, certificates());
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        Ok(Ok((stream, is_plain))) => serve_requests(stream, context, is_plain).await,
+        Ok(Err(error)) => tracing::debug!(%error, "HTTP: the TLS handshake failed"),
+        Err(_) => tracing::debug!("HTTP: no TLS handshake in time"),
+    }
+}
+
+/// A connection with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The connection after the TLS handshake, or as it is and `true` if the client has not begun one.
+async fn handshake(
+    stream: TcpStream,
+    config: Arc<ServerConfig>,
+) -> io::Result<(Box<dyn Stream>, bool)> {
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    Ok(match first {
+        [TLS_HANDSHAKE] => (
+            Box::new(TlsAcceptor::from(config).accept(stream).await?),
+            false,
+        ),
+        _ => (Box::new(stream), true),
+    })
+}
+
+async fn serve_requests(stream: Box<dyn Stream>, context: SharedContext, lacks_tls: bool) {
     let service = service_fn(move |request: Request<Incoming>| {
         let context = context.clone();
-        async move { Ok::<_, Infallible>(respond(&context, &request).await) }
+        async move {
+            let response = match lack(&context, request.headers(), lacks_tls) {
+                None => respond(&context, &request).await,
+                Some(lack) => refuse(&context.context, request.uri().path(), lack).await,
+            };
+            Ok::<_, Infallible>(response)
+        }
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
@@ -176,6 +269,48 @@ async fn serve_connection(stream: TcpStream, context: SharedContext) {
         .await;
     if let Err(error) = served {
         tracing::debug!(%error, "HTTP connection ended");
+    }
+}
+
+fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<Lack> {
+    if lacks_tls {
+        return Some(Lack::Tls);
+    }
+    let login = shared.login.as_ref()?;
+    match headers.get(AUTHORIZATION) {
+        None => Some(Lack::Login),
+        Some(given) => (!login.accepts(given)).then_some(Lack::RightPassword),
+    }
+}
+
+/// Answers a request that lacks TLS or the login.
+async fn refuse(context: &HttpContext, path: &str, lack: Lack) -> Response<Full<Bytes>> {
+    if lack == Lack::RightPassword {
+        static WARNINGS: Repeats = Repeats::new(10_000);
+        if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
+            tracing::warn!(suppressed, "HTTP: wrong user or password");
+        }
+        tokio::time::sleep(WRONG_LOGIN_DELAY).await;
+    }
+    match (path, lack) {
+        ("/livez", _) => text(StatusCode::OK, "ok\n"),
+        ("/readyz" | "/healthz", _) => match ready(context, "", false).status() {
+            StatusCode::OK => text(StatusCode::OK, "ok\n"),
+            status => text(status, "not ready\n"),
+        },
+        (_, Lack::Tls) => text(
+            StatusCode::BAD_REQUEST,
+            "this listener uses TLS: begin the address with https://\n",
+        ),
+        (_, Lack::Login | Lack::RightPassword) => {
+            let mut response = text(
+                StatusCode::UNAUTHORIZED,
+                "a user and its password are needed\n",
+            );
+            let challenge = HeaderValue::from_static("Basic realm=\"ottla\", charset=\"UTF-8\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+            response
+        }
     }
 }
 
@@ -207,7 +342,11 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
             ready(context, &path[1..], has("verbose") || has("verbose=true"))
         }
         "/version" => content(StatusCode::OK, "application/json", version::json()),
-        "/config" => text(StatusCode::OK, docs::effective(&context.config)),
+        "/config" if shared.is_loopback => text(StatusCode::OK, docs::effective(&context.config)),
+        "/config" => text(
+            StatusCode::OK,
+            docs::effective_without_security(&context.config),
+        ),
         "/status.css" => asset("text/css; charset=utf-8", include_str!("http/status.css")),
         "/status.js" => asset(
             "text/javascript; charset=utf-8",

@@ -1,0 +1,79 @@
+//! The HTTP listener: its address, whether it uses TLS, and its login.
+
+use super::{BrokerConfig, Endpoint};
+
+/// The name under which the HTTP listener has its own `ssl.*` keys: `listener.name.http.ssl.keystore.location`.
+pub const HTTP_LISTENER: &str = "HTTP";
+
+impl BrokerConfig {
+    /// The address of the HTTP listener; `None` if it is disabled.
+    pub fn http_listener(&self) -> Option<Endpoint> {
+        let (_, address) = self.http_scheme_and_address();
+        Endpoint::parse(address.strip_suffix('/').unwrap_or(address)).ok()
+    }
+
+    /// Whether the HTTP listener uses TLS.
+    pub fn is_https(&self) -> bool {
+        self.http_scheme_and_address()
+            .0
+            .eq_ignore_ascii_case("https")
+    }
+
+    fn http_scheme_and_address(&self) -> (&str, &str) {
+        let text = self.ottla.ottla_http_listener.trim();
+        text.split_once("://").unwrap_or(("http", text))
+    }
+
+    /// What is wrong with the settings of the HTTP listener.
+    pub(super) fn http_fault(&self) -> Option<String> {
+        let text = &self.ottla.ottla_http_listener;
+        let is_known = self.is_https()
+            || self
+                .http_scheme_and_address()
+                .0
+                .eq_ignore_ascii_case("http");
+        if !text.is_empty() && (!is_known || self.http_listener().is_none()) {
+            return Some(format!("ottla.http.listener: {text} is not host:port"));
+        }
+        let ottla = &self.ottla;
+        let fault = match (&ottla.ottla_http_username, &ottla.ottla_http_password) {
+            (Some(_), None) => "ottla.http.username needs ottla.http.password",
+            (_, Some(password)) if password.reveal().is_empty() => {
+                "ottla.http.password is empty: set one, or remove the key for a listener without a login"
+            }
+            (Some(user), _) if user.contains(':') => "ottla.http.username cannot contain a colon",
+            _ => return None,
+        };
+        Some(fault.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scheme_chooses_tls() {
+        for (text, is_https) in [
+            ("localhost:1", false),
+            ("http://localhost:1/", false),
+            ("HTTPS://localhost:1", true),
+        ] {
+            let config = BrokerConfig::with_overrides([("ottla.http.listener", text)]).unwrap();
+            assert_eq!(config.is_https(), is_https, "{text}");
+            assert_eq!(config.http_listener().unwrap().port, 1);
+        }
+    }
+
+    #[test]
+    fn half_a_protection_stops_the_start() {
+        for (key, value) in [
+            ("ottla.http.listener", "ssl://localhost:1"),
+            ("ottla.http.username", "alice"),
+            ("ottla.http.password", ""),
+        ] {
+            let error = BrokerConfig::with_overrides([(key, value)]).unwrap_err();
+            assert!(error.to_string().contains(key), "{error}");
+        }
+    }
+}
