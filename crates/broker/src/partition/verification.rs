@@ -78,6 +78,10 @@ impl Partition {
         if is_open(log.producers(), id, epoch) {
             return Verification::Open;
         }
+        // The leadership has gone since the caller looked. Replicated markers revoke nothing, and it may come back.
+        if !self.assignment().is_leader() {
+            return Verification::Needed(self.lock_verifications().issue_revoked(epoch));
+        }
         // A producer starts each epoch at sequence 0.
         let lowest = match bumps_epoch {
             true => Some(Sequence(0)),
@@ -278,6 +282,13 @@ impl Verifications {
         entry.holders += 1;
         entry.lowest = entry.lowest.into_iter().chain(sequence).min();
         let number = entry.number;
+        VerificationGuard { epoch, number }
+    }
+
+    /// A guard that permits nothing.
+    fn issue_revoked(&mut self, epoch: ProducerEpoch) -> VerificationGuard {
+        self.issued += 1;
+        let number = self.issued;
         VerificationGuard { epoch, number }
     }
 

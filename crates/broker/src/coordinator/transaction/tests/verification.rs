@@ -8,6 +8,7 @@ use super::world::{World, batch, partitions};
 use crate::coordinator::transaction::message::{Markers, Producer};
 use crate::coordinator::transaction::verification::{AddPartition, TransactionGuard};
 use crate::partition::NotAppended;
+use crate::partition::role::{Assignment, Role};
 use crate::partition::verification::{Verification, VerificationGuard};
 
 fn producer(id: i64, epoch: i16) -> Producer {
@@ -197,4 +198,28 @@ fn refused_batches_of_a_thousand_producers_are_remembered() {
     (0..=1_000).for_each(|id| refuse(&world, &producer(id, 0), 0));
     assert_eq!(produce(&world, &producer(1, 0), 1, false), "out of order");
     assert_eq!(produce(&world, &producer(0, 0), 1, false), "appended");
+}
+
+/// Another leader may end the transaction while the coordinator's answer is on its way.
+#[test]
+fn guard_from_a_time_without_the_leadership_permits_nothing() {
+    let world = World::new(2, 1);
+    let (one, partition) = (producer(1, 0), &world.partitions[0]);
+    let assign = |role, epoch| {
+        let leader_epoch = LeaderEpoch(epoch);
+        partition.apply(Assignment { role, leader_epoch }, None);
+    };
+    assign(Role::Follower, 1);
+    let late = TransactionGuard::begin(partition, &one, Sequence(0), AddPartition::Explicit);
+    assign(Role::Leader, 2);
+    let current = guard(&world, &one);
+    let now = world.now.wall;
+    let produced = partition.produce(batch(&one, 0, "v", now), late.guard(), false, now);
+    assert!(matches!(
+        produced,
+        Err(NotAppended::Log(AppendError::InvalidTxnState(_)))
+    ));
+    assert!(!world.is_hanging(0));
+    drop(late);
+    assert!(partition.is_guard_valid(one.id, current));
 }
