@@ -13,6 +13,7 @@ use ottla_protocol::ids::ProducerId;
 use super::Broker;
 use crate::computation;
 use crate::config::TransactionSettings;
+use crate::lock::lock;
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
@@ -68,9 +69,12 @@ impl ProducerLimit {
         if is_exact && (is_known() || self.take()) {
             return true;
         }
-        // Others go by the old figure while one thread counts.
-        let Ok(mut counted) = self.counted.try_lock() else {
-            return !is_exact;
+        let mut counted = match self.counted.try_lock() {
+            Ok(counted) => counted,
+            // Another thread counts. The last time it found plenty of room.
+            Err(_) if !is_exact => return true,
+            // The estimate includes producers that have expired, so it is no reason for a refusal.
+            Err(_) => computation::run_long(|| lock(&self.counted)),
         };
         let now = now();
         if !is_exact || counted.is_none_or(|at| now >= at + RECOUNT_INTERVAL) {
@@ -153,6 +157,24 @@ mod tests {
         producers.set(99);
         assert!(!admits(4, false));
         assert!(admits(5, false) && !admits(5, false));
+    }
+
+    #[test]
+    fn nobody_is_refused_while_expired_producers_are_counted_out() {
+        let limit = limit(100);
+        let at = |seconds| move || Duration::from_secs(seconds);
+        assert!(limit.admits(at(0), || false, || 99));
+        let (counting, is_counting) = std::sync::mpsc::channel();
+        let count = move || {
+            counting.send(()).unwrap();
+            std::thread::sleep(Duration::from_millis(50));
+            60
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert!(limit.admits(at(600), || false, count)));
+            is_counting.recv().unwrap();
+            assert!(limit.admits(at(600), || false, || 60));
+        });
     }
 
     #[test]
