@@ -45,8 +45,10 @@ use crate::telemetry::log::Repeats;
 const MARKER_WAIT_MS: i64 = 1_000;
 /// Delay before a failed write is retried, ms.
 const RETRY_BACKOFF_MS: i64 = 500;
-/// Maximum number of tombstones in one batch.
-const EXPIRATION_BATCH_SIZE: usize = 500;
+/// Maximum number of transactional ids that expire at a time.
+const EXPIRED_AT_ONCE: usize = 500;
+/// Maximum size of the ids in one batch of tombstones, to stay below `max.message.bytes`.
+const EXPIRATION_BATCH_BYTES: usize = 64 * 1024;
 
 /// Rate-limits the log line about records that are too large.
 static TOO_LARGE: Repeats = Repeats::new(10_000);
@@ -356,7 +358,7 @@ impl TransactionShard {
         self.timers.set(key, self.now.monotonic.after_ms(delay_ms));
     }
 
-    /// Delete transactional ids that have not been used for long, one batch at a time.
+    /// Delete transactional ids that have not been used for long, some at a time.
     fn expire(&mut self) {
         let limit = self.now.wall.0.saturating_sub(self.config.id_expiration_ms);
         let expired = self.transactions.iter().filter(|(_, metadata)| {
@@ -365,7 +367,7 @@ impl TransactionShard {
             may_expire && metadata.updated_at.0 <= limit
         });
         let records: Vec<_> = expired
-            .take(EXPIRATION_BATCH_SIZE)
+            .take(EXPIRED_AT_ONCE)
             .map(|(id, _)| TransactionRecord {
                 key: TransactionLogKey {
                     transactional_id: id.to_string(),
@@ -374,12 +376,21 @@ impl TransactionShard {
                 version: 0,
             })
             .collect();
-        let interval_ms = match records.len() < EXPIRATION_BATCH_SIZE {
+        let interval_ms = match records.len() < EXPIRED_AT_ONCE {
             true => self.config.expiration_check_interval_ms,
             false => RETRY_BACKOFF_MS,
         };
         self.set_timer(TimerKey::Expire, interval_ms);
-        if !records.is_empty() {
+        let mut expired = records.into_iter().peekable();
+        while let Some(first) = expired.next() {
+            let mut bytes = first.key.transactional_id.len();
+            let mut records = vec![first];
+            while let Some(next) = expired.next_if(|next| {
+                bytes += next.key.transactional_id.len();
+                bytes <= EXPIRATION_BATCH_BYTES
+            }) {
+                records.push(next);
+            }
             let then = AfterAppend::Expired;
             self.effects.push_back(Effect::Append { records, then });
         }

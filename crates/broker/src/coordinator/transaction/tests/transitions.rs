@@ -412,6 +412,19 @@ fn unused_transactional_ids_expire() {
     );
 }
 
+#[test]
+fn ids_expire_whose_tombstones_do_not_fit_into_one_batch() {
+    let mut world = World::new(2, 1);
+    begin(&mut world);
+    let unused = metadata(&world);
+    for number in 0..40 {
+        world.store(&format!("{number:32000}"), &unused);
+    }
+    assert_eq!(world.shard.transactions().count(), 41);
+    world.sleep(7 * 86_400_000 + 3_600_000);
+    assert_eq!(world.shard.transactions().count(), 0);
+}
+
 /// The producer has its next epoch, or even a new producer id, before the markers are written.
 #[test]
 fn next_transaction_waits_for_the_markers_of_the_last() {

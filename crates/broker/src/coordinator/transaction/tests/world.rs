@@ -35,6 +35,8 @@ use crate::partition::{Isolation, Partition};
 
 /// Start of virtual time.
 const START: Timestamp = Timestamp(1_700_000_000_000);
+/// `max.message.bytes` of the shard's log.
+const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The topic that producers write to.
 pub(super) const TOPIC: &str = "t";
 
@@ -213,8 +215,12 @@ impl World {
         if let Some(failure) = self.append_failure {
             return Err(failure);
         }
-        for record in records {
-            let encoded = record.encode().unwrap();
+        let encoded: Vec<_> = records.iter().map(|of| of.encode().unwrap()).collect();
+        let size = |of: &EncodedRecord| of.key.len() + of.value.as_deref().map_or(0, <[u8]>::len);
+        if encoded.iter().map(size).sum::<usize>() > MAX_BATCH_BYTES {
+            return Err(AppendFailure::TooLarge);
+        }
+        for (record, encoded) in records.iter().zip(encoded) {
             // As in the runtime, the live shard gets the record as it has made it.
             let origin = RecordOrigin::at(Offset(i64::try_from(self.log.len()).unwrap()));
             self.shard.replay(origin, record.clone());
