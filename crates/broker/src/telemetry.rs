@@ -5,9 +5,8 @@
 //! (`RequestMetrics`, `TopicCounters`, ...); states are collected at each scrape (`Collect`). No metric is sampled,
 //! drained or rendered between scrapes.
 //!
-//! The Prometheus text format (`page.rs`) and quantiles (`histogram.rs`) are implemented here, because
-//! `metrics-exporter-prometheus` takes 100 us and more for the series of one partition, as it keeps each in a registry,
-//! and tens of MiB for summaries.
+//! A scrape (`page.rs`) is rendered by `metrics-exporter-prometheus`. Quantiles (`histogram.rs`) are computed here, because
+//! the exporter buffers samples and needs upkeep between scrapes.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};

@@ -1,8 +1,9 @@
-//! Renders a scrape in Prometheus' text format.
+//! A scrape in Prometheus' text format.
 //!
-//! Collectors add samples in any order, but the output is grouped by metric, so each metric has its own buffer to which
-//! a line per sample is appended. With thousands of partitions this is the main cost of a scrape. Therefore nothing is
-//! looked up, sorted or copied per line, and labels that several series share ([`Labels`]) are formatted once.
+//! Metrics with a fixed number of series go to the exporter's registry (`page/registry.rs`). The series for each topic,
+//! partition, group or client stay out of it, as it would copy and hash the labels of each: with thousands of partitions
+//! they are the main cost of a scrape. They are appended to a buffer for each metric, in the exporter's formatting, and
+//! labels that several series share ([`Labels`]) are formatted once.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write as _};
@@ -10,10 +11,30 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use metrics::Label;
+use metrics_exporter_prometheus::formatting::{
+    sanitize_label_key, sanitize_label_value, write_help_line, write_type_line,
+};
 use ottla_protocol::ids::Timestamp;
 
 use super::catalogue::{CATALOGUE, Kind, Metric, Name};
 use super::histogram::Quantiles;
+use registry::{Registry, Sample};
+
+mod registry;
+
+/// The labels with which the number of series grows with the topics, groups or clients.
+const GROWING_LABELS: [&str; 9] = [
+    "clientId",
+    "clientSoftwareName",
+    "client_id",
+    "client_software_name",
+    "consumergroup",
+    "group",
+    "software",
+    "topic",
+    "user",
+];
 
 /// A scrape in progress.
 #[derive(Debug)]
@@ -23,18 +44,9 @@ pub struct Page {
     /// The time of this scrape.
     pub now: Timestamp,
     partitions: bool,
-    /// One per metric, in the order of the table.
-    families: Vec<Family>,
-}
-
-/// The lines of one metric.
-#[derive(Clone, Debug, Default)]
-struct Family {
-    samples: String,
-    /// The `_sum` series of a summary.
-    sums: String,
-    /// The `_count` series of a summary.
-    counts: String,
+    registry: Registry,
+    /// The lines of the metrics that are not in the registry, in the order of the table.
+    lines: Vec<String>,
 }
 
 /// Labels with their values, already formatted.
@@ -49,24 +61,15 @@ impl Labels {
     /// as no label.
     pub fn of(name: Name, values: &[&str]) -> Self {
         let metric = name.metric();
-        let (names, len) = (metric.labels, values.len());
-        assert_eq!(
-            names.len(),
-            len,
-            "wrong number of labels for {}",
-            metric.name
-        );
         let mut text = String::new();
-        for (name, value) in names.iter().zip(values) {
+        for (name, value) in pairs(metric, values) {
             text.push(if text.is_empty() { '{' } else { ',' });
-            text.push_str(name);
-            text.push_str("=\"");
-            push_escaped(&mut text, value);
-            text.push('"');
+            push_label(&mut text, name, value);
         }
-        if !names.is_empty() {
+        if !text.is_empty() {
             text.push('}');
         }
+        let names = metric.labels;
         Self { names, text }
     }
 }
@@ -78,7 +81,8 @@ impl Page {
             monotonic,
             now,
             partitions,
-            families: vec![Family::default(); CATALOGUE.len()],
+            registry: Registry::new(),
+            lines: vec![String::new(); CATALOGUE.len()],
         }
     }
 
@@ -87,29 +91,61 @@ impl Page {
         self.partitions || !name.is_per_partition()
     }
 
-    /// Adds a sample with labels that are already formatted, for several metrics with the same labels.
+    /// Adds a sample with labels that are already formatted, for several metrics with the same labels. All series
+    /// of a metric whose series do not grow must be added either this way or otherwise.
     pub fn put(&mut self, name: Name, labels: &Labels, value: impl Display) {
         let metric = name.metric();
         debug_assert_eq!(labels.names, metric.labels, "labels of {}", metric.name);
         if self.wants(name) {
-            let samples = &mut self.families[name as usize].samples;
-            push_line(samples, &[metric.name, &labels.text], value);
+            push_line(
+                &mut self.lines[name as usize],
+                metric.name,
+                &labels.text,
+                value,
+            );
+        }
+    }
+
+    /// Adds `value`, to the registry if it has a `sample` for it and the series of the metric do not grow.
+    fn add(&mut self, name: Name, labels: &[&str], value: impl Display, sample: Option<Sample>) {
+        let metric = name.metric();
+        let grows = metric
+            .labels
+            .iter()
+            .any(|label| GROWING_LABELS.contains(label));
+        match sample.filter(|_| !grows) {
+            Some(sample) => {
+                self.registry
+                    .record(metric, "", &registry::labels(metric, labels), sample)
+            }
+            None => self.put(name, &Labels::of(name, labels), value),
         }
     }
 
     /// Adds a counter or gauge with an integer value. `labels` are the label values in the order of the table.
     pub fn integer(&mut self, name: Name, labels: &[&str], value: u64) {
-        self.put(name, &Labels::of(name, labels), value);
+        let sample = match name.metric().kind {
+            Kind::Counter => Sample::Counter(value),
+            Kind::Gauge | Kind::Summary => Sample::Gauge(value as f64),
+        };
+        self.add(name, labels, value, Some(sample));
     }
 
     /// Adds a gauge with a signed value.
     pub fn signed(&mut self, name: Name, labels: &[&str], value: i64) {
-        self.put(name, &Labels::of(name, labels), value);
+        self.add(name, labels, value, Some(Sample::Gauge(value as f64)));
     }
 
     /// Adds a counter or gauge with a floating-point value.
     pub fn float(&mut self, name: Name, labels: &[&str], value: f64) {
-        self.put(name, &Labels::of(name, labels), value);
+        // The registry has no counters with fractions, such as that of CPU seconds.
+        let is_gauge = name.metric().kind != Kind::Counter;
+        self.add(
+            name,
+            labels,
+            value,
+            is_gauge.then_some(Sample::Gauge(value)),
+        );
     }
 
     /// Adds a gauge with further labels that depend on the sample. Characters that label names cannot have are replaced,
@@ -130,10 +166,7 @@ impl Page {
                 continue;
             }
             labels.text.push(',');
-            labels.text.push_str(&label);
-            labels.text.push_str("=\"");
-            push_escaped(&mut labels.text, value);
-            labels.text.push('"');
+            push_label(&mut labels.text, &label, value);
             names.push(label);
         }
         labels.text.push('}');
@@ -147,30 +180,38 @@ impl Page {
 
     /// Adds the series without labels of a metric that has labels. As in JMX, it is the total for the broker.
     pub fn total(&mut self, name: Name, value: u64) {
-        let samples = &mut self.families[name as usize].samples;
-        push_line(samples, &[name.metric().name], value);
+        push_line(
+            &mut self.lines[name as usize],
+            name.metric().name,
+            "",
+            value,
+        );
     }
 
     /// Adds a summary.
-    pub fn summary(&mut self, name: Name, labels: &[&str], quantiles: &Quantiles) {
+    pub fn summary(&mut self, name: Name, values: &[&str], quantiles: &Quantiles) {
         let metric = name.metric();
-        let labels = Labels::of(name, labels).text;
-        let family = &mut self.families[name as usize];
-        let prefix = match labels.strip_suffix('}') {
-            Some(labels) => format!("{}{labels},quantile=\"", metric.name),
-            None => format!("{}{{quantile=\"", metric.name),
-        };
+        let mut labels = registry::labels(metric, values);
+        (self.registry).record(metric, "_count", &labels, Sample::Counter(quantiles.count));
+        // A counter with fractions, for which the registry has no type.
+        let sums = &mut self.lines[name as usize];
+        push_line(
+            sums,
+            metric.name,
+            &format!("_sum{}", Labels::of(name, values).text),
+            quantiles.sum,
+        );
         for (quantile, value) in &quantiles.values {
-            push_line(&mut family.samples, &[&prefix, quantile, "\"}"], value);
+            labels.push(Label::from_static_parts("quantile", quantile));
+            self.registry
+                .record(metric, "", &labels, Sample::Gauge(*value));
+            labels.pop();
         }
-        let (sum, count) = (quantiles.sum, quantiles.count);
-        push_line(&mut family.sums, &[metric.name, "_sum", &labels], sum);
-        push_line(&mut family.counts, &[metric.name, "_count", &labels], count);
     }
 
     /// Renders all metrics with samples, each with its help and type, under its name and aliases.
     pub fn finish(self) -> String {
-        let mut page = String::with_capacity(self.families.iter().map(Family::len).sum());
+        let mut page = String::with_capacity(self.lines.iter().map(String::len).sum());
         self.for_each_part(|part| page.push_str(part));
         page
     }
@@ -192,37 +233,26 @@ impl Page {
 
     /// Passes the page to `put` in large parts, and frees each metric after it has been passed on.
     fn for_each_part(self, mut put: impl FnMut(&str)) {
-        for (metric, family) in CATALOGUE.iter().zip(self.families) {
+        put(&self.registry.render());
+        let families = CATALOGUE.iter().zip(self.lines);
+        for (metric, lines) in families.filter(|(_, lines)| !lines.is_empty()) {
+            let (suffix, kind) = match metric.kind {
+                Kind::Summary => ("_sum", Kind::Counter),
+                kind => ("", kind),
+            };
             for name in metric.names() {
-                let parts = [
-                    ("", metric.kind, &family.samples),
-                    ("_sum", Kind::Counter, &family.sums),
-                    ("_count", Kind::Counter, &family.counts),
-                ];
-                for (suffix, kind, lines) in parts {
-                    if lines.is_empty() {
-                        continue;
-                    }
-                    let kind = kind.name();
-                    let help = metric.help;
-                    put(&format!(
-                        "# HELP {name}{suffix} {help}\n# TYPE {name}{suffix} {kind}\n"
-                    ));
-                    if name == metric.name {
-                        put(lines);
-                    } else {
-                        put(&renamed(lines, metric, name));
-                    }
-                    put("\n");
+                let (mut head, family) = (String::new(), format!("{name}{suffix}"));
+                write_help_line(&mut head, &family, None, None, metric.help);
+                write_type_line(&mut head, &family, None, None, kind.name());
+                put(&head);
+                if name == metric.name {
+                    put(&lines);
+                } else {
+                    put(&renamed(&lines, metric, name));
                 }
+                put("\n");
             }
         }
-    }
-}
-
-impl Family {
-    fn len(&self) -> usize {
-        self.samples.len() + self.sums.len() + self.counts.len()
     }
 }
 
@@ -236,36 +266,48 @@ fn renamed(lines: &str, metric: &Metric, name: &str) -> String {
     renamed
 }
 
-/// Appends a line. The series is the concatenation of `parts`.
-fn push_line(lines: &mut String, parts: &[&str], value: impl Display) {
-    parts.iter().for_each(|part| lines.push_str(part));
+/// The names of the labels of `metric`, with their values.
+fn pairs<'a>(
+    metric: &Metric,
+    values: &'a [&'a str],
+) -> impl Iterator<Item = (&'static str, &'a str)> + use<'a> {
+    assert_eq!(
+        metric.labels.len(),
+        values.len(),
+        "wrong number of labels for {}",
+        metric.name
+    );
+    metric.labels.iter().copied().zip(values.iter().copied())
+}
+
+/// Appends a line. The exporter's function for this allocates for each label.
+fn push_line(lines: &mut String, name: &str, labels: &str, value: impl Display) {
+    lines.push_str(name);
+    lines.push_str(labels);
     let _infallible = writeln!(lines, " {value}");
 }
 
-fn label_name(text: &str) -> String {
-    let letter = |letter: char| match letter {
-        _ if letter.is_ascii_alphanumeric() => letter,
-        _ => '_',
-    };
-    let name: String = text.chars().map(letter).collect();
-    match name.starts_with(|first: char| first.is_ascii_digit()) {
-        true => format!("_{name}"),
-        false => name,
+fn push_label(text: &mut String, name: &str, value: &str) {
+    text.push_str(name);
+    text.push_str("=\"");
+    // The standard library searches fastest for single characters.
+    match ['\\', '"', '\n'].iter().any(|at| value.contains(*at)) {
+        true => text.push_str(&sanitize_label_value(&escapable(value))),
+        false => text.push_str(value),
     }
+    text.push('"');
 }
 
-fn push_escaped(text: &mut String, value: &str) {
-    // The standard library searches fastest for single characters.
-    if !['\\', '"', '\n'].iter().any(|at| value.contains(*at)) {
-        return text.push_str(value);
-    }
-    for character in value.chars() {
-        match character {
-            '\\' => text.push_str("\\\\"),
-            '"' => text.push_str("\\\""),
-            '\n' => text.push_str("\\n"),
-            character => text.push(character),
-        }
+/// The exporter takes two backslashes for one that is escaped already, and would print `a\b` and `a\\b` alike.
+fn escapable(value: &str) -> String {
+    value.replace('\\', "\\\\")
+}
+
+/// The exporter would replace a leading digit, so that `1st` and `2st` would get the same name.
+fn label_name(text: &str) -> String {
+    match text.starts_with(|first: char| first.is_ascii_digit()) {
+        true => sanitize_label_key(&format!("_{text}")),
+        false => sanitize_label_key(text),
     }
 }
 
@@ -278,30 +320,62 @@ mod tests {
         Page::new(Duration::ZERO, Timestamp(0), partitions)
     }
 
+    /// The lines of each metric, sorted: the exporter has no order.
+    fn families(page: Page) -> Vec<Vec<String>> {
+        let lines = |family: &str| {
+            let mut lines: Vec<String> = family.lines().map(str::to_owned).collect();
+            lines[2..].sort();
+            lines
+        };
+        let mut families: Vec<_> = page.finish().split_terminator("\n\n").map(lines).collect();
+        families.sort();
+        families
+    }
+
     #[test]
     fn series_are_grouped_by_metric_with_help_and_type() {
         let mut page = page(true);
         page.integer(Name::LogDirFreeBytes, &["a"], 1);
         page.signed(Name::RaftUnknownVoters, &[], -1);
         page.integer(Name::LogDirFreeBytes, &["b\"\\\n"], 2);
+        let voters = |name: &str| {
+            let name = format!("kafka_server_{name}_number_unknown_voter_connections");
+            let help = Name::RaftUnknownVoters.metric().help;
+            vec![
+                format!("# HELP {name} {help}"),
+                format!("# TYPE {name} gauge"),
+                format!("{name} -1"),
+            ]
+        };
+        let free = [
+            "# HELP ottla_log_dir_free_bytes Free space on the file system of a data directory, bytes",
+            "# TYPE ottla_log_dir_free_bytes gauge",
+            "ottla_log_dir_free_bytes{path=\"a\"} 1",
+            "ottla_log_dir_free_bytes{path=\"b\\\"\\\\\\n\"} 2",
+        ];
+        let free = free.map(str::to_owned).to_vec();
         assert_eq!(
-            page.finish(),
-            "\
-# HELP ottla_log_dir_free_bytes Free space on the file system of a data directory, bytes
-# TYPE ottla_log_dir_free_bytes gauge
-ottla_log_dir_free_bytes{path=\"a\"} 1
-ottla_log_dir_free_bytes{path=\"b\\\"\\\\\\n\"} 2
-
-# HELP kafka_server_raftmetrics_number_unknown_voter_connections Voters with an unknown address; always 0, as there is only one voter
-# TYPE kafka_server_raftmetrics_number_unknown_voter_connections gauge
-kafka_server_raftmetrics_number_unknown_voter_connections -1
-
-# HELP kafka_server_raft_metrics_number_unknown_voter_connections Voters with an unknown address; always 0, as there is only one voter
-# TYPE kafka_server_raft_metrics_number_unknown_voter_connections gauge
-kafka_server_raft_metrics_number_unknown_voter_connections -1
-
-"
+            families(page),
+            [voters("raft_metrics"), voters("raftmetrics"), free]
         );
+    }
+
+    #[test]
+    fn label_values_that_differ_in_backslashes_stay_apart() {
+        let mut page = page(true);
+        for value in [r"a\b", r"a\\b", r#"a\""#] {
+            page.integer(Name::LogDirFreeBytes, &[value], 1);
+            page.integer(Name::BytesIn, &[value], 1);
+        }
+        let text = page.finish();
+        for label in ["path", "topic"] {
+            for value in [r"a\\b", r"a\\\\b", r#"a\\\""#] {
+                assert!(
+                    text.contains(&format!("{{{label}=\"{value}\"}} 1\n")),
+                    "{value} in {text}"
+                );
+            }
+        }
     }
 
     #[test]
@@ -360,7 +434,7 @@ kafka_server_raft_metrics_number_unknown_voter_connections -1
             full.integer(Name::LogSize, &["a", &partition.to_string()], 7);
         }
         let mut again = page(true);
-        again.families = full.families.clone();
+        again.lines = full.lines.clone();
         let (text, packed) = (full.finish(), again.finish_gzip().unwrap());
         let mut unpacked = String::new();
         let mut reader = flate2::read::GzDecoder::new(packed.as_slice());
