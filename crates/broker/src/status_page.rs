@@ -206,7 +206,7 @@ impl StatusPages for Pages {
             html: not_found(&identity, section, what, name),
         };
         let (section, name) = match path[1..].split_once('/') {
-            Some((section, name)) => (section, Some(url::decode(name, false))),
+            Some((section, name)) => (section, Some(url::decode(name))),
             None => (&path[1..], None),
         };
         let name = match name {

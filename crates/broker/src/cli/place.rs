@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
+use time::UtcDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::connect::CommandError;
 use crate::client::{Client, OffsetSpec};
 use crate::clock::{Clock, SystemClock};
 
-/// See the module's documentation.
+/// Where to begin reading, or where to set the offsets of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     /// `beginning`
@@ -129,36 +131,14 @@ impl Place {
 fn date(text: &str) -> Option<Timestamp> {
     let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
     let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00"));
-    let mut parts = date.splitn(3, '-');
-    let (year, month, day) = (
-        digits(parts.next()?, 4)?,
-        digits(parts.next()?, 2)?,
-        digits(parts.next()?, 2)?,
-    );
-    let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let mut parts = time.splitn(3, ':');
-    let (hour, minute) = (digits(parts.next()?, 2)?, digits(parts.next()?, 2)?);
-    let second = digits(parts.next().unwrap_or("00"), 2)?;
-    let fraction: String = fraction.chars().chain("000".chars()).take(3).collect();
-    let milliseconds = digits(&fraction, 3)?;
-    let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let february = if is_leap { 29 } else { 28 };
-    let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let length = lengths.get(usize::try_from(month - 1).ok()?)?;
-    if !(1..=*length).contains(&day) || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let before: i64 = lengths.iter().take(usize::try_from(month - 1).ok()?).sum();
-    let past = year - 1;
-    // Days since 0001-01-01, which was 719162 days before 1970.
-    let days = past * 365 + past / 4 - past / 100 + past / 400 + before + day - 1 - 719_162;
-    let seconds = days * 86_400 + hour * 3600 + minute * 60 + second;
-    Some(Timestamp(seconds * 1000 + milliseconds))
-}
-
-fn digits(text: &str, len: usize) -> Option<i64> {
-    let is_valid = text.len() == len && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| is_valid)
+    let seconds = if time.len() == "00:00".len() {
+        ":00"
+    } else {
+        ""
+    };
+    let time = UtcDateTime::parse(&format!("{date}T{time}{seconds}Z"), &Rfc3339).ok()?;
+    let milliseconds = time.unix_timestamp_nanos().div_euclid(1_000_000);
+    milliseconds.try_into().ok().map(Timestamp)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::io::{self, IsTerminal, Write, stdout};
 
 use serde_json::Value;
+use unicode_width::UnicodeWidthStr;
 
 use super::printable::printable;
 
@@ -66,14 +67,15 @@ impl Table {
         });
         let lines: Vec<Vec<String>> = std::iter::once(head).chain(body).collect();
         let width = |column: usize| {
-            let cells = lines.iter().map(|line| line[column].chars().count());
+            let cells = lines.iter().map(|line| line[column].width());
             cells.max().unwrap_or_default()
         };
         let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
         let mut text = String::new();
         for line in &lines {
             let cells = line.iter().zip(&widths);
-            let padded = cells.map(|(cell, width)| format!("{cell:width$}"));
+            let padded =
+                cells.map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.width()));
             text += padded.collect::<Vec<_>>().join("  ").trim_end();
             text.push('\n');
         }
@@ -140,6 +142,14 @@ mod tests {
              x\\x1b[2J\\ny  -                -\n"
         );
         assert!(table(false).text(false).contains("x\u{1b}[2J\\ny"));
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_a_terminal_shows_them() {
+        let mut table = Table::new(false, &["name", "n"]);
+        table.row([json!("注文注"), json!(1)]);
+        table.row([json!("e\u{301}"), json!(2)]);
+        assert_eq!(table.text(true), "NAME    N\n注文注  1\ne\u{301}       2\n");
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! The hash functions of SCRAM (`ScramMechanism`, `ScramFormatter`).
 
+use std::num::NonZeroU32;
+
+use aws_lc_rs::pbkdf2::{self, PBKDF2_HMAC_SHA256, PBKDF2_HMAC_SHA512};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 
@@ -44,15 +47,19 @@ impl ScramHash {
         salt: &[u8],
         iterations: i32,
     ) -> Vec<u8> {
-        let mut block = self.hmac(password, &[salt, &1_u32.to_be_bytes()].concat());
-        let mut salted = block.clone();
-        for _ in 1..iterations {
-            block = self.hmac(password, &block);
-            salted
-                .iter_mut()
-                .zip(&block)
-                .for_each(|(sum, byte)| *sum ^= byte);
-        }
+        let (algorithm, len) = match self {
+            Self::Sha256 => (PBKDF2_HMAC_SHA256, Sha256::output_size()),
+            Self::Sha512 => (PBKDF2_HMAC_SHA512, Sha512::output_size()),
+        };
+        let iterations = u32::try_from(iterations).ok().and_then(NonZeroU32::new);
+        let mut salted = vec![0; len];
+        pbkdf2::derive(
+            algorithm,
+            iterations.unwrap_or(NonZeroU32::MIN),
+            salt,
+            password,
+            &mut salted,
+        );
         salted
     }
 }
