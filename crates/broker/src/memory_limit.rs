@@ -94,9 +94,9 @@ impl MemoryLimit {
             max: self.max,
             is_new: claimant == Claimant::New,
         };
-        if let Some(held_back) = self.warnings.pass(SystemClock.now()) {
+        if let Some(suppressed) = self.warnings.pass(SystemClock.now()) {
             let (refused, used) = (shortened(name), self.used());
-            tracing::warn!(refused, used, held_back, "{reached}");
+            tracing::warn!(refused, used, suppressed, "{reached}");
         }
         reached
     }

@@ -307,10 +307,10 @@ impl Shard for ShareShard {
     fn handle_append(&mut self, now: Now, then: AfterAppend, outcome: Result<(), AppendFailure>) {
         self.now = now;
         if outcome == Err(AppendFailure::TooLarge)
-            && let Some(held_back) = TOO_LARGE_WARNINGS.pass(now.wall)
+            && let Some(suppressed) = TOO_LARGE_WARNINGS.pass(now.wall)
         {
             tracing::warn!(
-                held_back,
+                suppressed,
                 "the progress of a share group does not fit into one batch of __share_group_state: raise max.message.bytes of that topic"
             );
         }

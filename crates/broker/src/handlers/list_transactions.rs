@@ -99,12 +99,12 @@ async fn matching<'a>(
         Ok(found) => Ok(found.into_iter().copied().collect()),
         Err(error) => {
             if error != ExpressionError::Invalid
-                && let Some(held_back) = WARNINGS.pass(broker.now())
+                && let Some(suppressed) = WARNINGS.pass(broker.now())
             {
                 let pattern = shortened(pattern);
                 tracing::warn!(
                     pattern,
-                    held_back,
+                    suppressed,
                     "the pattern of ListTransactions {error}"
                 );
             }

@@ -49,9 +49,9 @@ impl ShardState {
 
     /// Log that records of a group are too large.
     pub(super) fn warn_too_large(&self, group: &str) {
-        if let Some(held_back) = WARNINGS.pass(self.now.wall) {
+        if let Some(suppressed) = WARNINGS.pass(self.now.wall) {
             let (group, max_bytes) = (shortened(group), self.dynamic.max_batch_bytes());
-            tracing::warn!(group, max_bytes, held_back, "{MESSAGE}");
+            tracing::warn!(group, max_bytes, suppressed, "{MESSAGE}");
         }
     }
 }

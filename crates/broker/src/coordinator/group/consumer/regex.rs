@@ -25,12 +25,12 @@ pub(super) fn resolve(
     let mut matching: Vec<String> = match expression::matching(expression, names) {
         Ok(matching) => matching.iter().map(|name| name.to_string()).collect(),
         Err(error) => {
-            if let Some(held_back) = WARNINGS.pass(now) {
+            if let Some(suppressed) = WARNINGS.pass(now) {
                 let (group, pattern) = (shortened(group), shortened(expression));
                 tracing::warn!(
                     group,
                     pattern,
-                    held_back,
+                    suppressed,
                     "a group gets no new topics: its pattern {error}"
                 );
             }
