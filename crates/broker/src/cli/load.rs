@@ -12,13 +12,8 @@ use crate::config::{BrokerConfig, ConfigError, mounts};
 /// Maximum size of a configuration or secret file, bytes.
 const MAX_FILE: u64 = 4 * 1024 * 1024;
 
-/// Searched in this order without `--config`, and then the directory that is mounted for Bitnami's image.
-const DEFAULT_FILES: [&str; 3] = [
-    "server.properties",
-    "/etc/ottla/server.properties",
-    // The path of Apache Kafka's container image.
-    "/mnt/shared/config/server.properties",
-];
+/// Searched in this order without `--config`, and then the directories that are mounted for other images.
+const DEFAULT_FILES: [&str; 2] = ["server.properties", "/etc/ottla/server.properties"];
 
 /// A configuration, the report on its keys, and the file it came from.
 pub(super) struct LoadedConfig {
@@ -31,12 +26,22 @@ pub(super) struct LoadedConfig {
 pub(super) fn from_args(args: &ConfigArgs) -> Result<LoadedConfig, String> {
     let found = || {
         let of_bitnami = mounts::of_bitnami(&|name| std::env::var(name).ok());
-        let mut paths = (DEFAULT_FILES.iter().map(PathBuf::from))
-            .chain([Path::new(&of_bitnami).join("server.properties")]);
-        paths.find(|path| path.is_file())
+        let mut own = DEFAULT_FILES.iter().map(PathBuf::from);
+        let mut dirs = [mounts::OF_APACHE, &of_bitnami].into_iter();
+        own.find(|path| path.is_file())
+            .or_else(|| dirs.find_map(|dir| mounted_file(Path::new(dir))))
     };
     let file = args.config.clone().or_else(found);
     from_file(file, environment(), args.overrides.clone(), args.strict)
+}
+
+/// The properties file in a mounted directory, unless there certainly is none. One that cannot be read must stop the
+/// start, because the defaults let everybody in.
+fn mounted_file(dir: &Path) -> Option<PathBuf> {
+    let path = dir.join("server.properties");
+    let is_absent =
+        (path.symlink_metadata()).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+    (dir.is_dir() && !is_absent).then_some(path)
 }
 
 /// Reads the sources for an ephemeral broker with its data in `dir`: default files and the defaults of an image do not
@@ -128,4 +133,30 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
         ));
     }
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mounted_file_that_cannot_be_read_is_not_passed_over() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("server.properties");
+        let is_refused = || {
+            let loaded = from_file(mounted_file(dir.path()), Vec::new(), Vec::new(), false);
+            loaded.is_err_and(|error| error.contains("server.properties"))
+        };
+        assert_eq!(mounted_file(&dir.path().join("absent")), None);
+        assert_eq!(mounted_file(dir.path()), None);
+        // Docker mounts a directory in place of a file that the host lacks.
+        std::fs::create_dir(&path).unwrap();
+        assert!(is_refused());
+        std::fs::remove_dir(&path).unwrap();
+        std::os::unix::fs::symlink("elsewhere", &path).unwrap();
+        assert!(is_refused());
+        std::fs::write(dir.path().join("elsewhere"), "").unwrap();
+        assert!(!is_refused());
+        assert_eq!(mounted_file(dir.path()), Some(path));
+    }
 }

@@ -173,6 +173,14 @@ impl Bitnami<'_> {
             {
                 continue;
             }
+            // Applications that share the variables have such names. A listener that lacks its key does not start.
+            if ["ENABLE", "ENABLED"].contains(&name)
+                || name.starts_with("KEYSTORE")
+                || name.ends_with("PASSWORD")
+            {
+                self.warn(variable, "is not a setting of the broker");
+                continue;
+            }
             let named = name.strip_suffix("_CLIENT_AUTH");
             let mut with_tls = listeners.with_tls();
             if let Some(listener) = with_tls.find(|one| Some(one.name.as_str()) == named) {
@@ -267,6 +275,7 @@ impl Bitnami<'_> {
         }
         if !self.is_set(&["ssl.truststore.location", "ssl.truststore.certificates"]) {
             if let Some(path) = self.variable(TRUSTSTORE) {
+                let path = mounts::original(&path, input).unwrap_or(path);
                 self.fill(
                     "ssl.truststore.location",
                     &path,

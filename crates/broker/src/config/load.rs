@@ -154,6 +154,9 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     let supplements = match &listeners {
         Some(listeners) => {
             refuse_misplaced(&settings, listeners, &mut report);
+            if !listeners.are_secured() {
+                protection::admit_keys_of_clients(&mut report.findings);
+            }
             let (settings, findings) = (&mut settings, &mut report.findings);
             Supplements::complete(
                 input,
@@ -349,7 +352,7 @@ fn file_entries(path: &Path, bytes: &[u8], report: &mut Report) -> Vec<Entry> {
         text: property.value,
         origin: origin(property.line),
     };
-    let entries: Vec<_> = properties.into_iter().map(entry).collect();
+    let entries = without_pem_lines(properties.into_iter().map(entry), report);
     let is_latin1 = |entry: &&Entry| !is_utf8 && !entry.text.is_ascii();
     report
         .findings
@@ -358,6 +361,26 @@ fn file_entries(path: &Path, bytes: &[u8], report: &mut Report) -> Vec<Entry> {
             entry.finding(Verdict::Warning, text.to_owned())
         }));
     entries
+}
+
+/// Leaves out the lines of PEM text that lack their backslashes. Each would be an unknown key, which is logged, and
+/// together they may be a private key.
+fn without_pem_lines(entries: impl Iterator<Item = Entry>, report: &mut Report) -> Vec<Entry> {
+    let (mut entries, mut kept) = (entries.peekable(), Vec::new());
+    let is_pem_line = |entry: &Entry| !entry.key.contains('.') && key(&entry.key).is_none();
+    while let Some(entry) = entries.next() {
+        let is_open = |text: &str| text.rfind("-----BEGIN") > text.rfind("-----END");
+        if (is_open(&entry.key) || is_open(&entry.text))
+            && std::iter::from_fn(|| entries.next_if(is_pem_line)).count() > 0
+        {
+            let text = "this PEM text is cut off: each of its lines but the last must end with a backslash";
+            report
+                .findings
+                .push(entry.finding(Verdict::Warning, text.to_owned()));
+        }
+        kept.push(entry);
+    }
+    kept
 }
 
 /// The verdict on an entry, a message, and the value if it is to be kept.
@@ -448,13 +471,9 @@ fn evaluate_unknown(
     {
         return (Verdict::NoEffect, String::new(), None);
     }
-    // Nothing is lost if the right key has the same value.
-    let is_repeated = |meant: &&str| {
-        texts
-            .get(meant)
-            .is_some_and(|text| text.trim() == entry.text.trim())
-    };
-    if let Some(meant) = protection::meant(name, &entry.text).filter(|meant| !is_repeated(meant)) {
+    if let Some(meant) = protection::meant(name, &entry.text)
+        && !protection::is_dispensable(name, &entry.origin, meant, texts)
+    {
         let mut reason = format!(
             "rejected: this key is unknown and seems to ask for protection; did you mean {meant}?"
         );

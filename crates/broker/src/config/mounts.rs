@@ -6,6 +6,8 @@ use std::path::Path;
 
 use super::load::Input;
 
+/// The directory that is mounted for Apache Kafka's image.
+pub(crate) const OF_APACHE: &str = "/mnt/shared/config";
 /// Where Bitnami's image has its copies.
 const BITNAMI_COPIES: &str = "/opt/bitnami/kafka/config";
 
@@ -28,7 +30,7 @@ pub(super) fn find_for_bitnami(name: &str, input: &Input<'_>) -> Option<String> 
 pub(super) fn original(path: &str, input: &Input<'_>) -> Option<String> {
     let dirs = [
         (BITNAMI_COPIES, of_bitnami(&|name| input.variable(name))),
-        ("/opt/kafka/config", "/mnt/shared/config".to_owned()),
+        ("/opt/kafka/config", OF_APACHE.to_owned()),
     ];
     let mounted = dirs.iter().find_map(|(copies, mounted)| {
         let name = path.strip_prefix(copies)?.strip_prefix('/')?;

@@ -1,10 +1,13 @@
 //! Finds keys that ask for protection and would be passed over: misspelt ones, those with a prefix under which nothing
 //! reads them, and those that need Java. Apache Kafka ignores most of them; here they stop the start.
 
+use std::collections::BTreeMap;
+
 use super::key::{Class, Key};
 use super::named_listeners::NamedListeners;
+use super::report::{Finding, Verdict};
 use super::sasl::jaas_context::SCRAM_LOGIN_MODULE;
-use super::{KEYS, Value, sasl, security, ssl};
+use super::{KEYS, Origin, Value, sasl, security, ssl};
 
 /// The prefixes for SASL mechanisms.
 const MECHANISMS: [&str; 5] = [
@@ -94,6 +97,49 @@ pub(super) fn meant(name: &str, text: &str) -> Option<&'static str> {
     let key = found.flatten()?;
     let is_secured = key.name == "listeners" && (text.contains("SSL") || text.contains("SASL"));
     (is_protective(key) || is_secured).then_some(key.name)
+}
+
+/// Whether nothing is lost without the unknown key `name` from `origin`, although it resembles `meant`. `texts` are the
+/// values of all keys as they are written.
+pub(super) fn is_dispensable(
+    name: &str,
+    origin: &Origin,
+    meant: &str,
+    texts: &BTreeMap<&str, &str>,
+) -> bool {
+    let is_referred_to = match origin {
+        Origin::Environment(variable) => {
+            let end = format!(":{variable}}}");
+            texts.values().any(|text| text.contains(&end))
+        }
+        _ => false,
+    };
+    // A store does not open with another password than its own.
+    let has_password = meant.starts_with("ssl.")
+        && meant.ends_with(".password")
+        && texts
+            .keys()
+            .any(|other| super::key(other).is_some_and(|key| key.name == meant));
+    // A listener with SASL does not take this key from the whole broker.
+    let is_inherited =
+        meant != "ssl.client.auth" || !name.to_ascii_lowercase().starts_with("listener");
+    let text = |name: &str| texts.get(name).map(|text| text.trim());
+    is_referred_to || has_password || (is_inherited && text(meant) == text(name))
+}
+
+/// For a broker without TLS and SASL: unknown keys for stores and logins are those of clients that share its settings.
+pub(super) fn admit_keys_of_clients(findings: &mut [Finding]) {
+    let of_clients = ["ssl.key", "ssl.truststore.", "sasl.jaas."];
+    for finding in findings {
+        if finding.verdict == Verdict::Unsafe
+            && super::key(&finding.key).is_none()
+            && let Some(meant) = meant(&finding.key, "any")
+            && of_clients.iter().any(|start| meant.starts_with(start))
+        {
+            finding.verdict = Verdict::Unknown;
+            finding.message = format!("did you mean {meant}?");
+        }
+    }
 }
 
 /// The key that `name` differs from by a slip, or the protective one of which it is the beginning or a longer form.

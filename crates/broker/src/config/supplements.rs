@@ -89,13 +89,21 @@ fn stray_sections(file: &JaasFile, listeners: &NamedListeners) -> Vec<Finding> {
     stray.collect()
 }
 
-/// Gives the truststore of the JVM to the listeners that have none.
+/// Gives the truststore of the JVM to the listeners that have none and need one. It is often a file of the JDK, which
+/// is not here.
 fn add_default_truststore(
     properties: &SystemProperties,
     listeners: &NamedListeners,
     settings: &mut Settings,
 ) {
+    let roles = settings.get("process.roles");
+    let has_peers = roles.is_some_and(|roles| !roles.value.to_string().contains("controller"));
     for listener in listeners.with_tls() {
+        let client_auth = settings.get(&prefixed(&listener.name, "ssl.client.auth"));
+        let client_auth = client_auth.or_else(|| settings.get("ssl.client.auth"));
+        if !has_peers && client_auth.is_none_or(|auth| auth.value.to_string() == "none") {
+            continue;
+        }
         let is_set = |key: &&str| {
             settings.contains_key(*key) || settings.contains_key(&prefixed(&listener.name, key))
         };

@@ -200,3 +200,19 @@ fn a_key_and_the_mounted_jaas_file_replace_the_users_of_plain() {
         assert_eq!(loaded.users("INTERNAL"), users);
     }
 }
+
+#[test]
+fn a_truststore_is_found_by_the_path_of_its_copy() {
+    let mounted = "/bitnami/kafka/config/certs/own.jks";
+    let lines = format!("{TLS}KAFKA_TLS_TRUSTSTORE_FILE=/opt{mounted}");
+    let loaded = loaded(&lines, &[(mounted, "")]).unwrap();
+    assert_eq!(loaded.text("OUT", "ssl.truststore.location"), mounted);
+}
+
+#[test]
+fn variables_of_applications_only_get_a_warning() {
+    for name in ["ENABLED", "KEYSTORE_FILE", "TRUSTSTORE_PASSWORD"] {
+        let loaded = loaded(&format!("{TLS}KAFKA_TLS_{name}=hunter2"), &[]).unwrap();
+        assert!(loaded.notable.contains(name), "{}", loaded.notable);
+    }
+}

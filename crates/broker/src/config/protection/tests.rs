@@ -269,6 +269,7 @@ fn apache_kafkas_allow_lists_apply() {
 fn the_truststore_of_the_jvm_applies_where_there_is_none() {
     let lines = format!(
         "{SECURED}listener.name.my_apps.ssl.truststore.certificates=own
+        ssl.client.auth=requested
         sasl.enabled.mechanisms=OAUTHBEARER
         sasl.oauthbearer.jwks.endpoint.url=https://id.example
         JAVA_TOOL_OPTIONS=-Djavax.net.ssl.trustStore=/trust -Djavax.net.ssl.trustStorePassword=hunter2"
@@ -290,6 +291,61 @@ fn the_truststore_of_the_jvm_applies_where_there_is_none() {
             .notable
             .contains("on listener MY_APPS tokens of any issuer are accepted")
     );
+}
+
+#[test]
+fn the_truststore_of_the_jvm_is_only_read_where_one_is_needed() {
+    let member = "process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1\ninter.broker.listener.name=OUT";
+    for (lines, location) in [
+        ("", ""),
+        (
+            "ssl.client.auth=required\nlistener.name.out.ssl.client.auth=none",
+            "",
+        ),
+        ("listener.name.out.ssl.client.auth=required", "/trust"),
+        (member, "/trust"),
+    ] {
+        let lines = format!("{SECURED}{lines}\nKAFKA_OPTS=-Djavax.net.ssl.trustStore=/trust");
+        let loaded = loaded(&lines, &[]).unwrap();
+        assert_eq!(
+            loaded.text("OUT", "ssl.truststore.location"),
+            location,
+            "{lines}"
+        );
+    }
+}
+
+#[test]
+fn variables_that_only_resemble_keys_do_not_stop_the_start() {
+    for (unknown, reason) in [
+        (
+            "KAFKA_KEYSTORE_PASSWORD=hunter2",
+            "listener.name.out.ssl.keystore.password=own",
+        ),
+        (
+            "KAFKA_TRUSTSTORE_LOCATION=/a",
+            "ssl.truststore.location=${env:KAFKA_TRUSTSTORE_LOCATION}",
+        ),
+    ] {
+        let (name, _) = unknown.split_once('=').unwrap();
+        assert_refused(&format!("{SECURED}{unknown}"), &[], name);
+        let error = loaded(&format!("{SECURED}{unknown}\n{reason}"), &[]).err();
+        assert_eq!(error, None);
+        // Without TLS it is that of a client.
+        assert!(loaded(unknown, &[]).unwrap().notable.contains(name));
+    }
+    assert_refused("ssl.client.auht=required", &[], "ssl.client.auht");
+}
+
+#[test]
+fn the_key_of_the_broker_does_not_stand_in_for_that_of_a_listener_with_sasl() {
+    for name in [
+        "listener.name.my_apps.ssl.client.auht",
+        "KAFKA_LISTENER_NAME_MY_OWN_APPS_SSL_CLIENT_AUTH",
+    ] {
+        let lines = format!("{SECURED}ssl.client.auth=required\n{name}=required");
+        assert_refused(&lines, &[], name);
+    }
 }
 
 #[test]
@@ -324,4 +380,21 @@ fn settings_of_strimzi_and_confluent_are_resolved() {
         assert_eq!(loaded.text("REPLICATION-9091", key), text);
     }
     assert_eq!(loaded.notable, "");
+}
+
+#[test]
+fn a_private_key_without_backslashes_is_not_logged() {
+    for start in ["", "\n"] {
+        let lines = format!(
+            "ssl.keystore.key={start}-----BEGIN PRIVATE KEY-----\nhunter2/a\nhunter2==\n-----END PRIVATE KEY-----
+            listeners=SSL://:1"
+        );
+        let loaded = loaded(&lines, &[]).unwrap();
+        assert!(
+            loaded.notable.contains("must end with a backslash"),
+            "{}",
+            loaded.notable
+        );
+        assert_eq!(loaded.config.get("listeners").unwrap(), "SSL://:1");
+    }
 }
