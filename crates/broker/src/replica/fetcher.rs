@@ -408,7 +408,8 @@ impl Fetcher {
     fn handle_data(&mut self, key: PartitionKey, data: &PartitionData, now: Duration) {
         let asked = self.session.wanted(&key);
         let Some(followed) = self.partitions.get_mut(&key) else {
-            return;
+            // If it is followed again before the next request, the leader would not repeat these offsets.
+            return self.session.begin_again();
         };
         // It may be followed in another epoch by now.
         let Some(asked) = asked.filter(|asked| {

@@ -29,13 +29,14 @@ fn acknowledged_records_survive_and_all_replicas_are_equal() {
     run(0..60, None);
 }
 
-/// `cargo test --release -p ottla-broker --lib -- --ignored many_histories`, with the number of seeds in `SEEDS`.
+/// `cargo test --release -p ottla-broker --lib -- --ignored many_histories`, with the number of seeds in `SEEDS` and
+/// the first in `FIRST_SEED`.
 #[test]
 #[ignore = "takes minutes"]
 fn many_histories() {
-    let seeds = std::env::var("SEEDS").ok();
-    let seeds = seeds.and_then(|seeds| seeds.parse().ok());
-    run(1_000..1_000 + seeds.unwrap_or(5_000), None);
+    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    let first = number("FIRST_SEED").unwrap_or(1_000);
+    run(first..first + number("SEEDS").unwrap_or(5_000), None);
 }
 
 /// The checks find what they are for.

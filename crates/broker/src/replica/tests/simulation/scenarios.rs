@@ -338,3 +338,21 @@ fn records_in_tiered_storage_leave_the_log_of_a_follower_as_it_is() {
     assert_eq!(content(&cluster.replica(TWO), Offset(i64::MAX)), before);
     cluster.until("it asks again", Simulation::is_settled);
 }
+
+#[test]
+fn a_follower_learns_a_high_watermark_that_arrived_while_another_broker_led() {
+    let mut cluster = Simulation::calm();
+    cluster.write().unwrap();
+    // Broker 3 reports the record last, and thereby commits it.
+    for id in [TWO, THREE, TWO, THREE] {
+        let response = cluster.fetch_once(id);
+        cluster.receive(response, false);
+    }
+    let response = cluster.fetch_once(TWO);
+    assert!(cluster.metadata.elect(THREE));
+    cluster.learn(TWO);
+    cluster.receive(response, false);
+    assert_eq!(cluster.replica(TWO).offsets().high_watermark, Offset(3));
+    assert!(cluster.metadata.elect(ONE));
+    cluster.until("all know of the commit", Simulation::is_settled);
+}
