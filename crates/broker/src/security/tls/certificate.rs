@@ -8,7 +8,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 
-use super::distinguished_name::rfc2253;
+use super::distinguished_name::{issuer_and_subject, rfc2253};
 use super::trust_manager::x509::X509;
 
 /// The fields of a certificate.
@@ -32,13 +32,14 @@ impl Certificate {
     /// Parse `der`; `None` if it is not a certificate.
     pub(super) fn parse(der: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        let (issuer, subject) = issuer_and_subject(certificate.tbs_certificate.as_ref())?;
         let names = certificate.subject_alternative_name().ok().flatten();
         let names = names.map(|extension| extension.value.general_names.iter());
         let time = |seconds: i64| Timestamp(seconds.saturating_mul(1000));
         Some(Self {
-            subject: rfc2253(certificate.subject()),
-            subject_der: certificate.subject().as_raw().to_vec(),
-            issuer_der: certificate.issuer().as_raw().to_vec(),
+            subject: rfc2253(subject),
+            subject_der: subject.to_vec(),
+            issuer_der: issuer.to_vec(),
             public_key: certificate.public_key().raw.to_vec(),
             alternative_names: names
                 .into_iter()

@@ -4,8 +4,10 @@
 use std::fmt::Write;
 
 use unicode_normalization::UnicodeNormalization;
-use x509_parser::der_parser::asn1_rs::{Any, Oid, Tag, ToDer, oid};
-use x509_parser::x509::{AttributeTypeAndValue, X509Name};
+use x509_parser::der_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag, ToDer, oid};
+use x509_parser::x509::AttributeTypeAndValue;
+
+use super::trust_manager::der::{SEQUENCE, dotted, elements, is_sound};
 
 /// The attributes that RFC 2253 gives a name to. All others are printed by number, with their value in hexadecimal.
 static KEYWORDS: [(Oid<'static>, &str); 9] = [
@@ -32,8 +34,9 @@ enum Value {
 }
 
 impl Name {
-    pub(super) fn new(name: &X509Name<'_>) -> Self {
-        let components = name.iter_rdn().map(|component| {
+    /// `None` if the encoded `name` is damaged.
+    pub(super) fn new(name: &[u8]) -> Option<Self> {
+        let components = components(name)?.into_iter().map(|component| {
             let attributes = component.iter().map(|attribute| {
                 let id = attribute.attr_type().as_bytes().to_vec();
                 (id, canonical(attribute))
@@ -42,11 +45,11 @@ impl Name {
             attributes.sort();
             attributes
         });
-        Self(components.collect())
+        Some(Self(components.collect()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.iter().all(Vec::is_empty)
     }
 
     /// Whether `other` is this name or one below it.
@@ -55,10 +58,55 @@ impl Name {
     }
 }
 
+/// The encoded issuer and subject in the `signed` part of a certificate. x509-parser ends a name without an error at a
+/// component that is empty or that it cannot read, and what is left may be the name of somebody else.
+pub(super) fn issuer_and_subject(signed: &[u8]) -> Option<(&[u8], &[u8])> {
+    const VERSION: u8 = 0xa0;
+    let fields = elements(SEQUENCE, signed)?;
+    let first = usize::from(fields.first()?.starts_with(&[VERSION]));
+    // The serial number and the algorithm come before them, and the validity between.
+    Some((*fields.get(first + 2)?, *fields.get(first + 4)?))
+}
+
+/// The components of the encoded `name`, the most general first; `None` if it is damaged.
+fn components(name: &[u8]) -> Option<Vec<Vec<AttributeTypeAndValue<'_>>>> {
+    const SET: u8 = 0x31;
+    let all = elements(SEQUENCE, name)?.into_iter();
+    all.map(|set| {
+        elements(SET, set)?
+            .into_iter()
+            .map(read_attribute)
+            .collect()
+    })
+    .collect()
+}
+
+fn read_attribute(der: &[u8]) -> Option<AttributeTypeAndValue<'_>> {
+    const ID: u8 = 6;
+    /// The bits of a tag that continues in further bytes, which Java does not read.
+    const LONG_TAG: u8 = 0x1f;
+    let [id, value] = <[_; 2]>::try_from(elements(SEQUENCE, der)?).ok()?;
+    if !id.starts_with(&[ID]) || *value.first()? & LONG_TAG == LONG_TAG {
+        return None;
+    }
+    let (id, value) = (Oid::from_der(id).ok()?.1, Any::from_der(value).ok()?.1);
+    is_sound(&id).then(|| AttributeTypeAndValue::new(id, value))
+}
+
+/// The type of `value` if it can be a string: a tag of another class, or a constructed one, has only the same number.
+fn string_type(value: &Any<'_>) -> Option<Tag> {
+    (value.class() == Class::Universal && value.header.is_primitive()).then(|| value.tag())
+}
+
 fn canonical(attribute: &AttributeTypeAndValue<'_>) -> Value {
     let value = attribute.attr_value();
     let has_keyword = KEYWORDS.iter().any(|(id, _)| id == attribute.attr_type());
-    if !has_keyword || !matches!(value.tag(), Tag::Utf8String | Tag::PrintableString) {
+    if !has_keyword
+        || !matches!(
+            string_type(value),
+            Some(Tag::Utf8String | Tag::PrintableString)
+        )
+    {
         return Value::Encoded(value.to_der_vec().unwrap_or_default());
     }
     let text = String::from_utf8_lossy(value.data);
@@ -69,11 +117,11 @@ fn canonical(attribute: &AttributeTypeAndValue<'_>) -> Value {
 }
 
 /// The values of the attribute `id` in `name`, the most specific first; `None` for one that is no text.
-pub(super) fn texts(name: &X509Name<'_>, id: &str) -> Vec<Option<String>> {
-    let components: Vec<_> = name.iter_rdn().collect();
-    let attributes = components.into_iter().rev().flat_map(|it| it.iter());
-    let values = attributes.filter(|attribute| attribute.attr_type().to_id_string() == id);
-    let text = |value: &Any<'_>| match value.tag() {
+pub(super) fn texts(name: &[u8], id: &str) -> Vec<Option<String>> {
+    let components = components(name).unwrap_or_default();
+    let attributes = components.iter().rev().flatten();
+    let values = attributes.filter(|attribute| dotted(attribute.attr_type()) == id);
+    let text = |value: &Any<'_>| match string_type(value)? {
         Tag::UniversalString => (value.data.chunks(4))
             .map(|unit| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?)))
             .collect(),
@@ -82,9 +130,11 @@ pub(super) fn texts(name: &X509Name<'_>, id: &str) -> Vec<Option<String>> {
     values.map(|value| text(value.attr_value())).collect()
 }
 
-/// The text of `name`: its last component comes first.
-pub(super) fn rfc2253(name: &X509Name<'_>) -> String {
-    let components: Vec<_> = name.iter_rdn().collect();
+/// The text of `name`: its last component comes first. A damaged one, which no accepted peer has, is a question mark.
+pub(super) fn rfc2253(name: &[u8]) -> String {
+    let Some(components) = components(name) else {
+        return "?".to_owned();
+    };
     let components = components.into_iter().rev().map(|component| {
         let attributes: Vec<_> = component.iter().map(attribute).collect();
         attributes.join("+")
@@ -106,22 +156,22 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 
 fn name_of_type(id: &Oid<'_>) -> String {
     let known = KEYWORDS.iter().find(|(known, _)| known == id);
-    known.map_or_else(|| id.to_id_string(), |(_, keyword)| (*keyword).to_owned())
+    known.map_or_else(|| dotted(id), |(_, keyword)| (*keyword).to_owned())
 }
 
 /// The text of a string value; `None` for the types that Java prints in hexadecimal.
 fn decode(value: &Any<'_>) -> Option<String> {
     let bytes = value.data;
-    match value.tag() {
+    match string_type(value)? {
         Tag::Utf8String => Some(String::from_utf8_lossy(bytes).into_owned()),
         Tag::PrintableString | Tag::Ia5String | Tag::GeneralString | Tag::T61String => {
             Some(bytes.iter().map(|byte| char::from(*byte)).collect())
         }
         Tag::BmpString => {
-            let pairs = bytes.chunks_exact(2);
-            let units: Vec<_> = pairs
-                .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
-                .collect();
+            const REPLACEMENT: u16 = 0xfffd;
+            let unit =
+                |pair: &[u8]| <[u8; 2]>::try_from(pair).map_or(REPLACEMENT, u16::from_be_bytes);
+            let units: Vec<_> = bytes.chunks(2).map(unit).collect();
             Some(String::from_utf16_lossy(&units))
         }
         _ => None,

@@ -19,8 +19,8 @@ pub(crate) struct Made {
     pub(crate) params: CertificateParams,
     pub(crate) key: KeyPair,
     pub(crate) certificate: rcgen::Certificate,
-    /// The certificate in version 1 of X.509, which takes precedence.
-    old: Option<CertificateDer<'static>>,
+    /// The certificate in a form that rcgen does not make, which takes precedence.
+    altered: Option<CertificateDer<'static>>,
 }
 
 impl Made {
@@ -30,7 +30,7 @@ impl Made {
     }
 
     pub(crate) fn der(&self) -> CertificateDer<'static> {
-        let der = self.old.as_ref().unwrap_or(self.certificate.der());
+        let der = self.altered.as_ref().unwrap_or(self.certificate.der());
         der.clone()
     }
 }
@@ -52,7 +52,7 @@ pub(crate) fn self_signed(params: CertificateParams) -> Made {
         params,
         key,
         certificate,
-        old: None,
+        altered: None,
     }
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn signed_by(ca: &Made, params: CertificateParams) -> Made {
         params,
         key,
         certificate,
-        old: None,
+        altered: None,
     }
 }
 
@@ -95,18 +95,24 @@ pub(crate) fn ssl_config(keys: &[(&str, &str)]) -> SslConfig {
 
 /// A certificate in version 1 of X.509 for `name`, as `openssl x509 -req` makes them.
 pub(crate) fn version1(ca: &Made, name: &str) -> Made {
+    // Without the version in front and the extensions at the end.
+    altered(ca, name, |fields| *fields = fields[1..7].to_vec())
+}
+
+/// A certificate for `name` whose eight encoded fields are changed before `ca` signs them.
+pub(crate) fn altered(ca: &Made, name: &str, change: impl FnOnce(&mut Vec<Vec<u8>>)) -> Made {
     use rcgen::SigningKey;
     let mut params = params(name);
     params.use_authority_key_identifier_extension = true;
     let mut made = signed_by(ca, params);
     let der = made.der();
     let [signed, algorithm, _] = elements(&der);
-    // Without the version in front and the extensions at the end.
-    let [_, fields @ .., _] = elements::<8>(signed);
+    let mut fields = Vec::from(elements::<8>(signed).map(<[u8]>::to_vec));
+    change(&mut fields);
     let signed = encode(0x30, &fields.concat());
     let signature = [&[0], &ca.key.sign(&signed).unwrap()[..]].concat();
     let parts = [&signed, algorithm, &encode(3, &signature)].concat();
-    made.old = Some(encode(0x30, &parts).into());
+    made.altered = Some(encode(0x30, &parts).into());
     made
 }
 
@@ -118,7 +124,7 @@ fn elements<const N: usize>(encoded: &[u8]) -> [&[u8]; N] {
         .unwrap()
 }
 
-fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = u16::try_from(content.len()).unwrap().to_be_bytes();
     [&[tag, 0x82], &length[..], content].concat()
 }

@@ -13,7 +13,13 @@ fn printed(attributes: Vec<(DnType, DnValue)>) -> String {
     }
     let made = self_signed(params);
     let der = made.der();
-    rfc2253(X509Certificate::from_der(&der).unwrap().1.subject())
+    rfc2253(
+        X509Certificate::from_der(&der)
+            .unwrap()
+            .1
+            .subject()
+            .as_raw(),
+    )
 }
 
 /// What Java's `X500Principal.getName()` returns.

@@ -38,7 +38,7 @@ impl GeneralName {
         Some(match name {
             Parsed::RFC822Name(text) => Self::email(text)?,
             Parsed::DNSName(text) => Self::Dns(text.to_ascii_lowercase()),
-            Parsed::DirectoryName(name) => Self::Directory(Name::new(name)),
+            Parsed::DirectoryName(name) => Self::Directory(Name::new(name.as_raw())?),
             Parsed::URI(text) => Self::uri(text)?,
             Parsed::IPAddress(bytes) if matches!(bytes.len(), 4 | 8 | 16 | 32) => {
                 Self::Ip(bytes.to_vec())
@@ -91,11 +91,14 @@ impl GeneralName {
         let (scheme, rest) = text.split_once(':')?;
         let is_escape =
             |text: &str| text.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+        // In an IPv6 address, `%` comes before the zone.
+        let bracketed = rest.split_once('[').and_then(|(_, it)| it.split_once(']'));
+        let escaped = bracketed.map_or(rest, |(_, behind)| behind);
         let is_valid = scheme.starts_with(|c: char| c.is_ascii_alphabetic())
             && (scheme.chars()).all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
             && !matches!(rest, "" | "//")
             && !rest.contains(|c: char| c.is_ascii_control() || " \"<>\\^`{|}".contains(c))
-            && rest.split('%').skip(1).all(is_escape)
+            && escaped.split('%').skip(1).all(is_escape)
             && rest.matches('#').count() <= 1;
         let host = rest.strip_prefix("//").and_then(|rest| {
             let authority = rest.split(['/', '?', '#']).next()?;

@@ -6,6 +6,7 @@ use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
+use super::der::dotted;
 use super::refusal::{Reason, printable};
 
 const RSA_PSS: &str = "1.2.840.113549.1.1.10";
@@ -58,7 +59,7 @@ pub(in crate::security::tls) enum Algorithm {
 
 impl Algorithm {
     pub(super) fn parse(identifier: &AlgorithmIdentifier<'_>) -> Result<Self, Reason> {
-        let id = identifier.algorithm.to_id_string();
+        let id = dotted(&identifier.algorithm);
         let weak = |name: &str| Reason::WeakSignature(printable(name));
         let known = match id.as_str() {
             "1.2.840.113549.1.1.11" => Self::Pkcs1(Hash::Sha256),
@@ -90,14 +91,14 @@ impl Algorithm {
 
     fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<Self> {
         let pss = RsaSsaPssParams::try_from(identifier.parameters.as_ref()?).ok()?;
-        let hash = match pss.hash_algorithm_oid().to_id_string().as_str() {
+        let hash = match dotted(pss.hash_algorithm_oid()).as_str() {
             "2.16.840.1.101.3.4.2.1" => Hash::Sha256,
             "2.16.840.1.101.3.4.2.2" => Hash::Sha384,
             "2.16.840.1.101.3.4.2.3" => Hash::Sha512,
             _ => return None,
         };
         let mask = pss.mask_gen_algorithm().ok()?;
-        let is_usual = mask.mgf.to_id_string() == "1.2.840.113549.1.1.8"
+        let is_usual = dotted(&mask.mgf) == "1.2.840.113549.1.1.8"
             && mask.hash == *pss.hash_algorithm_oid()
             && pss.trailer_field() == 1;
         let salt = u16::try_from(pss.salt_length()).ok()?;
@@ -211,7 +212,7 @@ fn kind(info: &SubjectPublicKeyInfo<'_>) -> Result<Kind, String> {
         Ok(length) => Err(format!("RSA of {length} bits")),
         Err(_) => Err("RSA with invalid numbers".to_owned()),
     };
-    match algorithm.algorithm.to_id_string().as_str() {
+    match dotted(&algorithm.algorithm).as_str() {
         "1.2.840.113549.1.1.1" => rsa(Kind::Rsa),
         RSA_PSS => match (parameters(algorithm), Algorithm::pss(algorithm)) {
             (Some(_), None) => Err("RSA only for PSS with a weak hash".to_owned()),
@@ -222,7 +223,7 @@ fn kind(info: &SubjectPublicKeyInfo<'_>) -> Result<Kind, String> {
         }
         "1.2.840.10045.2.1" => {
             let curve = algorithm.parameters.as_ref();
-            let curve = curve.and_then(|any| Some(any.as_oid().ok()?.to_id_string()));
+            let curve = curve.and_then(|any| Some(dotted(&any.as_oid().ok()?)));
             match curve.as_deref() {
                 Some("1.2.840.10045.3.1.7") => Ok(Kind::P256),
                 Some("1.3.132.0.34") => Ok(Kind::P384),

@@ -18,6 +18,8 @@ use super::super::server_auth::server_verifier;
 use super::super::testing::{Made, NOW, ca, params, self_signed, server, signed_by, version1};
 use super::*;
 
+mod encodings;
+
 fn ders(made: &[&Made]) -> Vec<CertificateDer<'static>> {
     made.iter().map(|made| made.der()).collect()
 }

@@ -5,14 +5,14 @@ use std::collections::HashSet;
 use ottla_protocol::ids::Timestamp;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{
-    ExtendedKeyUsage, KeyUsage, NSCertType, ParsedExtension, X509Extension,
+    ExtendedKeyUsage, GeneralName as Parsed, KeyUsage, NSCertType, ParsedExtension, X509Extension,
 };
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
-use super::super::distinguished_name::{Name, rfc2253, texts};
-use super::der::{SEQUENCE, elements};
+use super::super::distinguished_name::{Name, issuer_and_subject, rfc2253, texts};
+use super::der::{SEQUENCE, dotted, elements, is_one_value, is_sound};
 use super::general_name::GeneralName;
 use super::name_constraints::NameConstraints;
 use super::policies::Policies;
@@ -95,8 +95,10 @@ impl X509 {
         let Ok(([], parsed)) = X509Certificate::from_der(der) else {
             return Err(Reason::Damaged("is not encoded as X.509 demands"));
         };
+        let has_unique_id = parsed.issuer_uid.is_some() || parsed.subject_uid.is_some();
         let is_old = match parsed.version() {
             X509Version::V3 => false,
+            X509Version::V1 if has_unique_id => return Err(Reason::Damaged("has a wrong version")),
             X509Version::V1 | X509Version::V2 if parsed.extensions().is_empty() => true,
             _ => return Err(Reason::Damaged("has a wrong version")),
         };
@@ -107,7 +109,11 @@ impl X509 {
             return Err(Reason::Damaged("has a signature that ends within a byte"));
         }
         let extensions = Extensions::parse(parsed.extensions())?;
-        let (subject, issuer) = (Name::new(parsed.subject()), Name::new(parsed.issuer()));
+        let damaged = || Reason::Damaged("has a name that cannot be read");
+        let signed: &[u8] = parsed.tbs_certificate.as_ref();
+        let (issuer_der, subject_der) = issuer_and_subject(signed).ok_or_else(damaged)?;
+        let subject = Name::new(subject_der).ok_or_else(damaged)?;
+        let issuer = Name::new(issuer_der).ok_or_else(damaged)?;
         if issuer.is_empty() {
             return Err(Reason::Damaged("has no issuer"));
         }
@@ -125,16 +131,16 @@ impl X509 {
             serial: parsed.raw_serial().to_vec(),
             subject,
             issuer,
-            label: printable(&rfc2253(parsed.subject())),
-            common_name: (texts(parsed.subject(), "2.5.4.3").into_iter().next()).flatten(),
-            emails: (texts(parsed.subject(), "1.2.840.113549.1.9.1").into_iter())
+            label: printable(&rfc2253(subject_der)),
+            common_name: (texts(subject_der, "2.5.4.3").into_iter().next()).flatten(),
+            emails: (texts(subject_der, "1.2.840.113549.1.9.1").into_iter())
                 .flatten()
                 .collect(),
             not_before: time(parsed.validity().not_before),
             not_after: time(parsed.validity().not_after),
             key: PublicKey::new(parsed.public_key()),
             extensions,
-            signed: parsed.tbs_certificate.as_ref().to_vec(),
+            signed: signed.to_vec(),
             algorithm: Algorithm::parse(&parsed.tbs_certificate.signature),
             signature: parsed.signature_value.data.to_vec(),
         })
@@ -199,7 +205,10 @@ impl Extensions {
             if !seen.insert(extension.oid.as_bytes()) {
                 return Err(Reason::Damaged("has an extension twice"));
             }
-            let id = extension.oid.to_id_string();
+            if !is_sound(&extension.oid) {
+                return Err(Reason::Damaged("has an extension whose id cannot be read"));
+            }
+            let id = dotted(&extension.oid);
             let supported = SUPPORTED.iter().find(|(known, _)| *known == id);
             let is_read = extensions.read(&id, extension).is_some();
             let flaw = match supported {
@@ -211,7 +220,7 @@ impl Extensions {
                     ));
                 }
                 // Names that cannot be read grant nothing. What other extensions would have forbidden is unknown.
-                Some((ALTERNATIVE_NAMES, _)) => continue,
+                Some((ALTERNATIVE_NAMES, _)) if !java_may_read(extension) => continue,
                 Some((_, name)) => Reason::DamagedExtension((*name).to_owned()),
                 None if id == NETSCAPE_TYPE => Reason::DamagedExtension("nsCertType".to_owned()),
                 None => continue,
@@ -223,6 +232,14 @@ impl Extensions {
 
     /// Take in `extension`; `None` if it is damaged.
     fn read(&mut self, id: &str, extension: &X509Extension<'_>) -> Option<()> {
+        if (extension.parsed_extension().error().is_some() && id != NAME_CONSTRAINTS)
+            || !is_one_value(extension.value)
+        {
+            if id == KEY_USAGE {
+                self.key_usage = Some(KeyUsage { flags: 0 });
+            }
+            return None;
+        }
         match extension.parsed_extension() {
             // x509-parser passes over the parts of this one that it cannot read.
             _ if id == NAME_CONSTRAINTS => {
@@ -247,15 +264,20 @@ impl Extensions {
                 self.has_critical_names = extension.critical && !names.is_empty();
                 self.alternative_names = Some(names);
             }
-            ParsedExtension::ParseError { .. } => {
-                if id == KEY_USAGE {
-                    self.key_usage = Some(KeyUsage { flags: 0 });
-                }
-                return None;
-            }
             other => self.policies.read(other, extension.critical),
         }
         Some(())
+    }
+}
+
+/// Whether Java may read alternative `names` that we cannot, so that the CN must not stand in for them: it reads BER, and
+/// directory names with an empty component.
+fn java_may_read(names: &X509Extension<'_>) -> bool {
+    match names.parsed_extension() {
+        ParsedExtension::SubjectAlternativeName(all) => all.general_names.iter().any(|name| {
+            matches!(name, Parsed::DirectoryName(_)) && GeneralName::of_subject(name).is_none()
+        }),
+        _ => names.value.starts_with(&[SEQUENCE]),
     }
 }
 
@@ -276,7 +298,7 @@ fn has_sound_envelope(der: &[u8]) -> Option<bool> {
 }
 
 fn roles(usage: &ExtendedKeyUsage<'_>) -> Vec<Role> {
-    let mut others = usage.other.iter().map(|id| id.to_id_string());
+    let mut others = usage.other.iter().map(dotted);
     let is_server = usage.server_auth || others.any(|id| OLD_SERVER_USAGES.contains(&id.as_str()));
     let roles = [(Role::Client, usage.client_auth), (Role::Server, is_server)];
     let allowed = roles.into_iter().filter(|(_, named)| *named || usage.any);
