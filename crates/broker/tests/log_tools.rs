@@ -103,6 +103,22 @@ fn dump_prints_batches_and_records_like_kafka() {
 }
 
 #[test]
+fn dump_prints_what_recovery_or_a_repair_has_kept() {
+    let dir = data_dir();
+    let segment = fs::read(dir.path().join("t-0/00000000000000000000.log")).unwrap();
+    for name in ["-at-150.log.removed", ".log.at-150.removed"] {
+        let kept = dir.path().join(format!("t-0/00000000000000000000{name}"));
+        fs::write(&kept, &segment[150..]).unwrap();
+        let (code, out, err) = ottla(&["dump", "--print-data-log"], &kept);
+        assert_eq!((code, err.as_str()), (0, ""), "{out}");
+        assert!(
+            out.contains("| offset: 2 ") && out.contains("payload: hello"),
+            "{out}"
+        );
+    }
+}
+
+#[test]
 fn dump_supports_all_file_types_and_json() {
     let dir = data_dir();
     let (code, out, err) = ottla(

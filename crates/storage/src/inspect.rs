@@ -16,8 +16,9 @@ use crate::checkpoint::{self, partition_metadata};
 use crate::fs::{File, Source, read_up_to};
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
+use crate::log::recovery::removed::is_removed;
 use crate::log_dir::{self, meta_properties};
-use crate::segment::batch_scan::{BatchScan, FoundBatch, later_format};
+use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, parse_offset};
 
 pub mod entries;
@@ -88,6 +89,12 @@ impl FileKind {
             Self::Unknown
         }
     }
+}
+
+/// Whether recovery or a repair has kept batches in this file.
+pub fn has_removed_batches(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    name.contains(&format!("{LOG_SUFFIX}.")) && is_removed(&name)
 }
 
 /// A batch in a file.
@@ -163,7 +170,7 @@ impl<'a> BatchWalk<'a> {
 
     /// Whether the walk has ended at a batch of a later format than this release knows.
     pub fn is_at_later_format(&self) -> io::Result<bool> {
-        Ok(later_format(self.file, self.position(), self.next_offset)?.is_some())
+        is_later_format(self.file, self.position(), self.next_offset)
     }
 
     /// Position of the next batch.

@@ -124,3 +124,68 @@ impl Contents {
         Ok(copied)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::compression::{Codec, Compression};
+    use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, Timestamp};
+
+    use super::*;
+    use crate::partition::testing::{Node, batch};
+    use crate::share::dead_letters::Cause;
+
+    /// A message of format v0 without a key.
+    fn message(offset: i64, codec: Compression, value: &[u8]) -> Vec<u8> {
+        let length = |bytes: usize| (bytes as i32).to_be_bytes();
+        let body = [
+            &[0, codec.id()][..],
+            &[0xff; 4],
+            &length(value.len()),
+            value,
+        ]
+        .concat();
+        let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32IsoHdlc, &body) as u32;
+        let offset = offset.to_be_bytes();
+        [
+            &offset[..],
+            &length(4 + body.len()),
+            &crc.to_be_bytes(),
+            &body,
+        ]
+        .concat()
+    }
+
+    #[tokio::test]
+    async fn old_messages_are_read_and_an_unreadable_wrapper_is_passed_over() {
+        let plain = |offset: i64| message(offset, Compression::None, &[offset as u8]);
+        let (inner, mut compressed) = ([plain(1), plain(2), plain(3)].concat(), Vec::new());
+        let gzip = Codec::from(Compression::Gzip);
+        gzip.compress(&inner, &mut compressed).unwrap();
+        let log = [
+            plain(0),
+            message(3, Compression::Gzip, &compressed),
+            message(5, Compression::Gzip, b"not gzip"),
+            plain(6),
+        ];
+        let mut node = Node::new();
+        node.create_topic("t", 1);
+        let topic = node.partitions.topic("t").unwrap();
+        let partition = topic.partition(PartitionIndex(0)).unwrap();
+        let (log, now) = (log.concat(), Timestamp(0));
+        let appended = (partition.log().lock()).append_as_follower(&log, LeaderEpoch(0), now);
+        assert_eq!(appended.unwrap(), log.len());
+        // This moves the high watermark.
+        partition.produce(batch(), None, false, now).unwrap();
+
+        let letters = [(0, 0), (2, 6)].map(|(first, last)| DeadLetters {
+            first,
+            last,
+            deliveries: 1,
+            cause: Cause::Rejected,
+        });
+        let contents = Contents::read(partition, &letters, 0, 1 << 20).unwrap();
+        assert_eq!(contents.end, i64::MAX);
+        let values = (0..7).filter_map(|offset| contents.of(offset).1);
+        assert_eq!(values.collect::<Vec<_>>(), [[0], [2], [3], [6]]);
+    }
+}

@@ -21,6 +21,8 @@ const CHUNK: usize = 1 << 20;
 const HEADER_CHUNK: usize = 4 << 10;
 /// Maximum size of a control batch that is decoded. Control batches are tiny.
 const MAX_CONTROL: usize = 64 << 10;
+/// The formats that Apache Kafka would introduce next.
+const NEXT_MAGICS: [i8; 2] = [MAGIC_V2 + 1, MAGIC_V2 + 2];
 
 /// A batch in a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -197,18 +199,47 @@ pub(crate) fn parse_marker(header: &BatchHeader, body: &[u8]) -> Option<EndTxnMa
     EndTxnMarker::parse(&records.next().ok()??)
 }
 
-/// The magic of the batch at `position` if it has a later format than we know: the magic is above 2, the batch ends
-/// within the file, and its offset can follow `next`.
-pub(crate) fn later_format(file: &dyn File, position: u64, next: Offset) -> io::Result<Option<i8>> {
+/// Whether the batch at `position`, whose offset must follow `next`, has a later format than we know.
+///
+/// A batch that is torn just before its magic can have any byte there. So a magic that is not among the next ones needs
+/// a second sign: another such batch follows, or the CRC is valid.
+pub(crate) fn is_later_format(file: &dyn File, position: u64, next: Offset) -> io::Result<bool> {
+    let Some((prefix, size)) = unknown_batch(file, position, next)? else {
+        return Ok(false);
+    };
+    let end = position + size;
+    if NEXT_MAGICS.contains(&prefix.magic)
+        || unknown_batch(file, end, prefix.offset.plus(1))?.is_some()
+    {
+        return Ok(true);
+    }
+    let mut scan = BatchScan::whole(file, position, end);
+    let Some(header) = BatchHeader::read(scan.bytes(position, HEADER_LEN)?) else {
+        return Ok(false);
+    };
+    scan.has_valid_crc(&FoundBatch {
+        position,
+        header,
+        size,
+    })
+}
+
+/// Prefix and size of the batch at `position` if its magic is above 2, it ends within the file, and its offset can
+/// follow `next`.
+fn unknown_batch(
+    file: &dyn File,
+    position: u64,
+    next: Offset,
+) -> io::Result<Option<(Prefix, u64)>> {
     let mut bytes = [0; Prefix::LEN];
     let read = read_up_to(file, &mut bytes, position)?;
     let left = file.len()?.saturating_sub(position);
-    let prefix = Prefix::read(&bytes[..read]).filter(|prefix| {
+    let sized = Prefix::read(&bytes[..read]).and_then(|it| Some((it, it.size()? as u64)));
+    Ok(sized.filter(|(prefix, size)| {
         prefix.magic > MAGIC_V2
-            && prefix.size().is_some_and(|size| size as u64 <= left)
+            && *size <= left
             && (next..=next.plus(i32::MAX.into())).contains(&prefix.offset)
-    });
-    Ok(prefix.map(|prefix| prefix.magic))
+    }))
 }
 
 /// Check that `header`, a result of [`BatchHeader::read_stored`], is plausible for a batch at `position` in a file that ends at `end`.

@@ -277,6 +277,38 @@ fn old_messages_are_recovered_and_served_whole() {
     }
 }
 
+/// Old releases of Apache Kafka indexed a wrapper by its first offset.
+#[test]
+fn indexes_of_old_releases_lead_to_the_right_messages() {
+    for (seed, clean) in [(1, true), (1, false), (3, true), (3, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (entries, _) = mixed_log(dir.path(), seed);
+        open(dir.path(), config(), Opening::UNKNOWN)
+            .close()
+            .unwrap();
+        let index = (1..30).flat_map(|at| {
+            let position = content(&entries[..at]).len() as u32;
+            [entries[at].first() as u32, position].map(u32::to_be_bytes)
+        });
+        let index: Vec<u8> = index.flatten().collect();
+        fs::write(dir.path().join(format!("{:020}.index", 0)), index).unwrap();
+        let opening = Opening {
+            clean,
+            recovery_point: Offset(entries[20].first()),
+            ..Opening::UNKNOWN
+        };
+        let reader = open(dir.path(), config(), opening).reader();
+        for from in 0..entries[30].first() {
+            let rest = &entries[entries.partition_point(|entry| entry.last() < from)..];
+            assert_eq!(
+                read_all(&reader, Offset(from), 400),
+                content(rest),
+                "{from}"
+            );
+        }
+    }
+}
+
 #[test]
 fn old_messages_are_found_by_time() {
     for seed in 0..8 {
@@ -478,6 +510,28 @@ fn records_without_timestamps_expire_by_the_time_of_their_file_after_a_move_and_
     };
     assert_eq!(start(5100), Offset(0));
     assert_eq!(start(5102), log.reader().log_end_offset());
+}
+
+#[test]
+fn the_compaction_lag_of_records_without_timestamps_counts_from_the_time_of_their_file() {
+    let dir = tempfile::tempdir().unwrap();
+    mixed_log(&dir.path().join("t-0"), 1);
+    for file in fs::read_dir(dir.path().join("t-0")).unwrap() {
+        set_modified(&file.unwrap().path(), 5000);
+    }
+    let manager = manager(&[dir.path()]);
+    let log = manager.get(&tp("t", 0)).unwrap();
+    log.lock().set_config(LogConfig {
+        min_compaction_lag_ms: 100,
+        ..config()
+    });
+    let is_due = |now| {
+        let logs = [(Arc::clone(&log), END)].into_iter();
+        LogCleaner::new(&manager)
+            .next(logs, Timestamp(now))
+            .is_some()
+    };
+    assert_eq!([5099, 5100].map(is_due), [false, true]);
 }
 
 #[test]

@@ -234,6 +234,39 @@ fn a_batch_of_a_later_format_is_neither_recovered_nor_repaired() {
 }
 
 #[test]
+fn stale_bytes_in_place_of_the_magic_are_no_later_format() {
+    let (valid, torn) = (batches(0..3), batch_at(3));
+    for len in 8..=16 {
+        for stale in [5, b'x', 0x7f, 0xff] {
+            let tail = [&torn[..len], &vec![stale; torn.len() - len]].concat();
+            let before = [(name(0), [&valid[..], &tail].concat())].into();
+            let after = recovered(&before, Opening::UNKNOWN);
+            assert_eq!(after[&name(0)], valid, "{len}, {stale}");
+        }
+    }
+}
+
+#[test]
+fn a_later_format_is_known_by_its_magic_its_checksum_or_the_next_batch() {
+    let later = |offset, magic, has_our_checksum: bool| {
+        let mut bytes = batch_at(offset);
+        bytes[16] = magic;
+        bytes[17] ^= u8::from(!has_our_checksum);
+        bytes
+    };
+    for tail in [
+        later(3, 3, false),
+        later(3, 99, true),
+        [later(3, 99, false), later(4, 99, false)].concat(),
+    ] {
+        let before: Files = [(name(0), [batches(0..3), tail].concat())].into();
+        let disk = disk(&before);
+        assert!(open(disk.clone(), Opening::UNKNOWN).is_err());
+        assert_eq!(files(&disk), before);
+    }
+}
+
+#[test]
 fn a_control_batch_of_an_unknown_type_is_copied_and_recovered() {
     let mut builder = BatchBuilder::new().control();
     builder.append(Timestamp(0), Some(&[0, 0, 0, 99]), Some(b"new"));

@@ -9,7 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::checkpoint::parse_offsets;
 use ottla_storage::fs::{Fs, OpenMode, OsFs, read_small};
 use ottla_storage::inspect::entries::{self, Entries};
-use ottla_storage::inspect::{Batch, BatchWalk, FileKind};
+use ottla_storage::inspect::{Batch, BatchWalk, FileKind, has_removed_batches};
 use ottla_storage::leader_epoch::LeaderEpochs;
 use ottla_storage::producer_state::{ProducerEntry, snapshot};
 use serde_json::Value;
@@ -280,12 +280,6 @@ impl Dump<'_> {
             writeln!(self.out, "{what}")
         }
     }
-}
-
-/// Whether recovery or a repair has kept batches in this file.
-fn has_removed_batches(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    name.contains(".log.") && name.contains(".removed")
 }
 
 fn read_file(path: &Path) -> io::Result<Vec<u8>> {

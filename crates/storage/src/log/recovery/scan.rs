@@ -9,7 +9,7 @@ use super::Loading;
 use super::removed::{Tail, set_aside};
 use crate::error::ReadError;
 use crate::fs::{Source, remove_if_exists};
-use crate::segment::batch_scan::{BatchScan, FoundBatch, later_format};
+use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::time_index::TimestampOffset;
 use crate::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, file_name};
 
@@ -227,9 +227,9 @@ pub(crate) fn rebuild_indexes(segment: &Segment, interval: u32) -> Result<(), Re
 /// release has written. It is not ours to change.
 fn check_format(segment: &Segment, position: u64, end: Offset) -> Result<(), ReadError> {
     let what = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
-    match later_format(&*segment.log.get()?, position, end)? {
-        Some(_) => Err(segment.corrupt(position, what)),
-        None => Ok(()),
+    match is_later_format(&*segment.log.get()?, position, end)? {
+        true => Err(segment.corrupt(position, what)),
+        false => Ok(()),
     }
 }
 
