@@ -147,7 +147,31 @@ impl MetadataRecord {
         varint::put_u32(out, FRAME_VERSION);
         varint::put_u32(out, self.api_key());
         varint::put_u32(out, u32::from(version.cast_unsigned()));
-        self.write_body(encoding, out)
+        let plain = (version == 0).then(|| self.without_migrating_directories());
+        (plain.flatten().as_ref().unwrap_or(self)).write_body(encoding, out)
+    }
+
+    /// The same change for version 0, which has no directories: there, those of all replicas are [`DIRECTORY_MIGRATING`].
+    /// `None` if the record does not name only these.
+    fn without_migrating_directories(&self) -> Option<Self> {
+        let is_implied = |ids: &[uuid::Uuid]| ids.iter().all(|id| *id == DIRECTORY_MIGRATING);
+        match self {
+            Self::Partition(record) if is_implied(&record.directories) => {
+                Some(Self::Partition(PartitionRecord {
+                    directories: Vec::new(),
+                    ..record.clone()
+                }))
+            }
+            Self::PartitionChange(record)
+                if record.directories.as_deref().is_some_and(is_implied) =>
+            {
+                Some(Self::PartitionChange(PartitionChangeRecord {
+                    directories: None,
+                    ..record.clone()
+                }))
+            }
+            _ => None,
+        }
     }
 
     /// Decode a framed record, and return its version as well.

@@ -99,7 +99,12 @@ impl Controller<'_> {
             };
             records = self.end_incarnation(broker_id, kind);
         }
-        let mut log_dirs = request.log_dirs.clone();
+        let has_directories =
+            self.image.features.metadata_version() >= MetadataVersion::IBP_3_7_IV2;
+        let mut log_dirs = match has_directories {
+            true => request.log_dirs.clone(),
+            false => Vec::new(),
+        };
         log_dirs.sort_unstable();
         let broker_epoch = current.map_or(self.next_offset.0, |current| current.broker_epoch);
         let listeners = request.listeners.iter().map(|listener| BrokerEndpoint {

@@ -194,3 +194,34 @@ fn cluster(partitions: &[(&[i32], &[i32], i32)]) -> Cluster {
 fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
+
+#[test]
+fn brokers_and_partitions_can_be_written_at_every_metadata_version() {
+    for level in (MetadataVersion::MINIMUM.0..=MetadataVersion::MAXIMUM.0).map(MetadataVersion) {
+        let mut cluster = Cluster::empty(false);
+        cluster.feature("metadata.version", level.0);
+        cluster.start(1, -1);
+        let directory = cluster.decide(|controller| controller.default_directory(BrokerId(1)));
+        let replicas = vec![BrokerId(1)];
+        let partition = PartitionRegistration::new(replicas.clone(), vec![directory], replicas);
+        let topic_id = TopicId(Uuid::from_u128(500));
+        let name = "t".to_owned();
+        let records: [MetadataRecord; 2] = [
+            TopicRecord { name, topic_id }.into(),
+            (partition.to_record(topic_id, PartitionIndex(0))).into(),
+        ];
+        (records.iter()).for_each(|record| cluster.image.replay(record).unwrap());
+
+        let mut read = MetadataImage::default();
+        for record in cluster.image.to_records() {
+            let mut bytes = Vec::new();
+            record.encode(record.version_at(level), &mut bytes).unwrap();
+            let (decoded, _) = MetadataRecord::decode(&bytes).unwrap();
+            read.replay(&decoded).unwrap();
+        }
+        assert_eq!(
+            read.topics.get(topic_id),
+            cluster.image.topics.get(topic_id)
+        );
+    }
+}
