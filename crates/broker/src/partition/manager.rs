@@ -388,9 +388,9 @@ impl PartitionManager {
             slots.push(match known {
                 Some(known) if refusal_changed && assignment.role != Role::None => {
                     // Whoever still has the partition learns that it is no longer served. Its log stays.
-                    let role = Role::None;
+                    let (role, had_replica) = (Role::None, known.has_replica());
                     known.apply(Assignment { role, ..assignment }, None);
-                    self.open_slot(topic, index, registration, &rules)
+                    self.open_slot(topic, index, registration, &rules, had_replica)
                 }
                 Some(known) if known.has_replica() == (assignment.role != Role::None) => {
                     let broker = self.config.node_id();
@@ -402,7 +402,7 @@ impl PartitionManager {
                         known.apply(assignment, None);
                         self.delete_log(topic.name(), index);
                     }
-                    self.open_slot(topic, index, registration, &rules)
+                    self.open_slot(topic, index, registration, &rules, false)
                 }
             });
         }

@@ -103,10 +103,7 @@ impl PartitionManager {
             return;
         }
         let opened = match outcome {
-            Outcome::Open(log) => {
-                log.lock().set_config(rules.log.clone());
-                Ok(self.partition(id, topic.id, log, &rules))
-            }
+            Outcome::Open(log) => Ok(self.partition(id, topic.id, log, &rules)),
             Outcome::Stray if !self.dirs.any_lost() => self.create_partition(id, topic.id, &rules),
             Outcome::Stray => Err(missing_log()),
             Outcome::Failed(error) => Err(Cause::from(&*error)),
@@ -115,12 +112,14 @@ impl PartitionManager {
     }
 
     /// Create the slot of a partition, and create its log if this broker has a replica, unless one was found at startup.
+    /// `had_replica`: the slot replaces one with a replica on this broker.
     pub(super) fn open_slot(
         &self,
         topic: &TopicImage,
         index: PartitionIndex,
         registration: &PartitionRegistration,
         rules: &Arc<TopicRules>,
+        had_replica: bool,
     ) -> Arc<Slot> {
         let broker = self.config.node_id();
         let assignment = Assignment::of(registration, broker);
@@ -134,6 +133,7 @@ impl PartitionManager {
             partition: index,
         };
         let opened = match self.is_open.load(Ordering::Acquire) || rules.refusal.is_some() {
+            true if had_replica && self.may_be_lost(&id) => Err(missing_log()),
             true => self.create_partition(&id, topic.id(), rules),
             false => match self.find_log(&id, topic.id(), registration.directory(broker)) {
                 // `on_opened` sets the partition once the log is open.
@@ -147,6 +147,12 @@ impl PartitionManager {
         };
         self.finish_open(&id, &slot, opened);
         slot
+    }
+
+    /// Whether a log is in none of the data directories that work, and may be in one that has failed.
+    fn may_be_lost(&self, id: &TopicPartition) -> bool {
+        let is_waiting = || self.logs.is_waiting(id) && !self.logs.is_found_empty(id);
+        self.dirs.any_lost() && !is_waiting() && self.logs.get(id).is_none()
     }
 
     /// Whether the log of a partition was found at the start, or a copy to use instead. The metadata name `directory` for it.
@@ -177,6 +183,9 @@ impl PartitionManager {
         rules: &Arc<TopicRules>,
     ) -> Result<Arc<Partition>, Cause> {
         if let Some(refusal) = &rules.refusal {
+            // Apache Kafka would delete a log that stays in the trash.
+            let taken = self.logs.take_back_unopened(id, topic_id);
+            taken.map_err(|error| Cause::from(&error))?;
             return Err(Cause {
                 message: refusal.clone(),
                 is_transient: false,
@@ -195,6 +204,8 @@ impl PartitionManager {
         log: Arc<PartitionLog>,
         rules: &Arc<TopicRules>,
     ) -> Arc<Partition> {
+        // The configs may have changed since it was opened.
+        log.lock().set_config(rules.log.clone());
         let space = Arc::clone(self.dirs.space(log.dir_index()));
         let partition = Partition::new(
             id.clone(),

@@ -59,10 +59,21 @@ fn two_topics() -> (PartitionManager, MetadataImage) {
 }
 
 fn open(fs: Arc<dyn Fs>, dir: LogDir, image: &MetadataImage) -> PartitionManager {
-    let config = Arc::new(BrokerConfig::default());
+    open_with(BrokerConfig::default(), fs, dir, vec![], image)
+}
+
+/// `lost`: the data directories that have failed.
+fn open_with(
+    config: BrokerConfig,
+    fs: Arc<dyn Fs>,
+    dir: LogDir,
+    lost: Vec<std::path::PathBuf>,
+    image: &MetadataImage,
+) -> PartitionManager {
+    let config = Arc::new(config);
     let clock = Arc::new(ManualClock::new(Timestamp(0)));
     let telemetry = Arc::new(Telemetry::new(&config, clock.clone()));
-    PartitionManager::open(config, clock, telemetry, fs, vec![dir], vec![], image).unwrap()
+    PartitionManager::open(config, clock, telemetry, fs, vec![dir], lost, image).unwrap()
 }
 
 #[test]

@@ -28,7 +28,7 @@ struct Closing {
 
 impl LogManager {
     /// Close all logs and write the clean shutdown markers. A data directory gets no marker if one of its logs fails,
-    /// or if it has an unopened log and the previous shutdown was not clean, so that the next start runs recovery. The
+    /// or if it has an unopened log that was not closed cleanly before, so that the next start runs recovery. The
     /// first error is returned after all other logs were closed.
     pub fn close(&self, broker_epoch: i64) -> io::Result<()> {
         self.unopened.stop();
@@ -113,7 +113,10 @@ impl LogManager {
         if failed.contains(&dir) {
             return Err(io::Error::other("a log was not closed cleanly"));
         }
-        match *was_clean || lock(checkpoints).unopened.is_empty() {
+        let unopened = lock(checkpoints).unopened.clone();
+        // A log from the trash may need recovery although the last shutdown was clean.
+        let is_clean = |log| *was_clean && self.unopened.get(log).is_none_or(|it| it.opening.clean);
+        match unopened.iter().all(is_clean) {
             true => log_dir.mark_clean_shutdown(broker_epoch),
             false => Ok(()),
         }

@@ -384,6 +384,7 @@ impl LogManager {
         logs.remove(&partition.partition);
         drop(topics);
         let mut checkpoints = lock(&dir.checkpoints);
+        checkpoints.unopened.insert(partition.clone());
         let Opening {
             recovery_point,
             log_start_offset,
@@ -407,14 +408,36 @@ impl LogManager {
                 topic: topic.to_owned(),
                 partition: index,
             };
-            if let Some(found) = self.take_back(&partition, Some(id))? {
-                let dir = &self.dirs[found.dir];
-                dir.logs.fetch_add(1, Ordering::Relaxed);
-                lock(&dir.checkpoints).unopened.insert(partition.clone());
-                self.unopened.put_back(&partition, found);
-            }
+            self.take_back_to_wait(&partition, id)?;
         }
         self.restore_starts(topic, id);
+        Ok(())
+    }
+
+    /// Take a log back if it is in the trash, but leave it unopened and unchanged.
+    ///
+    /// # Errors
+    /// Its directory could not be renamed, or a checkpoint file could not be written.
+    pub fn take_back_unopened(
+        &self,
+        partition: &TopicPartition,
+        id: TopicId,
+    ) -> Result<(), OpenError> {
+        let _one_at_a_time = lock(&self.creating);
+        let has_log = |topic: &Trashed| topic.logs.contains_key(&partition.partition);
+        if !lock(&self.trash.0).get(&id).is_some_and(has_log) {
+            return Ok(());
+        }
+        self.remove_stale_entries(partition)?;
+        self.take_back_to_wait(partition, id)
+    }
+
+    /// Take a log back, and add it to those that wait to be opened.
+    fn take_back_to_wait(&self, partition: &TopicPartition, id: TopicId) -> Result<(), OpenError> {
+        if let Some(found) = self.take_back(partition, Some(id))? {
+            self.dirs[found.dir].logs.fetch_add(1, Ordering::Relaxed);
+            self.unopened.put_back(partition, found);
+        }
         Ok(())
     }
 

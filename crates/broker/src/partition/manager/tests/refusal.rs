@@ -5,9 +5,13 @@ use ottla_protocol::ids::Offset;
 use ottla_storage::fs::{OpenMode, read_small, write_atomically};
 
 use super::*;
+use crate::metadata::record::RemoveTopicRecord;
 use crate::partition::testing::{Node, batch};
 
 const ONLY: PartitionIndex = PartitionIndex(0);
+const ARCHIVE: &str = "/data/archive-0";
+const STARTS: &str = "/data/log-start-offset-checkpoint";
+const START_AT_7: &[u8] = b"0\n1\narchive 0 7\n";
 
 fn tier(topic: &str, is_tiered: bool) -> MetadataRecord {
     let value = is_tiered.to_string();
@@ -28,22 +32,34 @@ fn files(fs: &dyn Fs, dir: &str) -> Vec<(String, Vec<u8>)> {
     files
 }
 
-#[test]
-fn a_tiered_log_keeps_its_files_and_its_start_until_tiering_is_turned_off() {
+/// A data directory with the log of `archive`. Its offsets from 7 to 4009 are in the remote tier only.
+fn tiered_log() -> (Arc<dyn Fs>, LogDir) {
     let fs: Arc<dyn Fs> = Arc::new(CrashFs::default());
     let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
-    // Offsets below 4010 are in the remote tier only.
-    fs.create_dir(Path::new("/data/archive-0")).unwrap();
-    let segment = Path::new("/data/archive-0/00000000000000004010.log");
-    fs.open(segment, OpenMode::Truncate).unwrap();
-    let starts = Path::new("/data/log-start-offset-checkpoint");
-    let epochs = Path::new("/data/archive-0/leader-epoch-checkpoint");
-    write_atomically(&*fs, starts, b"0\n1\narchive 0 7\n").unwrap();
-    write_atomically(&*fs, epochs, b"0\n1\n0 7\n").unwrap();
-    let before = files(&*fs, "/data/archive-0");
+    fs.create_dir(Path::new(ARCHIVE)).unwrap();
+    let file = |name| Path::new(ARCHIVE).join(name);
+    let segment = file("00000000000000004010.log");
+    fs.open(&segment, OpenMode::Truncate).unwrap();
+    let id = format!("version: 0\ntopic_id: {}", TopicId(Uuid::from_u128(100)));
+    write_atomically(&*fs, &file("partition.metadata"), id.as_bytes()).unwrap();
+    write_atomically(&*fs, &file("leader-epoch-checkpoint"), b"0\n1\n0 7\n").unwrap();
+    write_atomically(&*fs, Path::new(STARTS), START_AT_7).unwrap();
+    (fs, dir)
+}
 
-    let mut records = [topic("archive", 100), topic("other", 101)].concat();
-    records.push(tier("archive", true));
+fn tiered_topic() -> Vec<MetadataRecord> {
+    [&topic("archive", 100)[..], &[tier("archive", true)]].concat()
+}
+
+fn starts(fs: &dyn Fs) -> Vec<u8> {
+    read_small(fs, Path::new(STARTS), 1 << 20).unwrap().unwrap()
+}
+
+#[test]
+fn a_tiered_log_keeps_its_files_and_its_start_until_tiering_is_turned_off() {
+    let (fs, dir) = tiered_log();
+    let before = files(&*fs, ARCHIVE);
+    let records = [tiered_topic(), topic("other", 101).to_vec()].concat();
     let image = delta(&MetadataImage::default(), &records).image().clone();
     let manager = open(Arc::clone(&fs), dir, &image);
     manager.load();
@@ -62,9 +78,8 @@ fn a_tiered_log_keeps_its_files_and_its_start_until_tiering_is_turned_off() {
         summary.contains("archive-0 (the topic uses tiered storage"),
         "{summary}"
     );
-    assert_eq!(files(&*fs, "/data/archive-0"), before);
-    let checkpoint = read_small(&*fs, starts, 1 << 20).unwrap().unwrap();
-    assert_eq!(checkpoint, b"0\n1\narchive 0 7\n");
+    assert_eq!(files(&*fs, ARCHIVE), before);
+    assert_eq!(starts(&*fs), START_AT_7);
 
     manager.apply(&delta(&image, &[tier("archive", false)]));
     assert_eq!(
@@ -101,4 +116,56 @@ fn no_log_is_created_for_a_new_tiered_topic() {
     node.publish(&records);
     assert!(node.partitions.offline_summary().unwrap().contains("t-0"));
     assert!(node.disk.stat(Path::new("/data/t-0")).unwrap().is_none());
+}
+
+#[test]
+fn a_tiered_log_comes_back_from_the_trash_unchanged() {
+    let (fs, dir) = tiered_log();
+    let before = files(&*fs, ARCHIVE);
+    let mut config = BrokerConfig::default();
+    config.ottla.ottla_topic_trash_retention_ms = 1000;
+    let created = delta(&MetadataImage::default(), &tiered_topic());
+    let manager = open_with(config, Arc::clone(&fs), dir, vec![], created.image());
+    manager.load();
+
+    let topic_id = TopicId(Uuid::from_u128(100));
+    let deleted = delta(created.image(), &[RemoveTopicRecord { topic_id }.into()]);
+    manager.prepare(&deleted);
+    manager.apply(&deleted);
+    assert!(fs.stat(Path::new(ARCHIVE)).unwrap().is_none());
+
+    manager.claim_trashed("archive", "only").unwrap();
+    manager.apply(&delta(deleted.image(), &tiered_topic()));
+    manager.complete_return(topic_id).unwrap();
+    assert_eq!(manager.logs().notes(), []);
+    manager.logs().close(1).unwrap();
+    assert_eq!(files(&*fs, ARCHIVE), before);
+    assert_eq!(starts(&*fs), START_AT_7);
+}
+
+#[test]
+fn a_log_that_is_served_again_has_the_corrected_configs() {
+    let (manager, mut image) = two_topics();
+    for policy in ["compact", "none", "delete"] {
+        let record = config(ConfigResource::topic("a"), "cleanup.policy", policy);
+        let change = delta(&image, &[record]);
+        manager.apply(&change);
+        image = change.image().clone();
+    }
+    let topic = manager.topic("a").unwrap();
+    let log = topic.partition(ONLY).unwrap().log();
+    assert!(!log.lock().config().compact);
+}
+
+#[test]
+fn no_empty_log_replaces_a_tiered_one_that_may_be_on_a_failed_disk() {
+    let fs: Arc<dyn Fs> = Arc::new(CrashFs::default());
+    let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+    let created = delta(&MetadataImage::default(), &tiered_topic());
+    let (config, lost) = (BrokerConfig::default(), vec!["/lost".into()]);
+    let manager = open_with(config, Arc::clone(&fs), dir, lost, created.image());
+    manager.load();
+    manager.apply(&delta(created.image(), &[tier("archive", false)]));
+    assert!(manager.offline_summary().unwrap().contains("has failed"));
+    assert!(fs.stat(Path::new(ARCHIVE)).unwrap().is_none());
 }
