@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::record::BatchHeader;
 use ottla_storage::fs::read_up_to;
 
@@ -13,6 +13,8 @@ use crate::partition::Partition;
 pub(super) struct Checker {
     committed: Vec<u8>,
     end: Offset,
+    /// The leader epoch in which the last record was found to be committed.
+    epoch: Option<LeaderEpoch>,
 }
 
 impl Checker {
@@ -26,11 +28,16 @@ impl Checker {
         );
         if end > self.end {
             (self.committed, self.end) = (found, end);
+            self.epoch = Some(partition.leader_epoch());
         }
     }
 
     /// Check that a new leader has everything.
     pub(super) fn check_leader(&self, partition: &Arc<Partition>) {
+        // A broker may learn of its election when its successor has committed more.
+        if Some(partition.leader_epoch()) < self.epoch {
+            return;
+        }
         let (found, _) = content(partition, partition.reader().log_end_offset());
         assert!(
             found.starts_with(&self.committed),
