@@ -4,6 +4,10 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the work borrows the state of its caller, so it cannot move to another thread"
+)]
 pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

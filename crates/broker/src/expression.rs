@@ -3,10 +3,11 @@
 //! Apache Kafka compiles them with RE2/J. The `regex` crate matches in the same way and also in linear time, but has a
 //! different syntax: see `syntax.rs`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use regex::bytes::{Regex, RegexBuilder};
 
+use crate::clock::{Clock, SystemClock};
 use crate::computation;
 
 mod syntax;
@@ -56,9 +57,9 @@ fn matching_within<'a, N: AsRef<str>>(
     let longest = names.iter().map(|name| name.as_ref().len()).max();
     let max_compiled = MAX_COMPILED.min(MAX_WORK / longest.unwrap_or(0).max(1));
     let regex = compile(expression, is_ascii, max_compiled)?;
-    let (started, mut matching) = (Instant::now(), Vec::new());
+    let (deadline, mut matching) = (SystemClock.monotonic() + time, Vec::new());
     for name in names {
-        if started.elapsed() >= time {
+        if SystemClock.monotonic() >= deadline {
             let reason = "matching it takes more than 2 seconds";
             return Err(ExpressionError::TooLarge(reason));
         }

@@ -7,9 +7,8 @@ use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
 const LAYERS: [&[&str]; 18] = [
-    &["computation"],
+    &["clock", "computation"],
     &[
-        "clock",
         "config",
         "error_code",
         "expression",

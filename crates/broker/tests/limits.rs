@@ -6,9 +6,10 @@
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use ottla_broker::clock::{Clock, SystemClock};
 use ottla_protocol::api as wire;
 use ottla_protocol::declared::share_fetch::{self, ShareFetchRequest};
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
@@ -162,10 +163,10 @@ fn text(text: &str) -> StrBytes {
 }
 
 fn patiently(mut request: impl FnMut() -> i16) -> i16 {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = SystemClock.monotonic() + Duration::from_secs(60);
     loop {
         let code = request();
-        if !NOT_READY.contains(&code) || Instant::now() > deadline {
+        if !NOT_READY.contains(&code) || SystemClock.monotonic() > deadline {
             return code;
         }
         std::thread::sleep(Duration::from_millis(10));
@@ -190,7 +191,7 @@ fn fill(
     );
     let test = std::thread::current().name().map(str::to_owned);
     let figures = format!("{test:?}: {entries} entries take {grown} bytes of {allowed}");
-    writeln!(std::io::stderr(), "{figures}").unwrap();
+    eprintln!("{figures}");
     assert!(grown <= allowed + SLACK, "{figures}");
     assert!(broker.warnings(key) > 0);
     broker

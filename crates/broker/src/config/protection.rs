@@ -48,6 +48,10 @@ pub(super) fn is_protective(key: &Key) -> bool {
     let mut of_security = [security::KEYS, sasl::KEYS, ssl::KEYS]
         .into_iter()
         .flatten();
+    // Its default is the strictest value.
+    if name == "ssl.endpoint.identification.algorithm" {
+        return false;
+    }
     (key.class != Class::NoEffect && of_security.any(|other| other.name == name))
         || OF_THE_JDK.iter().any(|(other, _)| *other == name)
         || name == "listener.security.protocol.map"

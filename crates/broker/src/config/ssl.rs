@@ -18,8 +18,8 @@ config_keys! {
         String "ssl.client.auth" = "none", PerBroker, OneOf(&["required", "requested", "none"]), Applied;
         /// Enabled TLS versions.
         List "ssl.enabled.protocols" = "TLSv1.2,TLSv1.3", PerBroker, Any, Applied;
-        /// Algorithm that verifies the host name of a server certificate.
-        String "ssl.endpoint.identification.algorithm" = "https", PerBroker, Any, NoEffect;
+        /// Whether the certificates of other nodes must name their hosts: `https`, or empty for no check.
+        String "ssl.endpoint.identification.algorithm" = "https", PerBroker, Any, Applied;
         /// Java class that creates TLS engines.
         Class "ssl.engine.factory.class" = null, PerBroker, Any, Unsafe("engine factories are Java classes and cannot run; remove this key and set ssl.keystore.* and ssl.truststore.*");
         /// Password of the private key.

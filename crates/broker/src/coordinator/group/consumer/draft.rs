@@ -1,7 +1,6 @@
 //! Decisions about a consumer group, made on a draft copy.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
@@ -10,6 +9,7 @@ use super::current_assignment::CurrentAssignmentBuilder;
 use super::group::ConsumerGroup;
 use super::member::{LEAVE_STATIC, Member};
 use super::regex::resolve;
+use crate::clock::{Clock, SystemClock};
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::footprint::{self, texts};
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
@@ -174,7 +174,7 @@ impl Draft {
         stale.retain(|regex| version_of(regex) != Some(version));
         stale.sort_by_key(version_of);
         let (mut has_changed, mut wanted) = (false, self.group.footprint());
-        let started = Instant::now();
+        let deadline = SystemClock.monotonic() + MAX_MATCH_TIME;
         for regex in stale {
             let resolved = self.group.regexes.get(&regex);
             let before = resolved.map_or(&[][..], |resolved| &resolved.topics[..]);
@@ -194,7 +194,7 @@ impl Draft {
             has_changed |= before != &after.topics[..];
             let record = self.group.regex_record(&regex, Some(after));
             self.push(record);
-            if started.elapsed() > MAX_MATCH_TIME {
+            if SystemClock.monotonic() > deadline {
                 break;
             }
         }
