@@ -22,6 +22,7 @@ use uuid::Uuid;
 
 const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
+const COORDINATOR_LOAD_IN_PROGRESS: i16 = 14;
 const GROUP_ID_NOT_FOUND: i16 = 69;
 const UNKNOWN_TOPIC_ID: i16 = 100;
 
@@ -138,11 +139,12 @@ async fn transactions_commit_offsets_by_topic_id() {
         .map(|topic| (topic.topic_id, topic.partitions[0].error_code))
         .collect();
     assert_eq!(codes, [(id, 0), (UNKNOWN, UNKNOWN_TOPIC_ID)]);
-    let response = client.call(6, &request(3, &[id])).await;
-    assert_eq!(
-        response.topics[0].partitions[0].error_code,
-        GROUP_ID_NOT_FOUND
-    );
+    // The other group is in another partition, which may not be loaded yet.
+    let mut code = COORDINATOR_LOAD_IN_PROGRESS;
+    while code == COORDINATOR_LOAD_IN_PROGRESS {
+        code = client.call(6, &request(3, &[id])).await.topics[0].partitions[0].error_code;
+    }
+    assert_eq!(code, GROUP_ID_NOT_FOUND);
     assert_eq!(producer.end(true).await, 0);
     let found = committed(&mut client, Some(&[id])).await;
     assert_eq!(found, [(id, 0, 7)]);
