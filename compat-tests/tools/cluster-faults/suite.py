@@ -115,6 +115,42 @@ def disk_of_a_leader_fills(context: Context) -> None:
 
 
 @SUITE.case
+def topic_becomes_tiered(context: Context) -> None:
+    """Its replicas go offline by name, keep their files through a restart, and are back once tiering is turned off."""
+    _, brokers = fresh(context, {"remote.log.storage.system.enable": "true"})
+    bootstrap = start(brokers)
+    create(brokers, "archive", [1, 2, 3], 2)
+    kcat.kcat("-b", bootstrap, "-P", "-t", "archive", "-X", "acks=all", input=b"before\n")
+
+    def alter(configs: dict[str, str]) -> None:
+        changes = [{"name": name, "config_operation": 0, "value": value} for name, value in configs.items()]
+        with wire.Connection(brokers[1].bootstrap) as connection:
+            [answer] = connection.call(schema.INCREMENTAL_ALTER_CONFIGS, 1, {
+                "resources": [{"resource_type": 2, "resource_name": "archive", "configs": changes}]})["responses"]
+        session.ok("IncrementalAlterConfigs", answer["error_code"], answer["error_message"])
+
+    def files() -> dict[str, bytes]:
+        return {file.name: file.read_bytes() for file in (brokers[0].data / "archive-0").iterdir()}
+
+    alter({"remote.storage.enable": "true"})
+    brokers[0].stop()
+    before = files()
+    readiness(brokers[0].start(), None)
+    for broker in brokers:
+        with urllib.request.urlopen(f"http://{broker.properties['ottla.http.listener']}/readyz", timeout=10) as answer:
+            assert "archive-0 (the topic uses tiered storage" in answer.read().decode()
+    brokers[0].stop()
+    assert files() == before
+    readiness(brokers[0].start(), None)
+
+    alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    wait_for_partitions(brokers, "archive", lambda partition: has_full_isr(partition) and not partition["offline_replicas"],
+                        "three replicas in sync", PATIENCE_S)
+    kcat.kcat("-b", bootstrap, "-P", "-t", "archive", "-X", "acks=all", input=b"after\n")
+    assert kcat.kcat("-b", bootstrap, "-C", "-t", "archive", "-e", "-q", stdout=subprocess.PIPE).stdout == b"before\nafter\n"
+
+
+@SUITE.case
 def one_of_two_disks_fails(context: Context) -> None:
     """Under load its replicas leave the ISR, those on the other disk stay, and all are back after the repair."""
     _, brokers = fresh(context)
