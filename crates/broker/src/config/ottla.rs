@@ -36,7 +36,7 @@ config_keys! {
         /// Threads that read cold segments, so that runtime threads do not block on disk I/O.
         ottla_io_threads: i32, "ottla.io.threads" = 4, ReadOnly, Between(1, 512), Applied;
         /// Whether records are flushed to disk before acks=all is acknowledged, and offset commits too. Otherwise they
-        /// are only in the page cache, as in Apache Kafka. Recommended as long as there are no other replicas.
+        /// are only in the page cache, as in Apache Kafka. In a cluster, followers flush before they acknowledge, too.
         ottla_flush_on_acks_all: bool, "ottla.flush.on.acks.all" = true, ReadOnly, Any, Applied;
         /// Disk space that producers cannot use, bytes. It is reserved for committed offsets, metadata, compaction and
         /// deletions when the disk is full. At most a twentieth of the file system is reserved.
