@@ -65,12 +65,10 @@ impl Fnv {
     }
 }
 
-/// A cluster without topics, for tests.
-#[cfg(test)]
+/// A cluster without topics.
 #[derive(Clone, Copy, Debug)]
 pub struct NoTopics;
 
-#[cfg(test)]
 impl Topics for NoTopics {
     fn by_name(&self, _: &str) -> Option<Topic> {
         None

@@ -9,7 +9,6 @@
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::TopicId;
 use uuid::Uuid;
 
 use super::ShardLog;
@@ -17,7 +16,7 @@ use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::config::{
     ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
 };
-use crate::coordinator::group::topics::{Topic, Topics};
+use crate::coordinator::group::topics::NoTopics;
 use crate::coordinator::shard::{Deadline, Effect, Now, Shard};
 
 /// Later than the end of any session.
@@ -32,8 +31,9 @@ pub(super) fn remove_members(log: &ShardLog<'_>) -> io::Result<()> {
         offsets_retention_check_interval_ms: i64::MAX,
         ..GroupConfig::default()
     };
-    let (config, view) = (Arc::new(config), Arc::new(NoMetadata));
-    let mut shard = GroupShard::new(config, view.clone(), view, Box::new(Uuid::new_v4));
+    // A removal needs neither topics nor configs. The first member that joins again has the group look at them.
+    let (topics, configs) = (Arc::new(NoTopics), Arc::new(NoConfigs));
+    let mut shard = GroupShard::new(Arc::new(config), configs, topics, Box::new(Uuid::new_v4));
     log.load(&mut shard)?;
     let mut now = Now {
         wall: log.now,
@@ -56,11 +56,11 @@ pub(super) fn remove_members(log: &ShardLog<'_>) -> io::Result<()> {
     }
 }
 
-/// A removal needs neither topics nor configs. The first member that joins again has the group look at them.
+/// Stands in for the configs of groups.
 #[derive(Debug)]
-struct NoMetadata;
+struct NoConfigs;
 
-impl DynamicConfigs for NoMetadata {
+impl DynamicConfigs for NoConfigs {
     fn consumer(&self, _: &str) -> ConsumerTimings {
         ConsumerTimings {
             session_timeout_ms: 1,
@@ -79,23 +79,5 @@ impl DynamicConfigs for NoMetadata {
 
     fn streams(&self, _: &str) -> StreamsSettings {
         StreamsSettings::default()
-    }
-}
-
-impl Topics for NoMetadata {
-    fn by_name(&self, _: &str) -> Option<Topic> {
-        None
-    }
-
-    fn by_id(&self, _: TopicId) -> Option<Topic> {
-        None
-    }
-
-    fn names(&self) -> Vec<Arc<str>> {
-        Vec::new()
-    }
-
-    fn version(&self) -> i64 {
-        0
     }
 }
