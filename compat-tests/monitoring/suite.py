@@ -28,7 +28,7 @@ HERE = Path(__file__).resolve().parent
 RULES = REPOSITORY / "grafana/alerts/broker.rules.yml"
 DASHBOARDS = sorted((REPOSITORY / "grafana/dashboards").glob("*.json"))
 # What dashboards made for Apache Kafka ask for, one selector a line.
-STOCK = REPOSITORY / "crates/broker/tests/metrics/stock.txt"
+STOCK = REPOSITORY / "crates/broker/tests/integration/metrics/stock.txt"
 # What the linter holds against names and labels that stock dashboards ask for; anything else is a fault of ours.
 ASKED_FOR = re.compile(r'should (?:not )?have "_(?:total|count|sum)" suffix|should not have "quantile" label|'
                        r"should not contain abbreviated units|not 'camelCase'")

@@ -39,13 +39,13 @@ def setup(context):
         kafka.stop()
     STATE["metadata"] = kafka.data / "__cluster_metadata-0"
     # In a fresh clone this builds the workspace, which is not on a test's time; what fails here fails in each test.
-    subprocess.run(cargo_test(*(word for file in TESTS for word in ("--test", file)), "--no-run"), cwd=tools.ROOT.parent,
+    subprocess.run(cargo_test("--no-run"), cwd=tools.ROOT.parent,
                    stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
 
 
 def cargo_test(*arguments):
     """With the features of the whole workspace, so that what `cargo test --workspace` has built is not built again."""
-    return [tools.program("cargo", "cargo"), "test", "--locked", "--quiet", "--workspace", *arguments]
+    return [tools.program("cargo", "cargo"), "test", "--locked", "--quiet", "--workspace", "--test", "integration", *arguments]
 
 
 SUITE.prepare = setup
@@ -53,7 +53,7 @@ SUITE.prepare = setup
 
 def passes(file, test):
     def case(context):
-        command = cargo_test("--test", file, "--", "--ignored", "--exact", test)
+        command = cargo_test("--", "--ignored", "--exact", f"{file}::{test}")
         environ = {**os.environ, "OTTLA_KAFKA_LIBS": STATE["jars"],
                    "OTTLA_KAFKA_METADATA_DIR": str(STATE["metadata"])}
         ran = subprocess.run(command, cwd=tools.ROOT.parent, env=environ, timeout=LIMIT_S, text=True,

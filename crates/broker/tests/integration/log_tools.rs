@@ -1,5 +1,4 @@
 //! Tests `ottla log` as a process, on the files of a partition log: output, exit codes, and changes to the files.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
 //! The status pages of a running broker.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::sync::Arc;
 

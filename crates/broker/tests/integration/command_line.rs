@@ -1,5 +1,4 @@
 //! Tests of the `ottla` command as a process: output and exit codes.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::path::Path;
 use std::process::{Command, Output};

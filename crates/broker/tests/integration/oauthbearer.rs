@@ -1,5 +1,4 @@
 //! Clients that log in with OAUTHBEARER, while the identity provider changes its signing key.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};

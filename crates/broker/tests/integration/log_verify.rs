@@ -1,6 +1,5 @@
 //! `ottla log verify` reports an error exactly if a broker would not start with a damaged data directory, and `ottla
 //! log repair` makes it start again.
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::fs;
 use std::os::unix::fs::symlink;

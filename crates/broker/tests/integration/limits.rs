@@ -1,7 +1,6 @@
 //! The limits of `docs/limits.md` in a real process: a client adds to one structure until it is refused. The log must name
 //! the key, and the broker must not have grown by more than the limit.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::net::TcpStream;

@@ -3,7 +3,6 @@
 //! Ignored by default, because it needs these jars and a JDK:
 //! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test config_schema -- --ignored`.
 //! If a Kafka release changes a key, the test fails and prints the difference.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -112,7 +111,7 @@ fn kafka_keys() -> Vec<Vec<String>> {
     let libs = std::env::var("OTTLA_KAFKA_LIBS").expect("OTTLA_KAFKA_LIBS names a directory");
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/config_schema/KafkaKeys.java"
+        "/tests/integration/config_schema/KafkaKeys.java"
     );
     let output = Command::new("java")
         .args(["-cp", &format!("{libs}/*"), source])

@@ -1,6 +1,5 @@
 //! Tests the container image without a container engine: runs `ottla` with the environment and directories of the
 //! Dockerfile, and with variables as commonly used for the images of Apache Kafka, Confluent and Bitnami.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -10,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use regex::Regex;
 
-const DOCKERFILE: &str = include_str!("../../../deploy/docker/Dockerfile");
+const DOCKERFILE: &str = include_str!("../../../../deploy/docker/Dockerfile");
 
 /// The arguments of each instruction `keyword`, with continuation lines joined.
 fn instructions(keyword: &str) -> Vec<String> {

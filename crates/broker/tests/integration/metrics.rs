@@ -1,7 +1,5 @@
 //! Tests that client requests are counted in the metrics of a running broker.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
-#[path = "metrics/stock.rs"]
 mod stock;
 
 use std::sync::Arc;
@@ -249,7 +247,7 @@ async fn client_requests_are_counted() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
-    // `tests/tls.rs` looks for the first one, which needs a certificate. The second needs a client that pushes its
+    // `tls.rs` looks for the first one, which needs a certificate. The second needs a client that pushes its
     // metrics, and the others a share group.
     let elsewhere = [
         "ottla_certificate_expiry_seconds",

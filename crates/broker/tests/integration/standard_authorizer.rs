@@ -3,11 +3,6 @@
 //! Ignored by default, because it needs Kafka's jars and Java:
 //! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test standard_authorizer -- --ignored`.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "tests may panic; clippy does not recognise test helpers"
-)]
-
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -146,7 +141,7 @@ fn ask_kafka(commands: &str) -> Vec<String> {
     let libs = std::env::var("OTTLA_KAFKA_LIBS").expect("OTTLA_KAFKA_LIBS names a directory");
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/standard_authorizer/Decisions.java"
+        "/tests/integration/standard_authorizer/Decisions.java"
     );
     let mut java = Command::new("java")
         .args([

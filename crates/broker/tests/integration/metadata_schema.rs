@@ -5,11 +5,6 @@
 //! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test metadata_schema -- --ignored`.
 //! If a Kafka release changes a record, the test fails and prints the difference.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "tests may panic; clippy does not recognise test helpers"
-)]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! The modules of the broker form layers: a module imports only from layers below its own.
 
-#[path = "../../storage/tests/layers/imports.rs"]
+#[path = "../../../storage/tests/layers/imports.rs"]
 mod imports;
 
 use std::path::Path;

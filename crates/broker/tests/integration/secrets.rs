@@ -1,6 +1,5 @@
 //! Secrets stay secret: a broker is given a recognisable one wherever there is room for it, and none of them is in what it
 //! logs, answers, measures and prints.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};

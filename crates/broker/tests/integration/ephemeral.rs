@@ -1,5 +1,4 @@
 //! `ottla serve --ephemeral` as the program that runs a test uses it.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;

@@ -3,11 +3,6 @@
 //! Ignored by default, because it needs Kafka's jars and Java:
 //! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test kafka_metadata_log -- --ignored`.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "tests may panic; clippy does not recognise test helpers"
-)]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;

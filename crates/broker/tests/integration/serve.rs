@@ -1,5 +1,4 @@
 //! Tests `ottla serve` as a process: startup, shutdown, and errors at startup.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

@@ -1,5 +1,4 @@
 //! A broker with a TLS listener whose certificate is replaced while clients are connected.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::path::Path;
 use std::sync::Arc;

@@ -4,11 +4,6 @@
 //! Ignored by default, because it needs Java 17: `cargo test -p ottla-broker --test trust_manager -- --ignored --nocapture`.
 //! `OTTLA_CHAINS` and `OTTLA_SEED` give a longer or another run.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "tests may panic; clippy does not recognise test helpers"
-)]
-
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -61,7 +56,7 @@ fn certificates_are_judged_as_by_java() {
     let (seed, count) = (setting("OTTLA_SEED", "1"), setting("OTTLA_CHAINS", "1000"));
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/tests/trust_manager/Verdicts.java"
+        "/tests/integration/trust_manager/Verdicts.java"
     );
     let mut java = Command::new("java")
         .args(["-XX:+UseSerialGC", source, &seed, &count])

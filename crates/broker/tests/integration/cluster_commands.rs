@@ -1,5 +1,4 @@
 //! The commands that talk to a cluster, as processes beside a broker: `ottla produce`, `consume`, `topic` and `group`.
-#![allow(clippy::unwrap_used, reason = "a test should fail at the first error")]
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
