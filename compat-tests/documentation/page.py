@@ -1,4 +1,4 @@
-"""The commands in a page of Markdown, with the output that the page shows for them."""
+"""The parts of a page of Markdown: its prose, and its commands with the output that the page shows for them."""
 
 import re
 from collections import Counter
@@ -8,6 +8,7 @@ from pathlib import Path
 
 COMMANDS = {"console", "sh", "bash", "shell", "cron"}
 INDENTED = "indented"
+WIDTH = 120
 # What differs each time: times of day, ids, and numbers of more than three digits such as ports.
 VARYING = [(r"\d{4}-\d\d-\d\dT[\d:.]+Z", "TIME"), (r"(?<![\w-])[\w-]{22}(?![\w-])", "ID"), (r"\d{4,}", "NUMBER")]
 
@@ -78,6 +79,21 @@ def blocks(page: Path) -> Iterator[Block]:
         elif line.startswith("    ") and not last:
             yield Block(number, INDENTED, section)
         last = line
+
+
+def long_lines(text: str) -> list[int]:
+    """The numbers of the lines of prose that are wider than `WIDTH`. Tables, fenced blocks and what a program writes between
+    two markers are not prose, and a line that is a single piece of code or a single link cannot be broken."""
+    found, is_fenced, is_generated = [], False, False
+    for number, line in enumerate(text.splitlines(), 1):
+        content = line.strip()
+        if content.startswith("```"):
+            is_fenced = not is_fenced
+        elif marker := re.fullmatch(r"<!-- .*: (begin|end) -->", content):
+            is_generated = marker[1] == "begin"
+        elif len(line) > WIDTH and not (is_fenced or is_generated or re.fullmatch(r"\|.*|(`[^`]*`|\[[^]]*\]\(\S*\))\W?", content)):
+            found.append(number)
+    return found
 
 
 def is_shown(shown: str, output: str) -> bool:

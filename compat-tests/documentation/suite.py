@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from documentation import programs
-from documentation.page import COMMANDS, INDENTED, Block, blocks, is_shown
+from documentation.page import COMMANDS, INDENTED, WIDTH, Block, blocks, is_shown, long_lines
 from documentation.shell import Shell
 from harness import catalogue, readme
 from harness.context import Context
@@ -110,6 +110,16 @@ def blocks_are_covered(_context: Context) -> None:
     unused = {file.stem for file in (HERE / "before").iterdir()} - {name for name, _ in SUITE.cases}
     wrong += [f"before/{name}.sh is for no page" for name in sorted(unused)]
     assert not wrong, "; ".join(wrong)
+
+
+@SUITE.case
+def prose_is_wrapped(_context: Context) -> None:
+    """No line of prose is wider than `WIDTH`."""
+    words = "word " * 25
+    sample = [words, f"| {words} |", "```", words, "```", "<!-- x: begin -->", words, "<!-- x: end -->", f"`{words}`.", f"- {words}"]
+    assert long_lines("\n".join(sample)) == [1, 10]
+    wrong = [f"{page.relative_to(REPOSITORY)}:{number}" for page in PAGES for number in long_lines(page.read_text())]
+    assert not wrong, f"wider than {WIDTH} characters: {', '.join(wrong)}"
 
 
 @SUITE.case
