@@ -122,7 +122,7 @@ class Group:
 
 
 class Load:
-    """See the module's documentation. The brokers at `bootstrap` may go and come back within its block. The producers rest for
+    """Producers and consumers under load. The brokers at `bootstrap` may go and come back within its block. The producers rest for
     `pause_s` after each round of records and each transaction."""
 
     def __init__(self, context: Context, bootstrap: str, name: str, pause_s: float = 0.005, consumers: str = "librdkafka") -> None:

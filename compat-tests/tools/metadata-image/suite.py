@@ -192,7 +192,7 @@ def settle(*brokers: Started) -> None:
 
 @SUITE.case
 def images_are_equal(context: Context) -> None:
-    """See the module's documentation. `--seed` gives another history."""
+    """Compare the brokers' snapshots through one history. `--seed` gives another history."""
     if context.brokers.external:
         raise Skip("starts brokers of its own")
     cluster, secured = Cluster(context, 1, {**NODE, "metadata.log.max.snapshot.interval.ms": "20000"}), f"127.0.0.1:{free_port()}"

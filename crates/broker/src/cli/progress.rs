@@ -9,7 +9,7 @@ use crate::clock::{Clock, SystemClock};
 const FIRST: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// See the module's documentation. The line disappears when this is dropped.
+/// A progress line on standard error. The line disappears when this is dropped.
 #[derive(Debug)]
 pub(super) struct Progress {
     is_enabled: bool,

@@ -15,7 +15,7 @@ use crate::config::Endpoint;
 use crate::lock::lock;
 use crate::metadata::cache::MetadataCache;
 
-/// See the module's documentation. The metadata has the addresses.
+/// Sends requests to other brokers by id. The metadata has the addresses.
 pub struct Brokers {
     config: ClientConfig,
     /// Name of the listener on which brokers reach each other.

@@ -22,7 +22,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Version of Metadata: the first without the list of a topic's operations by default.
 const METADATA: i16 = 12;
 
-/// See the module's documentation.
+/// A client of one cluster: it finds leaders and coordinators, and keeps the connections to them.
 #[derive(Debug)]
 pub struct Client {
     config: ClientConfig,

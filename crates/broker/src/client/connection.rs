@@ -46,7 +46,7 @@ const USED_LIFETIME: f64 = 0.8;
 /// The client id of all requests.
 const CLIENT_ID: &str = "ottla";
 
-/// See the module's documentation.
+/// A connection to one broker, with pipelined requests.
 #[derive(Debug)]
 pub struct Connection {
     endpoint: Endpoint,

@@ -33,7 +33,7 @@ const WAIT: Duration = Duration::from_millis(500);
 /// The last version with topic names.
 const FETCH: i16 = 12;
 
-/// See the module's documentation.
+/// A consumer of explicitly assigned partitions.
 pub struct Consumer<'a> {
     client: &'a Client,
     /// Whether records of transactions come only once these are committed.

@@ -11,7 +11,7 @@ use thiserror::Error;
 use crate::config::Endpoint;
 use crate::security::sasl::client::SaslClientError;
 
-/// See the module's documentation.
+/// The reason why a request to a cluster has failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
     /// No connection.

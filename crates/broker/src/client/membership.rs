@@ -37,7 +37,7 @@ const SYNC_VERSION: i16 = 3;
 const HEARTBEAT_VERSION: i16 = 3;
 const LEAVE_VERSION: i16 = 2;
 
-/// See the module's documentation.
+/// A member of a classic consumer group.
 pub struct Membership<'a> {
     client: &'a Client,
     group: String,

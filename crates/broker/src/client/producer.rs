@@ -57,7 +57,7 @@ pub struct ProducerRecord<'a> {
     pub headers: RecordHeaders<'a>,
 }
 
-/// See the module's documentation.
+/// An idempotent producer that writes to one topic.
 pub struct Producer<'a> {
     client: &'a Client,
     topic: String,

@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The leader of the quorum, as the observer finds it; `None` while there is none.
 pub(super) type CurrentLeader = watch::Receiver<Option<Leader>>;
 
-/// See the module's documentation.
+/// Sends requests to the active controller, one at a time.
 pub(super) struct ControllerChannel {
     config: Arc<ClientConfig>,
     leader: CurrentLeader,

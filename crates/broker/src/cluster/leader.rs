@@ -44,7 +44,7 @@ pub(super) enum Verdict {
     AskAgain,
 }
 
-/// See the module's documentation.
+/// Decides which controller to ask next for the leader of the quorum.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderFinder {
     bootstrap: Vec<Endpoint>,

@@ -79,7 +79,7 @@ pub(super) enum Event {
     ShutDown,
 }
 
-/// See the module's documentation.
+/// The state machine of a broker's registration, heartbeats and controlled shutdown.
 #[derive(Clone, Debug)]
 pub(super) struct Lifecycle {
     interval: Duration,

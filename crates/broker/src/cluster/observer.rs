@@ -58,7 +58,7 @@ pub(super) struct Dependencies {
     pub(super) stop: Shutdown,
 }
 
-/// See the module's documentation.
+/// A replica of the metadata log that does not vote.
 pub(super) struct Observer {
     with: Dependencies,
     runtime: Handle,

@@ -13,7 +13,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::MetadataPublisher;
 use crate::metadata::record::MetadataVersion;
 
-/// See the module's documentation.
+/// Watches `metadata.version`, and registers the broker again when a new level requires it.
 pub(super) struct RegistrationTracker {
     pub(super) node_id: BrokerId,
     pub(super) lifecycle: LifecycleManager,

@@ -8,7 +8,7 @@ use super::lifecycle::Phase;
 use crate::lock::lock;
 use crate::metadata::image::FeaturesImage;
 
-/// See the module's documentation.
+/// This broker's standing in its cluster, shared between threads.
 #[derive(Debug)]
 pub(super) struct MemberStatus {
     membership: Mutex<Membership>,

@@ -7,7 +7,7 @@ use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::{self, JaasFile};
 use super::{BrokerConfig, Origin, Setting, SystemProperties, java_security, key, mounts};
 
-/// See the module's documentation.
+/// The parts of a configuration that are not keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Supplements {
     system_properties: SystemProperties,

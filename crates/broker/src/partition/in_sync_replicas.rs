@@ -7,7 +7,7 @@
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch};
 
-/// See the module documentation.
+/// The committed ISR of a partition, and the pending change if there is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InSyncReplicas {
     committed: Vec<BrokerId>,

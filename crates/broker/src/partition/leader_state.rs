@@ -18,7 +18,7 @@ use crate::partition::in_sync_replicas::{
 use crate::partition::replica::{Replica, ReplicaFetch};
 use crate::partition::write_health::is_lost;
 
-/// See the module documentation.
+/// The leader's view of a replicated partition: its ISR and the progress of each follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderState {
     leader: BrokerId,

@@ -36,7 +36,7 @@ impl From<&OpenError> for Cause {
     }
 }
 
-/// The offline partitions. See the module documentation.
+/// The partitions whose logs could not be opened, and the time of the next attempt.
 #[derive(Debug, Default)]
 pub(super) struct OfflinePartitions(Mutex<State>);
 

@@ -25,7 +25,7 @@ pub struct ReplicaFetch {
     pub at: Duration,
 }
 
-/// See the module documentation.
+/// The progress of one follower, as of its last fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// The log end offset; -1 until the first fetch.

@@ -15,7 +15,7 @@ use crate::partition::Partition;
 use crate::partition::in_sync_replicas::IsrAnswer;
 use crate::partition::leader_state::{Answered, IsrProposal};
 
-/// See the module documentation.
+/// The ISR changes that wait to be sent to the controller.
 #[derive(Debug, Default)]
 pub struct AlterPartitionManager {
     /// One change per partition: a newer one replaces an older one, whose answer would be ignored.

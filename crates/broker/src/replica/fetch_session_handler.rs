@@ -17,7 +17,7 @@ pub(super) struct Wanted {
     pub(super) position: LogPosition,
 }
 
-/// See the module documentation.
+/// The follower's copy of a fetch session, from which it builds incremental requests.
 #[derive(Debug)]
 pub(super) struct FetchSessionHandler {
     id: i32,

@@ -47,7 +47,7 @@ const TIERED_BACKOFF: Duration = Duration::from_secs(30);
 /// On a full disk each partition fails at each attempt.
 static FAILED_APPENDS: Repeats = Repeats::new(10_000);
 
-/// See the module documentation.
+/// Replicates partitions from one leader. It does no network I/O itself.
 pub struct Fetcher {
     settings: FetchSettings,
     partitions: BTreeMap<PartitionKey, Followed>,

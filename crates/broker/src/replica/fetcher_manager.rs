@@ -43,7 +43,7 @@ pub struct Dependencies {
 /// Identifies a fetcher: its leader, and one of the fetchers for this leader.
 type FetcherId = (BrokerId, u32);
 
-/// See the module documentation.
+/// Assigns followed partitions to fetchers, and starts and stops their tasks.
 struct FetcherManager {
     dependencies: Dependencies,
     fetchers: HashMap<FetcherId, mpsc::UnboundedSender<Command>>,

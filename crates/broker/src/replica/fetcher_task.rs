@@ -36,7 +36,7 @@ pub(super) enum Command {
     StopFollowing(Arc<Partition>),
 }
 
-/// See the module documentation.
+/// The task that sends a fetcher's requests to its leader.
 pub(super) struct FetcherTask {
     pub(super) leader: BrokerId,
     pub(super) metadata: MetadataService,

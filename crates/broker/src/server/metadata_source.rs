@@ -27,8 +27,8 @@ use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
 
-/// See the module's documentation. Both kinds offer the same: an image to start the parts of the broker with, then changes
-/// for them, and a mailbox for what the controller decides.
+/// The source of the cluster metadata. Both kinds offer the same: an image to start the parts of the broker with, then
+/// changes for them, and a mailbox for what the controller decides.
 pub(super) enum MetadataSource {
     /// A single node is its own controller.
     Own(Box<EmbeddedController<MetadataLog>>),

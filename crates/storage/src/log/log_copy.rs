@@ -62,7 +62,7 @@ pub(crate) struct Progress {
     pub(crate) end: AtomicI64,
 }
 
-/// The copy of a log; see the module documentation.
+/// A copy of a log that is being made in another data directory.
 pub(crate) struct LogCopy {
     fs: Arc<dyn Fs>,
     /// The directory of the log.

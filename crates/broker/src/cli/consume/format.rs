@@ -9,7 +9,7 @@ use super::super::escapes::unescape;
 use super::super::printable::printable_bytes;
 use super::super::record_json;
 
-/// See the module's documentation.
+/// The output format of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Format {
     /// `{"topic":...}`

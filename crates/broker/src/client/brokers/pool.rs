@@ -13,7 +13,7 @@ const MAX_CONNECTIONS: usize = 256;
 /// Connections that were not needed for so long are closed at the next request.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
 
-/// See the module's documentation.
+/// A bounded pool of connections to one broker.
 #[derive(Debug)]
 pub(super) struct Pool<C> {
     permits: Semaphore,

@@ -14,7 +14,7 @@ use ottla_protocol::record::{BatchBuilder, RecordError, ValidBatch};
 /// Batches on their way; brokers remember as many of a producer (`max.in.flight.requests.per.connection`).
 const MAX_IN_FLIGHT: usize = 5;
 
-/// See the module's documentation.
+/// The unacknowledged batches of one partition, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct SendQueue {
     batches: VecDeque<Queued>,

@@ -33,7 +33,7 @@ const ADD_PARTITIONS: i16 = 5;
 /// The newest version of WriteTxnMarkers.
 const WRITE_MARKERS: i16 = 2;
 
-/// See the module's documentation.
+/// Sends transaction markers and verification requests to other brokers.
 #[derive(Clone, Debug)]
 pub struct OtherBrokers {
     /// Id of this broker.

@@ -46,7 +46,7 @@ const FULL_RECORD: u64 = 1 << 14;
 const WARNING: u8 = 1;
 const FATAL: u8 = 2;
 
-/// See the module's documentation.
+/// An established TLS connection.
 pub struct TlsStream {
     socket: TcpStream,
     principal: Option<Principal>,

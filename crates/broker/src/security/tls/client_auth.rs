@@ -10,7 +10,7 @@ use super::certificate::Certificate;
 use super::peer::{HandshakeSignatures, sent_chain, timestamp};
 use super::trust_manager::TrustManager;
 
-/// See the module's documentation.
+/// The verifier of client certificates for rustls, backed by a trust manager.
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     trust: TrustManager,

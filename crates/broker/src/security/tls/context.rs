@@ -28,7 +28,7 @@ pub enum PrincipalError {
     Unreadable,
 }
 
-/// See the module's documentation.
+/// The TLS configuration of one listener, which can be replaced while it serves.
 pub struct SslContext {
     listener: Arc<str>,
     protocol: SecurityProtocol,

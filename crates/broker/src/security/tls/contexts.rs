@@ -22,7 +22,7 @@ use crate::telemetry::{Collect, Page};
 /// Interval between checks for changed files. A changed file is read at the check after the one that finds it.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// See the module's documentation.
+/// The TLS contexts of all listeners.
 pub struct SslContexts {
     config: Arc<BrokerConfig>,
     clock: Arc<dyn Clock>,

@@ -12,7 +12,7 @@ use ottla_protocol::ids::TopicPartition;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 
-/// The unopened logs; see the module documentation.
+/// The logs that wait to be opened, and those that are being opened.
 #[derive(Default)]
 pub(super) struct Unopened {
     state: Mutex<State>,

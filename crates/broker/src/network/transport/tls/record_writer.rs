@@ -25,7 +25,7 @@ const TAG_BYTES: usize = 16;
 /// That of TLS 1.2, in records of TLS 1.3 as well.
 const VERSION: [u8; 2] = [3, 3];
 
-/// See the module's documentation.
+/// Encrypts outgoing TLS records in user space.
 pub struct RecordWriter {
     key: LessSafeKey,
     iv: Iv,

@@ -16,7 +16,7 @@ const HEADER_BYTES: usize = 5;
 /// The longest encrypted record of TLS 1.2; with TLS 1.3 the decrypter accepts less.
 const MAX_RECORD_BYTES: usize = (1 << 14) + 2048;
 
-/// See the module's documentation.
+/// Splits incoming bytes into TLS records and decrypts them.
 pub struct RecordReader {
     suite: SupportedCipherSuite,
     decrypter: Box<dyn MessageDecrypter>,

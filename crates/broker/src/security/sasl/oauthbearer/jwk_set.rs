@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::jwt::{Jwt, decode};
 use super::{JwksError, TokenError};
 
-/// See the module's documentation.
+/// The keys with which an identity provider signs tokens.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct JwkSet {
     keys: Vec<Jwk>,

@@ -1,6 +1,6 @@
 //! Why a token is refused. No message contains a part of the token.
 
-/// See the module's documentation.
+/// The reason why a bearer token is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// It is not a JWT.

@@ -74,7 +74,7 @@ impl Format {
     }
 }
 
-/// See the module's documentation.
+/// The private keys and certificates of a Java keystore or truststore.
 #[derive(Default)]
 pub struct KeyStore {
     pub(super) keys: Vec<StoredKey>,

@@ -45,7 +45,7 @@ pub(super) enum Role {
     Server,
 }
 
-/// See the module's documentation.
+/// A parsed X.509 certificate.
 #[derive(Debug)]
 pub(in crate::security::tls) struct X509 {
     pub(super) der: Vec<u8>,
