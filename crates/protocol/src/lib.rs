@@ -1,8 +1,8 @@
 //! Kafka's wire messages and the record batch format.
 //!
 //! This crate does no I/O, reads no clock and has no async code. The generated messages of the `kafka-protocol` crate
-//! are re-exported as [`messages`]; those that it lacks are [`declared`] here. Requests from the network are checked by [`guard`] before they are decoded, so that
-//! a wrong count cannot exhaust the memory.
+//! are re-exported as [`messages`]; those that it lacks are [`declared`] here. Requests from the network are checked
+//! by [`guard`] before they are decoded, so that a wrong count cannot exhaust the memory.
 
 pub mod api;
 pub mod compression;
@@ -19,6 +19,7 @@ pub mod produce_response;
 pub mod record;
 pub mod schema;
 pub mod share_fetch_frame;
+pub mod testing;
 mod untagged;
 pub mod varint;
 
