@@ -51,7 +51,7 @@ def write(folder: Path, words: set[str]) -> None:
             tools.program(word, DEBIAN[word])
         name = word.removesuffix(".sh")
         if name in KAFKA:
-            script(folder / word, f'exec {shlex.quote(tools.java())} -Xmx192m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 '
+            script(folder / word, f'exec {shlex.quote(tools.java())} -Xmx192m '
                                   f'-Dorg.slf4j.simpleLogger.defaultLogLevel=error '
                                   f'-cp {shlex.quote(tools.maven(tools.ROOT / "apache-kafka"))} {KAFKA[name]} "$@"')
         elif name in ELSEWHERE:

@@ -32,7 +32,12 @@ PROTOCOLS = ",".join(f"{name}:{name}" for name in ("PLAINTEXT", "SSL", "SASL_PLA
 
 # The system gives no port below 32768 to a connection, which could otherwise have that of a broker while it restarts.
 LISTENING = range(20_000, 32_768)
-PORTS = iter(random.SystemRandom().sample(LISTENING, len(LISTENING)))
+PORTS = random.SystemRandom().sample(LISTENING, len(LISTENING))
+
+
+def share_ports(index: int, count: int) -> None:
+    """Keeps to one of `count` shares of the ports, for processes that were forked from one."""
+    PORTS[:] = PORTS[index::count]
 
 
 def is_free(port):
@@ -46,7 +51,7 @@ def is_free(port):
 
 def free_port():
     """A loopback port that nothing listens on now. Each is returned once."""
-    return next(port for port in PORTS if is_free(port))
+    return next(port for port in iter(PORTS.pop, None) if is_free(port))
 
 
 def plaintext_port(properties):
@@ -152,7 +157,7 @@ class Started:
 
 
 class Ottla(Started):
-    """This repository's release binary."""
+    """This repository's binary."""
 
     name = "ottla"
     clean_exits = (0,)
@@ -207,7 +212,7 @@ class ApacheKafka(Started):
 
     def java(self, *arguments, heap="512m"):
         """A command line of one of Apache Kafka's own programs."""
-        return [tools.java(), f"-Xmx{heap}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+        return [tools.java(), f"-Xmx{heap}",
                 "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", self.class_path, *arguments]
 
     def command(self):

@@ -12,7 +12,7 @@ class Tool:
         self.bootstrap = bootstrap
         class_path = tools.javac(tools.ROOT / "tools/consumer-groups/Commands.java", tools.ROOT / "apache-kafka")
         self.process = subprocess.Popen(
-            [tools.java(), "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.timezone=UTC",
+            [tools.java(), "-Xmx192m", "-Duser.timezone=UTC",
              "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", class_path, "Commands", name],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 

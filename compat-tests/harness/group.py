@@ -19,12 +19,14 @@ from .traffic import Traffic
 
 PARTITIONS = 6
 SESSION_MS, HEARTBEAT_MS = 5000, 500
+# A static member has to end and start again within its session, also on a busy machine.
+STATIC_SESSION_MS = 30_000
 WAIT_S = 40
 # A time in which every member has had several heartbeats, and would have heard of a rebalance.
 QUIET_S = 3 * HEARTBEAT_MS / 1000
 PROPERTIES = {
     "group.min.session.timeout.ms": "1000",
-    "group.consumer.min.session.timeout.ms": "1000", "group.consumer.session.timeout.ms": str(SESSION_MS),
+    "group.consumer.min.session.timeout.ms": "1000",
     "group.consumer.min.heartbeat.interval.ms": "100", "group.consumer.heartbeat.interval.ms": str(HEARTBEAT_MS),
 }
 
@@ -50,9 +52,10 @@ class Client:
 class Story:
     """One group, its members by name, its traffic and its ledger."""
 
-    def __init__(self, context, name, client):
+    def __init__(self, context, name, client, session_ms=SESSION_MS):
+        self.session_ms = session_ms
         self.context, self.client, self.began = context, client, time.monotonic()
-        self.broker = context.own_broker(PROPERTIES)
+        self.broker = context.own_broker({**PROPERTIES, "group.consumer.session.timeout.ms": str(session_ms)})
         self.topic = self.group = context.topic(name)
         with wire.Connection(self.broker.bootstrap) as connection:
             session.create_topic(connection, self.topic, partitions=PARTITIONS)
@@ -66,7 +69,7 @@ class Story:
         environment = {
             "MEMBER_BOOTSTRAP": self.broker.bootstrap, "MEMBER_TOPIC": self.topic, "MEMBER_GROUP": self.group,
             "MEMBER_INSTANCE": instance, "MEMBER_PROTOCOL": self.client.protocol,
-            "MEMBER_SESSION_MS": str(SESSION_MS), "MEMBER_HEARTBEAT_MS": str(HEARTBEAT_MS), **extra,
+            "MEMBER_SESSION_MS": str(self.session_ms), "MEMBER_HEARTBEAT_MS": str(HEARTBEAT_MS), **extra,
         }
         if callable(arguments):
             arguments = arguments(environment)
@@ -242,7 +245,7 @@ def group_suite(name, version, command, quick=True, **traits):
     def step(function, key):
         def case(context):
             if key not in stories:
-                stories[key] = Story(context, f"{name}-{key}", client)
+                stories[key] = Story(context, f"{name}-{key}", client, STATIC_SESSION_MS if key == "static" else SESSION_MS)
             story = stories[key]
             assert story is not None, "the story ended before"
             try:

@@ -69,7 +69,7 @@ class Secured:
     def kafka_configs(self, *arguments: str) -> str:
         """What kafka-configs prints."""
         done = subprocess.run(
-            [tools.java(), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+            [tools.java(), "-Xmx128m",
              "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", tools.maven(tools.ROOT / "apache-kafka"),
              "org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", self.address("PLAINTEXT"), *arguments],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False)

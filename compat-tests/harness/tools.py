@@ -234,9 +234,10 @@ def maven(folder):
 
 
 def java():
-    """The `java` launcher of a JDK (single-file programs need its compiler)."""
+    """The launcher that all suites start Java with."""
     program("javac", "openjdk-17-jdk-headless")
-    return program("java", "openjdk-17-jdk-headless")
+    program("java", "openjdk-17-jdk-headless")
+    return str(ROOT / "harness/java")
 
 
 # Warnings are errors. Left out: what the jars cause, and what does not matter in a program of one file.
@@ -249,10 +250,11 @@ def javac(source, folder, *more):
 
     def build(target):
         run([program("javac", "openjdk-17-jdk-headless"), *LINTS, "-cp", jars, "-d", target, source, *more], f"javac {source.name}")
-    return f"{installed(f'java-{source.stem}-{folder.name}', [source, *more, folder / 'pom.xml'], build)}:{jars}"
+    # The archive of classes is only used if the class path begins with the jars.
+    return f"{jars}:{installed(f'java-{source.stem}-{folder.name}', [source, *more, folder / 'pom.xml'], build)}"
 
 
 def java_client(source: Path, folder: Path) -> list[str]:
     """The command line of a small program on the jars of `folder`, which is compiled if need be."""
-    return [java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+    return [java(), "-Xmx96m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
             "-cp", javac(source, folder), source.stem]

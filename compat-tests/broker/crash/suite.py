@@ -25,7 +25,7 @@ def java(bootstrap, topic, folder, codec):
     config = folder / "producer.properties"
     config.write_text(f"enable.idempotence=true\nretries=2147483647\ncompression.type={codec}\nlinger.ms=2\n"
                       "reconnect.backoff.max.ms=200\ndelivery.timeout.ms=180000\n")
-    return [tools.java(), "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+    return [tools.java(), "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
             "-cp", tools.maven(tools.ROOT / "apache-kafka"), "org.apache.kafka.tools.VerifiableProducer",
             "--bootstrap-server", bootstrap, "--topic", topic, "--acks", "-1", "--throughput", "8000",
             "--command-config", config]

@@ -86,7 +86,7 @@ def kcat_ends_where_records_are_due(context):
 def java_group_reads_on_time(context):
     """Apache Kafka's console consumer in a group, with kafka-configs to set the delay."""
     address, topic = bootstrap(context), context.topic("java")
-    java = [tools.java(), "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+    java = [tools.java(), "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
             "-cp", tools.maven(tools.ROOT / "apache-kafka")]
     with wire.Connection(address) as connection:
         session.create_topic(connection, topic)

@@ -16,7 +16,7 @@ CONSOLE = Suite("java-console", "kafka-tools 4.4.0")
 
 
 def program(name, folder, *more):
-    return lambda _: ([tools.java(), "-Xmx512m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+    return lambda _: ([tools.java(), "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
                        "-cp", tools.javac(HERE / f"{name}.java", folder, *more), name], {})
 
 
@@ -40,7 +40,7 @@ SUITES = [
 def tool(context, name, *arguments, lines=None, refused=False):
     """One of Apache Kafka's tools; its output. With `refused` it may log errors of the broker's."""
     done = subprocess.run(
-        [tools.java(), "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        [tools.java(), "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
          "-cp", tools.maven(tools.ROOT / "apache-kafka"), f"org.apache.kafka.tools.{name}",
          "--bootstrap-server", context.broker().bootstrap, *arguments],
         input=lines or "", capture_output=True, text=True, check=False, timeout=120)

@@ -208,7 +208,7 @@ def node() -> tuple[list, dict[str, str]]:
 
 
 def jvm(folder: Path) -> Callable[[], tuple[list, dict[str, str]]]:
-    return lambda: ([tools.java(), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    return lambda: ([tools.java(), "-Xmx128m",
                      "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
                      "-cp", tools.javac(HERE / "Login.java", folder), "Login"], {})
 

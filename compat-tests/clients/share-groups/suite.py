@@ -26,7 +26,7 @@ SUITES = [SUITE]
 
 def command(name, *arguments):
     """The command line of a tool."""
-    return [tools.java(), "-Xmx160m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+    return [tools.java(), "-Xmx160m",
             "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", tools.maven(HERE), f"org.apache.kafka.tools.{name}",
             *map(str, arguments)]
 

@@ -40,7 +40,7 @@ class Application:
         self.folder = context.temp() / prefix
         self.folder.mkdir()
         # RocksDB unpacks its library there, 15 MB, which an instance that is killed does not remove.
-        self.command = [tools.java(), f"-Djava.io.tmpdir={self.folder}", "-Xmx160m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+        self.command = [tools.java(), f"-Djava.io.tmpdir={self.folder}", "-Xmx160m",
                         "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
                         "-cp", tools.javac(HERE / "Streams.java", library), "Streams", topology]
         self.environment = {**os.environ, "STREAMS_BOOTSTRAP": bootstrap, "STREAMS_PREFIX": prefix, "STREAMS_PROTOCOL": protocol}
@@ -320,7 +320,7 @@ def inspect(context, library, model):
     name = f"{prefix}-application"
 
     def tool(*options):
-        command = [tools.java(), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        command = [tools.java(), "-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
                    "-cp", tools.maven(library), "org.apache.kafka.tools.streams.StreamsGroupCommand", "--bootstrap-server", broker.bootstrap]
         done = subprocess.run([*command, *options], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               text=True, check=False)

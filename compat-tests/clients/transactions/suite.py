@@ -18,9 +18,9 @@ def librdkafka(_context):
 
 
 def java(_context):
-    class_path = tools.maven(tools.ROOT / "apache-kafka")
-    return [tools.java(), "-Xmx512m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
-            "-cp", class_path, HERE / "Transactions.java"], {}
+    class_path = tools.javac(HERE / "Transactions.java", tools.ROOT / "apache-kafka")
+    return [tools.java(), "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+            "-cp", class_path, "Transactions"], {}
 
 
 SUITES = [
@@ -34,7 +34,7 @@ SUITES = [
 def transactions(context, *arguments):
     """`kafka-transactions`; its output as lists of words, without the head."""
     done = subprocess.run(
-        [tools.java(), "-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        [tools.java(), "-Xmx256m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
          "-cp", tools.maven(tools.ROOT / "apache-kafka"), "org.apache.kafka.tools.TransactionsCommand",
          "--bootstrap-server", context.broker().bootstrap, *arguments],
         capture_output=True, text=True, check=False, timeout=120)

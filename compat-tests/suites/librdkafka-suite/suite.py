@@ -376,7 +376,7 @@ def kafka_path(context):
     folder = context.temp() / "kafka"
     (folder / "bin").mkdir(parents=True)
     (folder / "libs").symlink_to(Path(class_path).parent)
-    java = f'exec {tools.java()} -Xmx256m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp'
+    java = f'exec {tools.java()} -Xmx256m -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp'
     scripts = {"kafka-topics.sh": f"{java} '{class_path}' org.apache.kafka.tools.TopicCommand \"$@\"",
                "kafka-acls.sh": f"{java} '{class_path}' org.apache.kafka.tools.AclCommand \"$@\"",
                "kafka-run-class.sh": f"{java} \"$CLASSPATH:{class_path}\" \"$@\""}

@@ -32,7 +32,7 @@ class Worker:
     """A JVM with a Connect worker or MirrorMaker; it can be killed and started again."""
 
     def __init__(self, context, main, *files):
-        self.command = [tools.java(), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+        self.command = [tools.java(), "-Xmx256m",
                         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", tools.maven(HERE), main,
                         *map(str, files)]
         self.context, self.log, self.process = context, context.temp() / f"{main.rsplit('.', 1)[-1]}.log", None
@@ -229,7 +229,7 @@ def mirrored(bootstrap, topic):
 def consume_all(bootstrap, topic, group):
     """A group of kafka-console-consumer reads what was produced and commits."""
     done = subprocess.run(
-        [tools.java(), "-Xmx128m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        [tools.java(), "-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
          "-cp", tools.maven(tools.ROOT / "apache-kafka"), "org.apache.kafka.tools.consumer.ConsoleConsumer",
          "--bootstrap-server", bootstrap, "--topic", topic, "--group", group, "--from-beginning",
          "--max-messages", str(LINES), "--timeout-ms", "30000"],

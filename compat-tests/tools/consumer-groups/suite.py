@@ -49,7 +49,7 @@ class Side:
                 for group in LIVE))
         class_path = tools.javac(HERE / "Commands.java", tools.ROOT / "apache-kafka")
         self.tool = subprocess.Popen(
-            [tools.java(), "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Duser.timezone=UTC",
+            [tools.java(), "-Xmx192m", "-Duser.timezone=UTC",
              "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", class_path, "Commands"],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
@@ -82,7 +82,7 @@ class Side:
         environment = {"MEMBER_BOOTSTRAP": self.broker.bootstrap, "MEMBER_TOPIC": self.names["t"], **SESSION,
                        "MEMBER_GROUP": self.names[group], "MEMBER_PROTOCOL": protocol, "MEMBER_INSTANCE": instance}
         self.members.append(Member(group, [
-            tools.java(), "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+            tools.java(), "-Xmx96m",
             "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", class_path, "Member"], environment, lambda *_: None))
 
     def run(self, words):

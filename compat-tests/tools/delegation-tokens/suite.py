@@ -130,7 +130,7 @@ def console_clients(context: Context) -> None:
     """kafka-console-producer writes with a token as its owner may, kafka-console-consumer reads with it."""
     def console(side: Side, name: str, *words: str, text: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [tools.java(), "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+            [tools.java(), "-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
              "-cp", tools.maven(tools.ROOT / "apache-kafka"), name, "--bootstrap-server", side.site.address("SASL_PLAINTEXT"), *words],
             input=text, capture_output=True, text=True, timeout=60, check=False)
     for side in STATE["sides"]:

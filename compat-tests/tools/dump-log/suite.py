@@ -115,7 +115,7 @@ SUITE.prepare = setup
 
 def dump(files, *extra):
     """The tool's output; its exit code and every word of complaint are errors."""
-    arguments = [tools.java(), "-Xmx512m", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+    arguments = [tools.java(), "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                  "-cp", STATE["class_path"], "org.apache.kafka.tools.DumpLogSegments", *extra,
                  "--files", ",".join(str(file) for file in files)]
     done = subprocess.run(arguments, capture_output=True, text=True, errors="replace", check=False, timeout=300)

@@ -38,7 +38,7 @@ STEPS = [
 def features(broker, *arguments):
     """The tool's exit code and output."""
     done = subprocess.run(
-        [tools.java(), "-Xmx128m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+        [tools.java(), "-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
          "-cp", tools.maven(tools.ROOT / "apache-kafka"), "org.apache.kafka.tools.FeatureCommand",
          "--bootstrap-server", broker.bootstrap, *arguments], capture_output=True, text=True, check=False, timeout=120)
     return done.returncode, done.stdout.strip()
@@ -77,8 +77,8 @@ def transactions_of_version_1(context):
     code, printed = features(broker, "downgrade", "--feature", "transaction.version=0")
     assert code == 0, printed
     done = subprocess.run(
-        [tools.java(), "-Xmx512m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
-         "-cp", tools.maven(tools.ROOT / "apache-kafka"), tools.ROOT / "clients/transactions/Transactions.java"],
+        [tools.java(), "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+         "-cp", tools.javac(tools.ROOT / "clients/transactions/Transactions.java", tools.ROOT / "apache-kafka"), "Transactions"],
         env={**os.environ, "COMPAT_BOOTSTRAP": broker.bootstrap, "COMPAT_PREFIX": context.prefix},
         capture_output=True, text=True, check=False, timeout=240)
     outcomes = {found["case"]: found["outcome"] for found in map(parse, done.stdout.splitlines()) if found}

@@ -121,7 +121,7 @@ def reassign(context: Context, bootstrap: str, replicas: list[int]) -> None:
     for mode, wanted in (("--execute", "Successfully started"), ("--verify", "")):
         def done(mode: str = mode, wanted: str = wanted) -> bool:
             printed = subprocess.run(
-                [tools.java(), "-Xmx192m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+                [tools.java(), "-Xmx192m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
                  "-cp", tools.maven(tools.ROOT / "apache-kafka"), "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
                  "--bootstrap-server", bootstrap, "--reassignment-json-file", str(file), mode],
                 capture_output=True, text=True, timeout=PATIENCE_S, check=False)

@@ -3,6 +3,7 @@
 `cargo test` alone passes them over, as it has no jars.
 """
 
+import json
 import os
 import subprocess
 
@@ -38,14 +39,17 @@ def setup(context):
             connection.call(schema.DELETE_TOPICS, 1, {"topic_names": [f"deleted-{turn}"], "timeout_ms": 10000})
         kafka.stop()
     STATE["metadata"] = kafka.data / "__cluster_metadata-0"
-    # In a fresh clone this builds the workspace, which is not on a test's time; what fails here fails in each test.
-    subprocess.run(cargo_test("--no-run"), cwd=tools.ROOT.parent,
-                   stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
+    STATE["executable"] = executable()
 
 
-def cargo_test(*arguments):
+def executable() -> str:
     """With the features of the whole workspace, so that what `cargo test --workspace` has built is not built again."""
-    return [tools.program("cargo", "cargo"), "test", "--locked", "--quiet", "--workspace", "--test", "integration", *arguments]
+    built = subprocess.run([tools.program("cargo", "cargo"), "test", "--locked", "--quiet", "--workspace", "--test", "integration",
+                            "--no-run", "--message-format=json-render-diagnostics"],
+                           cwd=tools.ROOT.parent, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    assert built.returncode == 0, built.stderr[-600:]
+    messages = map(json.loads, built.stdout.splitlines())
+    return next(one["executable"] for one in messages if one.get("executable") and one["target"]["name"] == "integration")
 
 
 SUITE.prepare = setup
@@ -53,10 +57,10 @@ SUITE.prepare = setup
 
 def passes(file, test):
     def case(context):
-        command = cargo_test("--", "--ignored", "--exact", f"{file}::{test}")
+        command = [STATE["executable"], "--ignored", "--exact", f"{file}::{test}"]
         environ = {**os.environ, "OTTLA_KAFKA_LIBS": STATE["jars"],
                    "OTTLA_KAFKA_METADATA_DIR": str(STATE["metadata"])}
-        ran = subprocess.run(command, cwd=tools.ROOT.parent, env=environ, timeout=LIMIT_S, text=True,
+        ran = subprocess.run(command, cwd=tools.ROOT.parent / "crates/broker", env=environ, timeout=LIMIT_S, text=True,
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
         context.note(ran.stdout)
         assert ran.returncode == 0 and "1 passed" in ran.stdout, ran.stdout[-600:]

@@ -19,7 +19,7 @@ COPIED, KILLS = 6_000, (1_000, 2_500)
 
 def command(name, *arguments):
     """The command line of a tool."""
-    return [tools.java(), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+    return [tools.java(), "-Xmx256m",
             "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", tools.maven(tools.ROOT / "apache-kafka"),
             f"org.apache.kafka.tools.{name}", *map(str, arguments)]
 

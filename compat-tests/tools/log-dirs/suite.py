@@ -56,7 +56,7 @@ class Site:
 
     def tool(self, name, *arguments):
         done = subprocess.run(
-            [tools.java(), "-Xmx128m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+            [tools.java(), "-Xmx128m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
              "-cp", tools.maven(tools.ROOT / "apache-kafka"), f"org.apache.kafka.tools.{name}",
              "--bootstrap-server", self.broker.bootstrap, *arguments], capture_output=True, text=True, check=False, timeout=120)
         assert done.returncode == 0, f"{name}: {done.stdout[-500:]} {done.stderr[-500:]}"

@@ -323,10 +323,12 @@ def groups_move(context: Context) -> None:
         return kcat.kcat("-b", bootstrap(), "-G", "readers", topic, "-e", "-q", "-X", "auto.offset.reset=earliest",
                          stdout=subprocess.PIPE).stdout.split()
     assert read() == [b"a", b"b", b"c"]
-    # kcat does not wait until it has left the group.
-    time.sleep(1)
     with wire.Connection(running().bootstrap) as connection:
         coordinator = connection.call(schema.FIND_COORDINATOR, 2, {"key": "readers", "key_type": 0})["node_id"]
+    # kcat does not wait until it has left the group.
+    with wire.Connection(State.brokers[coordinator].bootstrap) as connection:
+        session.wait_until(lambda: connection.call(schema.DESCRIBE_GROUPS, 1, {"groups": ["readers"]})["groups"][0]["group_state"] == "Empty",
+                           "an empty group", 60)
     State.brokers[coordinator].kill()
     kcat.kcat("-b", bootstrap(), "-P", "-t", topic, input=b"d\n")
     assert read() == [b"d"]

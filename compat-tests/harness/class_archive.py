@@ -1,0 +1,36 @@
+"""Class data sharing, which halves the CPU time that a JVM takes to start.
+
+The launcher `java` in this folder lists the classes of each program in the folder of its jars. After a run they are
+put into one archive there, which later runs use. Without it everything works, only slower.
+"""
+
+import subprocess
+from pathlib import Path
+
+from .tools import CACHE, installing
+
+
+def update() -> None:
+    """Makes the archives that are older than one of their lists."""
+    with installing():
+        for folder in CACHE.glob("maven-*"):
+            lists, merged = list(folder.glob("*.classes")), folder / "classes.list"
+            if any(not merged.exists() or one.stat().st_mtime > merged.stat().st_mtime for one in lists):
+                merged.write_text("".join(dict.fromkeys(line for one in lists for line in whole_lines(one))))
+                dump(folder, merged)
+
+
+def whole_lines(file: Path) -> list[str]:
+    """A JVM that was killed may have written half of the last one."""
+    return [line for line in file.read_text(errors="replace").splitlines(keepends=True) if line.endswith("\n")]
+
+
+def dump(folder: Path, classes: Path) -> None:
+    """A running JVM keeps the archive that it has opened."""
+    new = folder / "new.jsa"
+    done = subprocess.run(["java", "-Xshare:dump", "-XX:+UseSerialGC", f"-XX:SharedClassListFile={classes}",
+                           f"-XX:SharedArchiveFile={new}", "-cp", f"{folder}/*"], capture_output=True, text=True, check=False)
+    if done.returncode:
+        print(f"no archive of classes for {folder.name}: {done.stdout[-300:]}{done.stderr[-300:]}")
+    else:
+        new.rename(folder / "classes.jsa")
