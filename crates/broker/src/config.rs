@@ -63,6 +63,7 @@ mod testing;
 mod tiering;
 pub mod topic;
 mod transaction;
+pub mod units;
 pub mod value;
 
 pub use cluster::NodeListener;
