@@ -3,17 +3,17 @@
 import base64
 import socket
 import subprocess
-import time
 import urllib.error
 import urllib.request
 import uuid
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from . import schema, session, tools, wire
+from . import schema, tools, wire
 from .broker import SMALL_CLUSTER, ApacheKafka, Ottla, Started, free_port, plaintext_port
 from .context import Context
 from .network import Host, Network
+from .waiting import retrying, wait_until
 
 CLUSTER_ID = "Y29tcGF0LXRlc3RzLTAwMg"
 # A broker that was killed is let in again after its session, so tests need short ones.
@@ -136,15 +136,6 @@ class started:
             self.broker.kill()
 
 
-def retrying(seconds: float) -> Iterator[int]:
-    """Attempts until a deadline."""
-    deadline, attempt = time.monotonic() + seconds, 0
-    while time.monotonic() < deadline:
-        yield attempt
-        attempt += 1
-        time.sleep(0.2)
-
-
 def readiness(broker: Started, reason: str | None) -> None:
     """Waits until the broker is ready (`None`), or is not for this reason."""
     url = f"http://{broker.properties['ottla.http.listener']}/readyz?verbose"
@@ -172,7 +163,7 @@ def equal_replicas(brokers: Iterable[Started], partition: str, seconds: float) -
     def logs() -> set[bytes]:
         # The end of a file may be allocated for the next records.
         return {b"".join(file.read_bytes().rstrip(b"\0") for file in sorted(folder.glob("*.log"))) for folder in folders}
-    session.wait_until(lambda: len(logs()) == 1, f"equal replicas of {partition}", seconds)
+    wait_until(lambda: len(logs()) == 1, f"equal replicas of {partition}", seconds)
 
 
 def wait_for_partitions(brokers: Iterable[Started], topic: str, holds: Callable[[dict], bool], what: str, seconds: float = 240) -> None:

@@ -150,14 +150,6 @@ class Story:
             self.traffic.close()
 
 
-def wait_until(what, condition, within=WAIT_S):
-    """For what only asking again can tell: waits until the condition holds."""
-    deadline = time.monotonic() + within
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {within} s: {what}"
-        time.sleep(0.05)
-
-
 def join(story):
     """Two members share the topic."""
     story.start("a")

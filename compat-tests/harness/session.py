@@ -60,14 +60,6 @@ def finalize(connection, feature, level):
         ok(f"UpdateFeatures {one['feature']}", one["error_code"], one["error_message"])
 
 
-def wait_until(holds, what, seconds=30):
-    """Until a condition on the broker's answers holds."""
-    deadline = time.monotonic() + seconds
-    while not holds():
-        assert time.monotonic() < deadline, f"no {what} in {seconds} s"
-        time.sleep(0.02)
-
-
 def settle(connection, topic):
     """Until the broker knows all that was answered so far: it knows of a topic that is made afterwards, called `topic`."""
     create_topic(connection, topic)

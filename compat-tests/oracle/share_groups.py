@@ -8,6 +8,7 @@ from harness.batch import batch
 from harness.heartbeats import MEMBER, OTHER_MEMBER, join_share_group
 from harness.recording import Recorder
 from harness.transactional import find_group
+from harness.waiting import wait_until
 
 GROUP, SET = 32, 0
 ACCEPT, RELEASE, REJECT, RENEW, GAP = 1, 2, 3, 4, 0
@@ -25,7 +26,7 @@ def topic_id(recorder: Recorder, name: str) -> bytes:
 def find_share_coordinator(recorder: Recorder, group: str, topic: bytes) -> None:
     """Until there is one; not part of what is compared."""
     key = f"{group}:{base64.urlsafe_b64encode(topic).rstrip(b'=').decode()}:0"
-    session.wait_until(lambda: recorder.connection.call(schema.FIND_COORDINATOR, 6, {"key_type": SHARE_KIND, "coordinator_keys": [key]})[
+    wait_until(lambda: recorder.connection.call(schema.FIND_COORDINATOR, 6, {"key_type": SHARE_KIND, "coordinator_keys": [key]})[
         "coordinators"][0]["error_code"] == 0, "share coordinator")
 
 

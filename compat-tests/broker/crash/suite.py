@@ -3,11 +3,11 @@
 import json
 import signal
 import subprocess
-import time
 from pathlib import Path
 
 from harness import kcat, session, tools, wire
 from harness.suite import Suite
+from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 SUITE = Suite("crash", "librdkafka and Java producers")
@@ -46,11 +46,9 @@ def acknowledged(path):
 
 
 def wait_for(path, count, producer):
-    deadline = time.monotonic() + WAIT_S
-    while path.read_bytes().count(b"\n") < count:
+    def check_running():
         assert producer.poll() is None, f"the producer exited with {producer.returncode}"
-        assert time.monotonic() < deadline, f"fewer than {count} acknowledgements in {WAIT_S} s"
-        time.sleep(0.02)
+    wait_until(lambda: path.read_bytes().count(b"\n") >= count, f"{count} acknowledgements", WAIT_S, check=check_running)
 
 
 def survive(context, name, command, codec, rounds):

@@ -13,6 +13,7 @@ from harness import kcat, session, tools, wire
 from harness.broker import ApacheKafka
 from harness.context import Context
 from harness.suite import Suite
+from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 PARTITIONS = 2
@@ -246,7 +247,7 @@ def dead_letters_of(context: Context, broker: object) -> list[str]:
         letters[:] = done.stdout.decode().splitlines()
         return len(letters) >= 20 * PARTITIONS
     with wire.Connection(group.bootstrap) as connection:
-        session.wait_until(lambda: not session.not_ready(connection, topic, 1), "the topic for dead letters exists", WAIT_S)
+        wait_until(lambda: not session.not_ready(connection, topic, 1), "the topic for dead letters exists", WAIT_S)
     group.wait(are_all_there, "dead letters are missing")
     group.members[0].stop()
     assert group.lag() == 0

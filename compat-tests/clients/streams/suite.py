@@ -12,6 +12,7 @@ from pathlib import Path
 from harness import batch, kcat, schema, session, tools, wire
 from harness.suite import Suite
 from harness.traffic import NO_LEADER_YET
+from harness.waiting import TooLate, wait_until
 
 HERE = Path(__file__).resolve().parent
 PARTITIONS = 2
@@ -27,10 +28,6 @@ GROUPS = {
     "group.streams.initial.rebalance.delay.ms": "500", "group.streams.assignment.interval.ms": "100",
     "group.streams.num.standby.replicas": "1",
 }
-
-
-class TooLate(Exception):
-    """What was waited for did not come."""
 
 
 class Application:
@@ -214,12 +211,7 @@ def read(broker, topic, isolation="read_committed"):
 
 def until(condition, application, what, seconds=WAIT_S):
     """Waits for the condition while the instances run."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        application.check_running()
-        if time.monotonic() > deadline:
-            raise TooLate(f"{what}: not in {seconds} s")
-        time.sleep(0.005)
+    wait_until(condition, what, seconds, pause_s=0.005, check=application.check_running)
 
 
 def progress(broker, application, topic, records):
@@ -303,7 +295,7 @@ def change_protocol(context, library, model):
             until(lambda: complete(broker, f"{prefix}-output", model), application, f"the output of the {protocol} protocol")
             assert group(broker, prefix) == ("Stable", protocol), group(broker, prefix)
             application.stop()
-            session.wait_until(lambda: group(broker, prefix)[0] == "Empty", "the group to be empty")
+            wait_until(lambda: group(broker, prefix)[0] == "Empty", "the group to be empty")
         model.check(read(broker, f"{prefix}-output"))
     finally:
         context.note(application.tail())
@@ -341,7 +333,7 @@ def inspect(context, library, model):
     assert state[3:5] == ["sticky", "Stable"] and state[-1] == "2", state
     assert "is not EMPTY" in tool("--delete", "--group", name)
     application.stop()
-    session.wait_until(lambda: group(broker, prefix)[0] == "Empty", "the group to be empty")
+    wait_until(lambda: group(broker, prefix)[0] == "Empty", "the group to be empty")
     reset = rows(tool("--reset-offsets", "--to-earliest", "--input-topic", f"{prefix}-input", "--execute", "--group", name))
     deleted = rows(tool("--delete-offsets", "--input-topic", f"{prefix}-input", "--group", name))
     for partition in range(PARTITIONS):

@@ -6,13 +6,14 @@ given out is asked for all the same, and is then the value of somebody new: so a
 of its requests are left out. The methods of `Play` are what a session may ask for, generated or pasted into a script.
 """
 
+import contextlib
 import gzip
 import struct
-import time
 from dataclasses import dataclass, field
 
 from harness import schema, session, wire
 from harness.batch import batch, crc32c, record
+from harness.waiting import TooLate, wait_until
 
 HOUR_MS = 3_600_000
 WAIT_S = 10
@@ -248,7 +249,8 @@ class Play:
         if api in CHANGES and not body.get("validate_only"):
             self.barrier()
         elif api in (schema.END_TXN, schema.INIT_PRODUCER_ID) and body.get("transactional_id"):
-            self.until(lambda: not self.preparing(body["transactional_id"]))
+            with contextlib.suppress(TooLate):
+                wait_until(lambda: not self.preparing(body["transactional_id"]), "the end of the transaction", WAIT_S, pause_s=0.005)
 
     def barrier(self):
         """A topic made now has leaders only after everything before it has been taken over."""
@@ -269,11 +271,6 @@ class Play:
         found = self.recorder.connection.call(schema.DESCRIBE_TRANSACTIONS, 0, {"transactional_ids": [transactional_id]})
         state = found["transaction_states"][0]
         return state["error_code"] in NOT_YET or state["transaction_state"].startswith("Prepare")
-
-    def until(self, holds):
-        deadline = time.monotonic() + WAIT_S
-        while not holds() and time.monotonic() < deadline:
-            time.sleep(0.005)
 
     def close(self):
         """Leaves no topics behind: the brokers are to stay small."""

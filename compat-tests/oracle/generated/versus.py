@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from harness import schema, session, wire
 from harness.heartbeats import MEMBER
 from harness.recording import Recorder, differences
+from harness.waiting import wait_until
 
 from .play import NOT_YET, Play
 from .shrink import shrink
@@ -57,15 +58,15 @@ class Versus:
         for broker in self.brokers:
             with wire.Connection(broker.bootstrap) as connection:
                 for key_type, key in enumerate(("any", "any", f"any:{MEMBER}:0")):
-                    session.wait_until(lambda kind=key_type, name=key, there=connection: there.call(schema.FIND_COORDINATOR, 6, {
+                    wait_until(lambda kind=key_type, name=key, there=connection: there.call(schema.FIND_COORDINATOR, 6, {
                         "key_type": kind, "coordinator_keys": [name]})["coordinators"][0]["error_code"] == 0, "a coordinator")
                 session.init_producer_id(connection, 4)
-                session.wait_until(lambda there=connection: there.call(schema.LIST_GROUPS, 3, {})["error_code"] == 0, "the groups")
-                session.wait_until(lambda there=connection: there.call(schema.DESCRIBE_TRANSACTIONS, 0, {
+                wait_until(lambda there=connection: there.call(schema.LIST_GROUPS, 3, {})["error_code"] == 0, "the groups")
+                wait_until(lambda there=connection: there.call(schema.DESCRIBE_TRANSACTIONS, 0, {
                     "transactional_ids": ["any"]})["transaction_states"][0]["error_code"] not in NOT_YET, "the transactions")
-                session.wait_until(lambda there=connection: there.call(schema.READ_SHARE_GROUP_STATE_SUMMARY, 0, {"group_id": "any", "topics": [
+                wait_until(lambda there=connection: there.call(schema.READ_SHARE_GROUP_STATE_SUMMARY, 0, {"group_id": "any", "topics": [
                     {"topic_id": b"no such topic id", "partitions": [{}]}]})["results"][0]["partitions"][0]["error_code"] not in NOT_YET,
-                                   "the state of share groups")
+                           "the state of share groups")
 
     def differences(self, steps):
         """Plays the steps to both under names never used before; what differs and may not."""

@@ -9,6 +9,7 @@ from harness.broker import ApacheKafka
 from harness.context import Context
 from harness.recording import Recorder
 from harness.suite import Suite
+from harness.waiting import wait_until
 from oracle.comparison import SETTINGS, Comparison, judge, pass_over
 
 SUITE = Suite("oracle-log-dirs", "Apache Kafka 4.4.0")
@@ -48,7 +49,7 @@ def moved_partitions(recorder: Recorder) -> None:
         [source] = places()
         [target] = dirs - {source}
         move("to the other", target, version)
-        session.wait_until(lambda target=target: places() == {target: False}, "the partition in the other directory")
+        wait_until(lambda target=target: places() == {target: False}, "the partition in the other directory")
         describe(f"after the move of version {version}")
         move("to where it is", target, version)
     describe("where it was")
@@ -58,10 +59,10 @@ def moved_partitions(recorder: Recorder) -> None:
     [source] = places()
     [target] = dirs - {source}
     move("to the other, slowly", target)
-    session.wait_until(lambda: places() == {source: False, target: True}, "a copy in the other directory")
+    wait_until(lambda: places() == {source: False, target: True}, "a copy in the other directory")
     move("to the other again", target)
     move("back before the end", source)
-    session.wait_until(lambda: places() == {source: False}, "the end of the move")
+    wait_until(lambda: places() == {source: False}, "the end of the move")
     describe("after the end")
     recorder.call("unlimited", schema.INCREMENTAL_ALTER_CONFIGS, 1, setting(None))
 
@@ -75,7 +76,7 @@ def limit_of_moves(recorder: Recorder) -> None:
         return found[0]["value"] if found else None
 
     def show(what: str, expected: str | None) -> None:
-        session.wait_until(lambda: applied() == expected, f"the limit {expected}")
+        wait_until(lambda: applied() == expected, f"the limit {expected}")
         for broker in ("1", ""):
             recorder.call(f"{what}, broker {broker!r}", schema.DESCRIBE_CONFIGS, 4, {
                 "resources": [{"resource_type": BROKER, "resource_name": broker, "configuration_keys": [RATE]}], "include_synonyms": True})

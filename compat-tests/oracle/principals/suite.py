@@ -11,6 +11,7 @@ from harness import schema, session, wire
 from harness.broker import ApacheKafka, Started, free_port
 from harness.context import Context
 from harness.suite import Suite
+from harness.waiting import wait_until
 from oracle.comparison import HERE as ORACLE
 from oracle.comparison import SETTINGS, Comparison, Script, differences_allowed, judge, load_scripts, pass_over
 
@@ -73,7 +74,7 @@ def grant(broker: Started, user: str, prefix: str) -> None:
     with wire.Connection(broker.bootstrap, timeout=60) as connection:
         for result in connection.call(schema.CREATE_ACLS, 3, {"creations": creations})["results"]:
             session.ok("CreateAcls", result["error_code"], result["error_message"])
-        session.wait_until(lambda: sum(len(resource["acls"]) for resource in connection.call(
+        wait_until(lambda: sum(len(resource["acls"]) for resource in connection.call(
             schema.DESCRIBE_ACLS, 3, everything)["resources"]) == len(creations), "ACLs")
 
 

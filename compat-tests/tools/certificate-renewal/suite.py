@@ -7,6 +7,7 @@ from harness.broker import Started, free_port
 from harness.cluster import Cluster
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("certificate-renewal", "a controller of Apache Kafka 4.4.0", quick=False)
 SUITES = [SUITE]
@@ -45,8 +46,8 @@ def new_authority(context: Context) -> None:
         "listeners": f"PLAINTEXT://127.0.0.1:{free_port()},REPLICATION://127.0.0.1:{free_port()}"}).start() for node in (1, 2)}
     for node, broker in brokers.items():
         alter(node, broker, stores(new_key, new.certificate))
-    session.wait_until(lambda: all("read the certificates again" in broker.log.read_text() for broker in brokers.values()),
-                       "the new certificates", PATIENCE_S)
+    wait_until(lambda: all("read the certificates again" in broker.log.read_text() for broker in brokers.values()),
+               "the new certificates", PATIENCE_S)
     controller = cluster.controllers[0]
     controller.kill()
     controller.settings |= stores(new_key, new.certificate)
@@ -61,8 +62,8 @@ def new_authority(context: Context) -> None:
             return False
         return True
 
-    session.wait_until(lambda: is_replicated("running"), "a record on both brokers", PATIENCE_S)
+    wait_until(lambda: is_replicated("running"), "a record on both brokers", PATIENCE_S)
     for file in (old_key, old.certificate):
         file.unlink()
     brokers[2].restart()
-    session.wait_until(lambda: is_replicated("restarted"), "a record on both brokers after a restart", PATIENCE_S)
+    wait_until(lambda: is_replicated("restarted"), "a record on both brokers after a restart", PATIENCE_S)

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from harness import batch, kcat, schema, session, tools, wire
 from harness.broker import Started
-from harness.cluster import (PATIENCE_S, Cluster, equal_replicas, has_full_isr, readiness, retrying, started, wait_for_partitions,
-                             with_readiness)
+from harness.cluster import PATIENCE_S, Cluster, equal_replicas, has_full_isr, readiness, started, wait_for_partitions, with_readiness
 from harness.context import Context
 from harness.load import PARTITIONS, Load
 from harness.suite import Skip, Suite
+from harness.waiting import retrying
 
 SUITE = Suite("cluster-faults", "Apache Kafka's controllers 4.4.0", quick=False)
 SUITES = [SUITE]

@@ -16,6 +16,7 @@ from harness.broker import Started
 from harness.cluster import Cluster, wait_for_partitions
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 SUITE = Suite("cluster-transactions", "Apache Kafka's controllers 4.4.0")
@@ -46,7 +47,7 @@ def setup(context: Context) -> None:
         raise Skip("starts brokers of its own")
     cluster = Cluster(context, 1, PATIENT)
     State.brokers = {node: cluster.broker(node, BROKER).start() for node in (1, 2, SLOW)}
-    session.wait_until(lambda: len(call(1, schema.METADATA, 5, {"topics": []})["brokers"]) == 3, "three brokers", PATIENCE_S)
+    wait_until(lambda: len(call(1, schema.METADATA, 5, {"topics": []})["brokers"]) == 3, "three brokers", PATIENCE_S)
     for topic in ("__transaction_state", "__consumer_offsets"):
         create(topic, SHARDS, {"cleanup.policy": "compact"})
 
@@ -159,10 +160,10 @@ def waiting_markers_hold_up_nothing_else(context: Context) -> None:
             succeed(partial(producer.write, leader, topic, index))
             succeed(partial(producer.end, True))
         ends = [(2, 1, 2 * len(waiting)), (2, 2, 2), (1, 3, 2)]
-        session.wait_until(lambda: all(end_offset(leader, topic, index, stable=True) >= end for leader, index, end in ends),
-                           "markers in the healthy partitions", PATIENCE_S)
+        wait_until(lambda: all(end_offset(leader, topic, index, stable=True) >= end for leader, index, end in ends),
+                   "markers in the healthy partitions", PATIENCE_S)
         assert end_offset(2, topic, 0, stable=True) == 0
-    session.wait_until(lambda: end_offset(2, topic, 0, stable=True) >= 2 * len(waiting), "markers in the slow partition", PATIENCE_S)
+    wait_until(lambda: end_offset(2, topic, 0, stable=True) >= 2 * len(waiting), "markers in the slow partition", PATIENCE_S)
     # A waiting request gives up after 20 s, and its marker is then written again.
     assert end_offset(2, topic, 0) == 2 * len(waiting), "the others have gone on only when a waiting marker gave up"
 
@@ -175,7 +176,7 @@ def waiting_coordinator_holds_up_no_other(context: Context) -> None:
     log = State.brokers[1].data / "__transaction_state-2" / f"{0:020}.log"
     with ThreadPoolExecutor(len(waiting)) as pool, hanging_follower():
         writes = [pool.submit(succeed, partial(producer.write, 2, topic, 0)) for producer in waiting]
-        session.wait_until(lambda: log.read_bytes().count(topic.encode()) == len(waiting), "requests at the coordinator", PATIENCE_S)
+        wait_until(lambda: log.read_bytes().count(topic.encode()) == len(waiting), "requests at the coordinator", PATIENCE_S)
         succeed(partial(other.write, 2, topic, 0))
         assert not any(write.done() for write in writes)
     for write in writes:
@@ -214,14 +215,14 @@ def transact_while_the_follower_stalls(context: Context, version: int) -> None:
         return all(f" {name} " in output.read_text()[since:] for name in names)
 
     for hangs in (True, True, True, True, False):
-        session.wait_until(partial(have_all_committed, output.stat().st_size), "commits of all producers", PATIENCE_S)
+        wait_until(partial(have_all_committed, output.stat().st_size), "commits of all producers", PATIENCE_S)
         if hangs:
             with hanging_follower():
                 time.sleep(HANG_S)
     process.communicate(timeout=PATIENCE_S)
     assert process.returncode == 0, errors.read_text()[:1500]
-    session.wait_until(lambda: all(end_offset(leader, topic, index, stable=True) == end_offset(leader, topic, index)
-                                   for index, (leader, *_) in enumerate(replicas)), "end of all transactions", PATIENCE_S)
+    wait_until(lambda: all(end_offset(leader, topic, index, stable=True) == end_offset(leader, topic, index)
+                           for index, (leader, *_) in enumerate(replicas)), "end of all transactions", PATIENCE_S)
     read = kcat.kcat("-b", bootstrap, "-C", "-e", "-t", topic, "-X", "isolation.level=read_committed", "-X", "fetch.wait.max.ms=50",
                      "-f", "%p %s\n", stdout=subprocess.PIPE).stdout.decode().splitlines()
     committed = output.read_text().splitlines()
@@ -230,8 +231,8 @@ def transact_while_the_follower_stalls(context: Context, version: int) -> None:
         return line.split()[:2]
     assert sorted(read, key=by_partition_and_producer) == sorted(committed, key=by_partition_and_producer), set(read) ^ set(committed)
     last = {name: int(number) for _, name, number in map(str.split, committed)}
-    session.wait_until(lambda: {name: committed_offset(shard, name, topic) for shard, name in enumerate(names)} == last,
-                       f"offsets {last}", PATIENCE_S)
+    wait_until(lambda: {name: committed_offset(shard, name, topic) for shard, name in enumerate(names)} == last,
+               f"offsets {last}", PATIENCE_S)
     [described] = call(1, schema.DESCRIBE_TRANSACTIONS, 0, {"transactional_ids": names[:1]})["transaction_states"]
     assert (described["producer_epoch"] > last[names[0]]) == (version == 2), f"not version {version}: {described}"
 

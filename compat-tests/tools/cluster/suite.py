@@ -8,10 +8,11 @@ from pathlib import Path
 
 from harness import kcat, schema, session, wire
 from harness.broker import Started, free_port
-from harness.cluster import PATIENCE_S, Cluster, readiness, retrying, started, with_readiness
+from harness.cluster import PATIENCE_S, Cluster, readiness, started, with_readiness
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import retrying, wait_until
 
 SUITE = Suite("cluster", "controllers of Apache Kafka 4.4.0")
 SUITES = [SUITE]
@@ -237,24 +238,24 @@ def several_disks(context: Context) -> None:
         with wire.Connection(State.broker.bootstrap) as connection:
             [found] = connection.call(schema.METADATA, 5, {"topics": [{"name": topic}]})["topics"]
         return {partition["index"]: partition["leader_id"] for partition in found["partitions"]}
-    session.wait_until(lambda: len(on(disks[0])) == 2 == len(on(disks[1])), "two partitions on each disk")
+    wait_until(lambda: len(on(disks[0])) == 2 == len(on(disks[1])), "two partitions on each disk")
     moved = min(on(disks[0]))
     with wire.Connection(broker.bootstrap) as connection:
         answer = connection.call(schema.ALTER_REPLICA_LOG_DIRS, 2, {"dirs": [
             {"path": str(disks[1]), "topics": [{"name": topic, "partitions": [moved]}]}]})
         session.ok("AlterReplicaLogDirs", answer["results"][0]["partitions"][0]["error_code"])
-    session.wait_until(lambda: moved in on(disks[1]) - on(disks[0]), "the partition on the other disk")
+    wait_until(lambda: moved in on(disks[1]) - on(disks[0]), "the partition on the other disk")
     away = on(disks[1])
     broker.stop()
     disks[1].rename(home / "away")
     disks[1].touch()
     broker.start()
-    session.wait_until(lambda: leaders() == {index: -1 if index in away else 6 for index in range(4)}, "leaders on the first disk only", PATIENCE_S)
+    wait_until(lambda: leaders() == {index: -1 if index in away else 6 for index in range(4)}, "leaders on the first disk only", PATIENCE_S)
     broker.stop()
     disks[1].unlink()
     (home / "away").rename(disks[1])
     broker.start()
-    session.wait_until(lambda: set(leaders().values()) == {6}, "leaders on both disks", PATIENCE_S)
+    wait_until(lambda: set(leaders().values()) == {6}, "leaders on both disks", PATIENCE_S)
     broker.stop()
 
 

@@ -14,10 +14,10 @@ from pathlib import Path
 from harness import schema, session, tools, wire
 from harness.batch import batch
 from harness.broker import ApacheKafka
-from harness.group import wait_until
 from harness.member import Member
 from harness.suite import Suite
 from harness.traffic import committed
+from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
 SUITE = Suite("consumer-groups", "kafka-consumer-groups 4.4.0")
@@ -44,9 +44,9 @@ class Side:
                 self.commit(connection, group)
             for group, (protocol, instance) in LIVE.items():
                 self.join(group, protocol, instance)
-            wait_until("the members have read and committed everything", lambda: all(
+            wait_until(lambda: all(
                 committed(connection, names[group], names["t"], range(2)) == {0: COUNTS[0], 1: COUNTS[1]}
-                for group in LIVE))
+                for group in LIVE), "the members have read and committed everything")
         class_path = tools.javac(HERE / "Commands.java", tools.ROOT / "apache-kafka")
         self.tool = subprocess.Popen(
             [tools.java(), "-Xmx192m", "-Duser.timezone=UTC",
@@ -73,9 +73,9 @@ class Side:
                  "committed_metadata": ""} for i, offset in enumerate((4, 10, 0))]},
             {"name": self.names["u"], "partitions": [
                 {"partition_index": 0, "committed_offset": 1, "committed_leader_epoch": -1, "committed_metadata": ""}]}]}
-        wait_until("the offsets are committed", lambda: not any(
+        wait_until(lambda: not any(
             partition["error_code"] for topic in connection.call(schema.OFFSET_COMMIT, 7, body)["topics"]
-            for partition in topic["partitions"]))
+            for partition in topic["partitions"]), "the offsets are committed")
 
     def join(self, group, protocol, instance):
         class_path = tools.javac(tools.ROOT / "clients/java/Member.java", tools.ROOT / "apache-kafka")

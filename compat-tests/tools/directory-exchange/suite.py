@@ -15,7 +15,6 @@ from harness import kcat, schema, session, tools, wire
 from harness.batch import batch
 from harness.broker import ApacheKafka
 from harness.corpus import corpus
-from harness.group import wait_until
 from harness.heartbeats import (
     MEMBER,
     join_share_group,
@@ -28,6 +27,7 @@ from harness.ledger import Ledger, value_of
 from harness.member import Member
 from harness.suite import CODECS, Skip, Suite
 from harness.traffic import committed
+from harness.waiting import wait_until
 
 SUITE = Suite("directory-exchange", "Apache Kafka 4.4.0", quick=False)
 SUITES = [SUITE]
@@ -68,8 +68,9 @@ class Group:
             session.create_topic(connection, self.name, partitions=self.PARTITIONS)
         session.find_coordinator(connection, self.name)
         known = dict(self.ledger.committed)
-        wait_until(f"{self.name} has its offsets in turn {number}", lambda: committed(
-            connection, self.name, self.name, range(self.PARTITIONS)) == (known if number else dict.fromkeys(known, -1)))
+        wait_until(lambda: committed(
+            connection, self.name, self.name, range(self.PARTITIONS)) == (known if number else dict.fromkeys(known, -1)),
+            f"{self.name} has its offsets in turn {number}")
         for partition, first in self.ledger.produced.items():
             values = [value_of(partition, first + i).encode() for i in range(self.RECORDS_A_TURN)]
             body = session.produce_body(self.name, batch(values, timestamp=int(time.time() * 1000)), partition=partition)
@@ -78,7 +79,7 @@ class Group:
             self.ledger.produced[partition] += self.RECORDS_A_TURN
         member = self.member(context, bootstrap)
         try:
-            wait_until(f"{self.name} has read turn {number}", lambda: self.settled(connection, member))
+            wait_until(lambda: self.settled(connection, member), f"{self.name} has read turn {number}")
             member.leave()
         finally:
             member.kill()
@@ -124,7 +125,7 @@ class ShareGroup:
                 {"resource_type": 32, "resource_name": self.name, "configs": [
                     {"name": "share.auto.offset.reset", "config_operation": 0, "value": "earliest"}]}]})
         else:
-            wait_until(f"{self.name} has one record left in turn {number}", lambda: self.lag(connection) == 1)
+            wait_until(lambda: self.lag(connection) == 1, f"{self.name} has one record left in turn {number}")
         values = [b"%d" % index for index in range(self.RECORDS_A_TURN)]
         session.ok("Produce", session.produce(connection, self.name, batch(values, timestamp=int(time.time() * 1000)))["error_code"])
         join_share_group(connection, self.name, self.name)
@@ -137,7 +138,7 @@ class ShareGroup:
         def has_all():
             found.update(self.fetch(connection))
             return found.keys() >= expected.keys()
-        wait_until(f"{self.name} has read turn {number}", has_all)
+        wait_until(has_all, f"{self.name} has read turn {number}")
         assert found == expected, f"{self.name}, turn {number}: deliveries {found}, expected {expected}"
         self.acknowledge(connection, (min(expected), last - 1, self.ACCEPT), (last, last, self.RELEASE))
         leave_share_group(connection, self.name)
@@ -191,7 +192,7 @@ class StreamsGroup:
         if number == 0:
             session.create_topic(connection, self.name)
         else:
-            wait_until(f"{self.name} is there in turn {number}", lambda: self.described(connection) is not None)
+            wait_until(lambda: self.described(connection) is not None, f"{self.name} is there in turn {number}")
             assert self.described(connection) == self.last, f"{self.name}, turn {number}: {self.described(connection)}, was {self.last}"
             assert committed(connection, self.name, self.name, [0]) == {0: self.offset}, f"{self.name}, turn {number}"
         epoch = join_streams_group(connection, streams_member(self.name, self.topology))
@@ -382,7 +383,7 @@ def apache_kafka_empties_the_trash(context):
         return list(ours.data.glob("*-delete"))
     assert len(trash()) == 8, "two topics of three partitions, and what describes them"
     theirs.start()
-    wait_until("Apache Kafka has emptied the trash", lambda: not trash())
+    wait_until(lambda: not trash(), "Apache Kafka has emptied the trash")
     theirs.stop()
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 from harness import kcat, schema, session, tools, wire
 from harness.corpus import corpus
-from harness.group import wait_until
 from harness.member import Member
 from harness.suite import CODECS, Suite
 from harness.traffic import committed
+from harness.waiting import wait_until
 
 SUITE = Suite("dump-log", "Apache Kafka 4.4.0 DumpLogSegments")
 SUITES = [SUITE]
@@ -65,8 +65,8 @@ def groups(context, connection, broker):
             "MEMBER_PROTOCOL": protocol, "MEMBER_INSTANCE": "", "MEMBER_SESSION_MS": "45000",
             "MEMBER_HEARTBEAT_MS": "1000"}, lambda *_: None)
         try:
-            wait_until(f"{group} has committed everything", lambda of=group: committed(
-                connection, of, topic, [0]) == {0: 1})
+            wait_until(lambda of=group: committed(
+                connection, of, topic, [0]) == {0: 1}, f"{group} has committed everything")
             member.leave()
         finally:
             member.kill()
@@ -91,14 +91,14 @@ def transactions(context, connection):
 def begin(connection, identity, topic, version):
     """Opens a transaction with one record in it; its producer id and epoch."""
     find = {"key": identity, "key_type": 1, "coordinator_keys": [identity]}
-    wait_until("there is a coordinator", lambda: connection.call(schema.FIND_COORDINATOR, 3, find)["error_code"] == 0)
+    wait_until(lambda: connection.call(schema.FIND_COORDINATOR, 3, find)["error_code"] == 0, "there is a coordinator")
     found = {}
 
     def has_id():
         found.update(connection.call(schema.INIT_PRODUCER_ID, 4, {
             "transactional_id": identity, "transaction_timeout_ms": 60000, "producer_id": -1, "producer_epoch": -1}))
         return found["error_code"] == 0
-    wait_until(f"{identity} has a producer id", has_id)
+    wait_until(has_id, f"{identity} has a producer id")
     producer = (found["producer_id"], found["producer_epoch"])
     if version == 1:
         connection.call(schema.ADD_PARTITIONS_TO_TXN, 3, {

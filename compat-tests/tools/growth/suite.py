@@ -12,6 +12,7 @@ from harness.cluster import SESSIONS, Cluster, Controller, equal_replicas, has_f
 from harness.context import Context
 from harness.load import PARTITIONS, Load
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("growth", "Apache Kafka's controllers 4.4.0", quick=False)
 SUITES = [SUITE]
@@ -83,7 +84,7 @@ class Node:
         """What is new since the group's last commit."""
         read = self.as_alice("-G", "billing", "orders", "-e", "-q", "-X", "auto.offset.reset=earliest")
         # The last column has the member's host, until the broker has handled its departure.
-        session.wait_until(lambda: self.administer("group", "describe", "billing").rstrip().endswith("-"), "empty group", PATIENCE_S)
+        wait_until(lambda: self.administer("group", "describe", "billing").rstrip().endswith("-"), "empty group", PATIENCE_S)
         return read
 
     def state(self) -> dict[str, object]:
@@ -127,7 +128,7 @@ def reassign(context: Context, bootstrap: str, replicas: list[int]) -> None:
                 capture_output=True, text=True, timeout=PATIENCE_S, check=False)
             assert printed.returncode == 0, printed
             return wanted in printed.stdout and "still in progress" not in printed.stdout
-        session.wait_until(done, f"end of the reassignment to {replicas}", PATIENCE_S)
+        wait_until(done, f"end of the reassignment to {replicas}", PATIENCE_S)
 
 
 @SUITE.case
@@ -178,7 +179,7 @@ def single_node_to_cluster_and_back(context: Context) -> None:
         read = kcat.kcat("-b", others[0].bootstrap, "-C", "-t", "orders", "-e", "-q", stdout=subprocess.PIPE).stdout.split()
         assert read == [b"a", b"b", b"c", b"d", b"e"][:len(read)], read
         return len(read) == 5
-    session.wait_until(has_all_records, "five records after the failure of their leader", PATIENCE_S)
+    wait_until(has_all_records, "five records after the failure of their leader", PATIENCE_S)
     node.broker.start()
     wait_for_partitions([node.broker], "orders", has_full_isr, "three replicas in sync")
 

@@ -14,6 +14,7 @@ from harness.broker import ApacheKafka
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("kafka-share-groups", "kafka-share-groups 4.4.0")
 SUITES = [SUITE]
@@ -55,7 +56,7 @@ class Side:
             answer = self.connection.call(schema.SHARE_GROUP_HEARTBEAT, 1, body)
             self.epoch = answer["member_epoch"]
             return answer["error_code"] == 0
-        session.wait_until(is_answered, "the member is in its group")
+        wait_until(is_answered, "the member is in its group")
 
     def close(self) -> None:
         self.tool.close()

@@ -14,8 +14,8 @@ from pathlib import Path
 from harness import schema, session, tools, wire
 from harness.batch import batch
 from harness.broker import ApacheKafka
-from harness.group import wait_until
 from harness.suite import Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("log-dirs", "kafka-reassign-partitions 4.4.0")
 SUITES = [SUITE]
@@ -102,7 +102,7 @@ def moves_while_written_and_read(context):
     writer.start()
     try:
         site.reassign("--execute")
-        wait_until("the partition has moved", site.has_moved)
+        wait_until(site.has_moved, "the partition has moved")
         site.check()
     finally:
         is_done.set()
@@ -123,12 +123,12 @@ def goes_on_after_a_kill(context):
     """A move that was begun before kill -9 ends after the next start."""
     site = Site(context, "killed", LARGE_MB)
     site.begin_move(site.target)
-    wait_until("the move has begun", lambda: site.places().get(site.target, (True, 0))[1] > 0)
+    wait_until(lambda: site.places().get(site.target, (True, 0))[1] > 0, "the move has begun")
     site.broker.kill()
     interrupted = (site.source / f"{site.topic}-0").exists()
     site.broker.start()
     assert interrupted, "the kill came too late"
-    wait_until("the partition has moved", site.has_moved)
+    wait_until(site.has_moved, "the partition has moved")
     site.check()
 
 
@@ -141,7 +141,7 @@ def loses_the_old_disk(context):
         move(site)
     set_limit(site, "3000000")
     site.begin_move(site.target)
-    wait_until("a part is copied", lambda: site.places().get(site.target, (True, 0))[1] > 6_000_000)
+    wait_until(lambda: site.places().get(site.target, (True, 0))[1] > 6_000_000, "a part is copied")
     site.broker.kill()
     shutil.rmtree(site.source)
     site.broker.start()
@@ -160,7 +160,7 @@ def keeps_to_the_limit(context):
     site = Site(context, "limited", 6)
     began = time.monotonic()
     site.reassign("--execute", "--replica-alter-log-dirs-throttle", "1500000")
-    wait_until("the partition has moved", site.has_moved)
+    wait_until(site.has_moved, "the partition has moved")
     assert time.monotonic() - began > 3, "6 MB at 1.5 MB per second"
     assert limit(site) == "1500000"
     assert "completed" in site.reassign("--verify")
@@ -170,7 +170,7 @@ def keeps_to_the_limit(context):
 def move(site):
     """Moves the partition, so that source and target change places."""
     site.begin_move(site.target)
-    wait_until("the partition has moved", site.has_moved)
+    wait_until(site.has_moved, "the partition has moved")
     site.source, site.target = site.target, site.source
 
 
@@ -205,7 +205,7 @@ def apache_kafka_after_a_kill(context):
     move(site)
     set_limit(site, "3000000")
     site.begin_move(site.target)
-    wait_until("a part is copied", lambda: site.places().get(site.target, (True, 0))[1] > 6_000_000)
+    wait_until(lambda: site.places().get(site.target, (True, 0))[1] > 6_000_000, "a part is copied")
     site.begin_move(other, queued)
     site.broker.kill()
     assert list(other.glob(f"{queued}-0.*-future-delete")), "its move has begun"
@@ -213,7 +213,7 @@ def apache_kafka_after_a_kill(context):
     ours = site.broker
     site.broker = context.brokers.adopt(ApacheKafka({"log.dirs": ",".join(map(str, site.dirs))}, site.dirs[0])).start()
     site.check()
-    wait_until("the partition has moved", site.has_moved)
+    wait_until(site.has_moved, "the partition has moved")
     site.check()
     with wire.Connection(site.broker.bootstrap) as connection:
         assert b"stays" in session.fetch(connection, queued, 0)["records"]

@@ -15,9 +15,10 @@ from typing import Any
 
 from harness import schema, session, wire
 from harness.broker import Started, free_port
-from harness.cluster import PATIENCE_S, Cluster, Controller, retrying
+from harness.cluster import PATIENCE_S, Cluster, Controller
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import retrying, wait_until
 
 SUITE = Suite("metadata-image", "Apache Kafka 4.4.0", quick=False)
 SUITES = [SUITE]
@@ -71,7 +72,7 @@ class History:
             def shown() -> bool:
                 entries = connection.call(schema.DESCRIBE_CLIENT_QUOTAS, 0, {"components": []})["entries"]
                 return any(mark in entry["values"] for entry in entries)
-            session.wait_until(shown, "change at Apache Kafka's broker", PATIENCE_S)
+            wait_until(shown, "change at Apache Kafka's broker", PATIENCE_S)
 
     def delete_topic(self) -> None:
         # Its image keeps the configs of a deleted topic if it applies their creation and the deletion in one step.

@@ -11,10 +11,11 @@ from collections.abc import Mapping
 
 from harness import kcat, schema, session, wire
 from harness.batch import batch
-from harness.cluster import Cluster, has_full_isr, retrying, wait_for_partitions
+from harness.cluster import Cluster, has_full_isr, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import retrying
 
 SUITE = Suite("mixed-cluster", "Apache Kafka's tools 4.4.0", quick=False)
 SUITES = [SUITE]

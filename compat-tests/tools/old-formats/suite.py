@@ -12,10 +12,10 @@ from typing import Any
 
 from harness import kcat, schema, session, tools, wire
 from harness.context import Context
-from harness.group import wait_until
 from harness.heartbeats import MEMBER, join_share_group
 from harness.suite import Suite
 from harness.traffic import committed
+from harness.waiting import wait_until
 
 SUITE = Suite("old-formats", "Apache Kafka 4.4.0 MemoryRecords and DumpLogSegments")
 SUITES = [SUITE]
@@ -53,7 +53,7 @@ def setup(context: Context) -> None:
         session.create_topic(connection, "compacted", configs={"cleanup.policy": "compact"})
         session.create_topic(connection, "offsets", partitions=4)
         session.find_coordinator(connection, "old")
-        wait_until("the offsets are loaded", lambda: committed(connection, "old", "offsets", [0]))
+        wait_until(lambda: committed(connection, "old", "offsets", [0]), "the offsets are loaded")
     broker.kill()
     for topic, source in [("mixed", "mixed"), ("compacted", "mixed"), ("__consumer_offsets", "offsets")]:
         folder = broker.data / f"{topic}-0"
@@ -63,7 +63,7 @@ def setup(context: Context) -> None:
     broker.start().kill()
     broker.start()
     with wire.Connection(broker.bootstrap) as connection:
-        wait_until("the log is served", lambda: not session.not_ready(connection, "mixed", 1))
+        wait_until(lambda: not session.not_ready(connection, "mixed", 1), "the log is served")
 
 
 SUITE.prepare = setup
@@ -137,7 +137,7 @@ def share_group(_context: Context) -> None:
             for one in (one for topic in answer["responses"] for one in topic["partitions"][0]["acquired_records"]):
                 acquired.extend(range(one["first_offset"], one["last_offset"] + 1))
             return STATE["records"][-1].offset in acquired
-        wait_until("the last record is acquired", has_all)
+        wait_until(has_all, "the last record is acquired")
     assert len(set(acquired)) == len(acquired) and {one.offset for one in STATE["records"]} <= set(acquired), acquired
 
 
@@ -145,7 +145,7 @@ def share_group(_context: Context) -> None:
 def compaction(_context: Context) -> None:
     """The batches are those of Apache Kafka's cleaner, but for the bytes of the codecs and the time of the run."""
     checkpoint = STATE["broker"].data / "cleaner-offset-checkpoint"
-    wait_until("the log is compacted", lambda: checkpoint.exists() and "compacted 0 " in checkpoint.read_text())
+    wait_until(lambda: checkpoint.exists() and "compacted 0 " in checkpoint.read_text(), "the log is compacted")
     incidental = re.compile(r" (position|size|crc): \d+|(?<=OptionalLong)\[\d+\]")
     assert_same_lines(incidental.sub("", dump_of("compacted")), incidental.sub("", STATE["compacted"]))
 
@@ -154,6 +154,6 @@ def compaction(_context: Context) -> None:
 def committed_offsets(_context: Context) -> None:
     """Offsets and a group in old messages, with the oldest versions of their keys and values, are loaded."""
     with wire.Connection(STATE["broker"].bootstrap) as connection:
-        wait_until("the offsets are loaded", lambda: committed(connection, "old", "offsets", [0]))
+        wait_until(lambda: committed(connection, "old", "offsets", [0]), "the offsets are loaded")
         assert committed(connection, "old", "offsets", range(4)) == {0: 10, 1: 11, 2: 12, 3: -1}
     assert dump_of("__consumer_offsets").count('"group":"old"') == 6

@@ -16,6 +16,7 @@ from harness.cluster import Cluster, equal_replicas, has_full_isr, wait_for_part
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("replication", "Apache Kafka's controllers 4.4.0")
 SUITES = [SUITE]
@@ -82,7 +83,7 @@ def create(topic: str, replicas: list[int], min_in_sync: int = 2) -> None:
 
 
 def all_in_sync(topic: str, replicas: int = 3) -> None:
-    session.wait_until(lambda: len(partition(topic)["isr_nodes"]) == replicas, f"{topic} with {replicas} replicas in sync", PATIENCE_S)
+    wait_until(lambda: len(partition(topic)["isr_nodes"]) == replicas, f"{topic} with {replicas} replicas in sync", PATIENCE_S)
 
 
 class Producer:
@@ -163,7 +164,7 @@ def transactional_commits_at_another_broker(context: Context) -> None:
                         {"name": topic, "partitions": [{"index": 0, "offset": 1, "leader_epoch": -1, "metadata": ""}]}],
                 })["topics"][0]["partitions"][0]["error_code"]
             wait_for_partitions([State.brokers[node]], "__consumer_offsets", has_full_isr, "three replicas in sync")
-            session.wait_until(lambda: code() == NOT_COORDINATOR, "NOT_COORDINATOR", PATIENCE_S)
+            wait_until(lambda: code() == NOT_COORDINATOR, "NOT_COORDINATOR", PATIENCE_S)
 
 
 def mark_offsets() -> set[int]:
@@ -182,7 +183,7 @@ def commits_without_replicas(context: Context) -> None:
     names = (context.topic(f"group-{number}") for number in range(100))
     group = next(name for name in names if coordinator(name) == IMPATIENT)
     all_in_sync("__consumer_offsets")
-    session.wait_until(lambda: commit(group, 1) == 0, "a commit", PATIENCE_S)
+    wait_until(lambda: commit(group, 1) == 0, "a commit", PATIENCE_S)
     followers = [broker.process for node, broker in State.brokers.items() if node != IMPATIENT]
     try:
         for process in followers:
@@ -196,7 +197,7 @@ def commits_without_replicas(context: Context) -> None:
             process.send_signal(signal.SIGCONT)
     assert code == COORDINATOR_NOT_AVAILABLE and took * 1000 >= IMPATIENCE_MS, f"error {code} after {took:.1f} s"
     assert marked.result() == {NOT_LEADER_OR_FOLLOWER}, f"Apache Kafka's coordinators give up after {marked.result()}"
-    session.wait_until(lambda: commit(group, 3) == 0, "a commit", PATIENCE_S)
+    wait_until(lambda: commit(group, 3) == 0, "a commit", PATIENCE_S)
     all_in_sync("__consumer_offsets")
 
 
@@ -218,7 +219,7 @@ def share_groups(context: Context) -> None:
                 for one in event["partitions"] for offset in one["offsets"]]
     assert sorted(consumed) == [(index, offset) for index in range(3) for offset in range(count)], f"{len(consumed)} records"
 
-    session.wait_until(lambda: sorted(values_of(letters)) == sorted(3 * values[1::2]), "the dead letters", PATIENCE_S)
+    wait_until(lambda: sorted(values_of(letters)) == sorted(3 * values[1::2]), "the dead letters", PATIENCE_S)
 
 
 def values_of(topic: str) -> list[bytes]:
@@ -259,15 +260,15 @@ def dead_letters_while_a_replica_hangs(context: Context) -> None:
     process, member = State.brokers[hangs].process, subprocess.Popen(
         share_consumer(topic, group, "--ack-pattern", "reject"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
-        session.wait_until(lambda: values_of(letters) == values[:1], "the first dead letter", PATIENCE_S)
+        wait_until(lambda: values_of(letters) == values[:1], "the first dead letter", PATIENCE_S)
         log = State.brokers[source].log
         before = log.stat().st_size
         process.send_signal(signal.SIGSTOP)
         kcat.kcat("-b", State.brokers[source].bootstrap, "-P", "-t", topic, input=b"\n".join(values[1:]))
         # By then the controller has noticed, and the leader knows that there are too few replicas.
-        session.wait_until(lambda: b"cannot write dead letters" in log.read_bytes()[before:], "a failure", PATIENCE_S)
+        wait_until(lambda: b"cannot write dead letters" in log.read_bytes()[before:], "a failure", PATIENCE_S)
         process.send_signal(signal.SIGCONT)
-        session.wait_until(lambda: len(values_of(letters)) >= len(values), "the dead letters", PATIENCE_S)
+        wait_until(lambda: len(values_of(letters)) >= len(values), "the dead letters", PATIENCE_S)
     finally:
         process.send_signal(signal.SIGCONT)
         member.kill()
@@ -327,8 +328,8 @@ def groups_move(context: Context) -> None:
         coordinator = connection.call(schema.FIND_COORDINATOR, 2, {"key": "readers", "key_type": 0})["node_id"]
     # kcat does not wait until it has left the group.
     with wire.Connection(State.brokers[coordinator].bootstrap) as connection:
-        session.wait_until(lambda: connection.call(schema.DESCRIBE_GROUPS, 1, {"groups": ["readers"]})["groups"][0]["group_state"] == "Empty",
-                           "an empty group", 60)
+        wait_until(lambda: connection.call(schema.DESCRIBE_GROUPS, 1, {"groups": ["readers"]})["groups"][0]["group_state"] == "Empty",
+                   "an empty group", 60)
     State.brokers[coordinator].kill()
     kcat.kcat("-b", bootstrap(), "-P", "-t", topic, input=b"d\n")
     assert read() == [b"d"]
@@ -354,11 +355,11 @@ def nearest_replica(context: Context) -> None:
     create(topic, [1, 2, 3])
     kcat.kcat("-b", bootstrap(), "-P", "-t", topic, input=b"a\nb\n")
     leader = State.brokers[partition(topic)["leader_id"]]
-    session.wait_until(lambda: fetch(leader, topic, 0, "zone-2")["preferred_read_replica"] == 2, "the replica in zone-2", PATIENCE_S)
+    wait_until(lambda: fetch(leader, topic, 0, "zone-2")["preferred_read_replica"] == 2, "the replica in zone-2", PATIENCE_S)
     for rack in ("zone-1", "elsewhere", ""):
         found = fetch(leader, topic, 0, rack)
         assert found["preferred_read_replica"] == -1 and found["records"], (rack, found)
-    session.wait_until(lambda: fetch(State.brokers[2], topic, 0, "zone-2")["high_watermark"] == 2, "its high watermark", PATIENCE_S)
+    wait_until(lambda: fetch(State.brokers[2], topic, 0, "zone-2")["high_watermark"] == 2, "its high watermark", PATIENCE_S)
     assert fetch(State.brokers[2], topic, 0, "zone-2")["records"]
     read = kcat.kcat("-b", bootstrap(), "-C", "-t", topic, "-e", "-q", "-X", "client.rack=zone-3", stdout=subprocess.PIPE).stdout
     assert read.split() == [b"a", b"b"], read
@@ -388,7 +389,7 @@ def throttled_reassignment(context: Context) -> None:
             printed, code = tool.run([*words, "--verify"])
             assert code == 0, printed
             return "is completed" in printed and "Clearing broker-level throttles" in printed
-        session.wait_until(verified, "a complete reassignment without throttles", PATIENCE_S)
+        wait_until(verified, "a complete reassignment without throttles", PATIENCE_S)
     finally:
         tool.close()
 
@@ -417,9 +418,9 @@ def more_and_fewer_replicas(context: Context) -> None:
             [found] = connection.call(schema.METADATA, 5, {"topics": [{"name": spread}]})["topics"]
         return sorted(each["leader_id"] for each in found["partitions"])
 
-    session.wait_until(lambda: leaders() == [1] * 6, f"{spread} on the first broker", PATIENCE_S)
+    wait_until(lambda: leaders() == [1] * 6, f"{spread} on the first broker", PATIENCE_S)
     tools.run([*alter[:-2], spread, "--replication-factor", "3"], "ottla topic alter")
-    session.wait_until(lambda: leaders() == [1, 1, 2, 2, 3, 3], f"{spread} with two leaders on each broker", PATIENCE_S)
+    wait_until(lambda: leaders() == [1, 1, 2, 2, 3, 3], f"{spread} with two leaders on each broker", PATIENCE_S)
 
 
 @SUITE.case

@@ -13,6 +13,7 @@ from harness.context import Context
 from harness.numbers import Numbers
 from harness.secured import quoted
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("secured-cluster", "controllers and a broker of Apache Kafka 4.4.0", quick=False)
 SUITES = [SUITE]
@@ -130,7 +131,7 @@ def wait(brokers: dict[int, Started], topic: str, holds: Callable[[dict], bool],
     def hold() -> bool:
         found = partitions(brokers, topic)
         return bool(found) and all(map(holds, found))
-    session.wait_until(hold, f"{topic} with {what}", PATIENCE_S)
+    wait_until(hold, f"{topic} with {what}", PATIENCE_S)
 
 
 def has_other_leader(than: int, partition: dict) -> bool:
@@ -179,7 +180,7 @@ def join_and_survive(context: Context, name: str, security: Security) -> None:
     def committed() -> int:
         return len(kcat.kcat("-b", bootstrap, "-C", "-t", spread, "-e", "-q", "-X", "isolation.level=read_committed",
                              stdout=-1).stdout.split())
-    session.wait_until(lambda: committed() == 4 * len(lines), "all records of the transactions", PATIENCE_S)
+    wait_until(lambda: committed() == 4 * len(lines), "all records of the transactions", PATIENCE_S)
 
     if context.options.broker != "kafka":
         stranger = cluster.broker(4, {**site.broker("stranger", "wrong"), **with_readiness()})

@@ -1,0 +1,30 @@
+"""Waiting for what only asking again can tell."""
+
+import itertools
+import time
+from collections.abc import Callable, Iterator
+
+
+class TooLate(AssertionError):
+    """What was waited for did not come."""
+
+
+def retrying(seconds: float, pause_s: float = 0.2) -> Iterator[int]:
+    """Numbers the attempts of a loop, and pauses between them. The last one begins after `seconds`."""
+    deadline = time.monotonic() + seconds
+    for attempt in itertools.count():
+        is_last = time.monotonic() >= deadline
+        yield attempt
+        if is_last:
+            return
+        time.sleep(pause_s)
+
+
+def wait_until(condition: Callable[[], object], what: str, seconds: float = 40, *, pause_s: float = 0.02,
+               check: Callable[[], object] = lambda: None) -> None:
+    """Until the condition holds. `check` raises if it never will, for example because a process has ended."""
+    for _ in retrying(seconds, pause_s):
+        if condition():
+            return
+        check()
+    raise TooLate(f"not within {seconds} s: {what}")
