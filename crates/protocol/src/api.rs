@@ -6,7 +6,7 @@
 //! read the response to a version that the broker does not support.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{RequestHeader, ResponseHeader};
+use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use thiserror::Error;
 
@@ -17,6 +17,11 @@ use crate::untagged::Reader;
 
 /// First version of the request header with tagged fields.
 const TAGGED_HEADER: i16 = 2;
+/// Most frames fit in this many bytes. The buffer of a larger one grows while it is encoded.
+const USUAL_FRAME_LEN: usize = 256;
+
+/// Appends a message in a version.
+type Encoder<'a> = dyn Fn(&mut BytesMut, i16) -> anyhow::Result<()> + 'a;
 
 /// The first eight bytes of a request. Their layout is the same in all versions, so the broker can log a request, or
 /// respond to it, even if it cannot decode the rest.
@@ -137,11 +142,23 @@ fn header_without_tags(frame: &Bytes, version: i16) -> Option<(RequestHeader, us
 /// Decode the body of a request after [`guard::check`] has accepted it. Records and strings are slices of `body`, not
 /// copies. Versions that only old clients use are converted first; see `legacy.rs`.
 pub fn decode_request<R: Request>(body: &mut Bytes, version: i16) -> Result<R, DecodeError> {
-    guard::check(R::KEY, version, body)?;
-    match legacy::rewrite_request(R::KEY, version, body) {
-        Some((mut rewritten, version)) => R::decode(&mut rewritten, version).map_err(malformed),
-        None => R::decode(body, version).map_err(malformed),
-    }
+    let mut rewritten = check_and_rewrite(R::KEY, version, body)?;
+    let (body, version) = match &mut rewritten {
+        Some((rewritten, version)) => (rewritten, *version),
+        None => (body, version),
+    };
+    R::decode(body, version).map_err(malformed)
+}
+
+/// The part of [`decode_request`] that is the same for all types of requests.
+#[inline(never)]
+fn check_and_rewrite(
+    api_key: i16,
+    version: i16,
+    body: &mut Bytes,
+) -> Result<Option<(Bytes, i16)>, DecodeError> {
+    guard::check(api_key, version, body)?;
+    Ok(legacy::rewrite_request(api_key, version, body))
 }
 
 /// Encode a response frame: length, header and body.
@@ -151,18 +168,35 @@ pub fn encode_response<R: Encodable + HeaderVersion + 'static>(
     correlation_id: i32,
     response: &R,
 ) -> Result<Bytes, EncodeError> {
-    if let Some(legacy) = legacy::find(api_key, version) {
-        let frame = encode_response(api_key, legacy.codec_version, correlation_id, response)?;
-        return Ok(legacy.rewrite_response(frame));
-    }
-    let header = ResponseHeader::default().with_correlation_id(correlation_id);
-    encode_frame(
-        &header,
-        R::header_version(version),
-        response,
+    response_frame(
         api_key,
         version,
+        correlation_id,
+        R::header_version,
+        &|frame, version| response.encode(frame, version),
     )
+}
+
+/// [`encode_response`] for all types of responses.
+#[inline(never)]
+fn response_frame(
+    api_key: i16,
+    version: i16,
+    correlation_id: i32,
+    header_version: fn(i16) -> i16,
+    body: &Encoder<'_>,
+) -> Result<Bytes, EncodeError> {
+    let legacy = legacy::find(api_key, version);
+    let version = legacy.map_or(version, |legacy| legacy.codec_version);
+    let frame = encode_frame(api_key, version, 0, &|frame, version| {
+        let header = ResponseHeader::default().with_correlation_id(correlation_id);
+        header.encode(frame, header_version(version))?;
+        body(frame, version)
+    })?;
+    Ok(match legacy {
+        Some(legacy) => legacy.rewrite_response(frame),
+        None => frame,
+    })
 }
 
 /// Encode a request frame: length, header and body. For clients.
@@ -172,17 +206,48 @@ pub fn encode_request<R: Request>(
     client_id: &str,
     request: &R,
 ) -> Result<Bytes, EncodeError> {
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_correlation_id(correlation_id)
-        .with_client_id(Some(client_id.to_owned().into()));
-    encode_frame(
-        &header,
+    // Records are copied once, into a frame that has room for them.
+    let body_len = match R::KEY == ApiKey::Produce as i16 {
+        true => request.compute_size(version).unwrap_or(0),
+        false => 0,
+    };
+    let prefix = RequestPrefix {
+        api_key: R::KEY,
+        api_version: version,
+        correlation_id,
+    };
+    request_frame(
+        prefix,
+        client_id,
         R::header_version(version),
-        request,
-        R::KEY,
-        version,
+        body_len,
+        &|frame, version| request.encode(frame, version),
+    )
+}
+
+/// [`encode_request`] for all types of requests.
+#[inline(never)]
+fn request_frame(
+    prefix: RequestPrefix,
+    client_id: &str,
+    header_version: i16,
+    body_len: usize,
+    body: &Encoder<'_>,
+) -> Result<Bytes, EncodeError> {
+    let header = RequestHeader::default()
+        .with_request_api_key(prefix.api_key)
+        .with_request_api_version(prefix.api_version)
+        .with_correlation_id(prefix.correlation_id)
+        .with_client_id(Some(client_id.to_owned().into()));
+    let known_len = client_id.len() + body_len;
+    encode_frame(
+        prefix.api_key,
+        prefix.api_version,
+        known_len,
+        &|frame, version| {
+            header.encode(frame, header_version)?;
+            body(frame, version)
+        },
     )
 }
 
@@ -211,43 +276,28 @@ fn check_header(frame: &[u8]) -> Result<(), DecodeError> {
     Ok(())
 }
 
-fn encode_frame<H: Encodable, M: Encodable>(
-    header: &H,
-    header_version: i16,
-    message: &M,
+/// The length is filled in afterwards, so that the message is read only once. `known_len` is reserved in advance.
+fn encode_frame(
     api_key: i16,
     api_version: i16,
+    known_len: usize,
+    content: &Encoder<'_>,
 ) -> Result<Bytes, EncodeError> {
-    let rejected = |reason: String| EncodeError::Message {
+    let mut frame = BytesMut::with_capacity(USUAL_FRAME_LEN + known_len);
+    frame.put_i32(0);
+    content(&mut frame, api_version).map_err(|error| EncodeError::Message {
         api_key,
         api_version,
-        reason,
-    };
-    let header_len = header
-        .compute_size(header_version)
-        .map_err(|error| rejected(error.to_string()))?;
-    let message_len = message
-        .compute_size(api_version)
-        .map_err(|error| rejected(error.to_string()))?;
-    let len = header_len + message_len;
+        reason: error.to_string(),
+    })?;
+    let len = frame.len() - PREFIX_LEN;
     let prefix = i32::try_from(len).map_err(|_| EncodeError::TooLarge(len as u64))?;
-    let mut frame = BytesMut::with_capacity(PREFIX_LEN + len);
-    frame.put_i32(prefix);
-    header
-        .encode(&mut frame, header_version)
-        .map_err(|error| rejected(error.to_string()))?;
-    message
-        .encode(&mut frame, api_version)
-        .map_err(|error| rejected(error.to_string()))?;
-    debug_assert_eq!(
-        frame.len(),
-        PREFIX_LEN + len,
-        "the computed size equals the encoded size"
-    );
+    frame[..PREFIX_LEN].copy_from_slice(&prefix.to_be_bytes());
     Ok(frame.freeze())
 }
 
-fn malformed(error: impl std::fmt::Display) -> DecodeError {
+#[cold]
+fn malformed(error: anyhow::Error) -> DecodeError {
     DecodeError::Malformed(error.to_string())
 }
 
