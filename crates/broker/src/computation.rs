@@ -1,6 +1,10 @@
-//! Computations that may take longer than other connections can wait, such as assignments and regular expressions.
+//! Computations that may take longer than other connections can wait, such as assignments and regular expressions, and
+//! the ways to start tasks and to sort that all modules share.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
+
+pub(crate) mod sort;
+pub(crate) mod spawn;
 
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.

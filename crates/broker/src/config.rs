@@ -19,6 +19,8 @@ use thiserror::Error;
 
 use supplements::Supplements;
 
+use crate::computation::sort::ColdSort;
+
 mod bitnami;
 pub mod check;
 pub mod client_metrics;
@@ -101,7 +103,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         .iter()
         .flat_map(|(_, keys)| keys.iter().copied())
         .collect();
-    keys.sort_by_key(|key| key.name);
+    keys.cold_sort_by_key(|key| key.name);
     keys
 });
 

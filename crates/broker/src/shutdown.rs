@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{Notify, watch};
 
+use crate::computation::spawn;
+
 /// The shutdown signal, and the number of [`Busy`] tokens.
 #[derive(Clone, Debug)]
 pub struct Shutdown {
@@ -95,7 +97,7 @@ impl Signals {
             exit_code: Arc::new(watch::Sender::new(0)),
         };
         let (second, exit_code) = (Arc::clone(&signals.second), Arc::clone(&signals.exit_code));
-        tokio::spawn(async move {
+        spawn::task(async move {
             loop {
                 let code = tokio::select! {
                     _ = terminate.recv() => 143,

@@ -16,6 +16,7 @@ use super::exit::{Exit, fail};
 use super::progress::{Progress, size};
 use super::{ConfigArgs, data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
+use crate::computation::sort::ColdSort;
 use crate::telemetry::log::rfc3339;
 
 /// Arguments of `ottla backup`.
@@ -53,7 +54,10 @@ fn back_up(args: &BackupArgs) -> Result<String, Failure> {
     // A backup has its data directories in the order of `log.dirs`.
     let known: Vec<_> = dirs.iter().map(|dir| dir.canonicalize().ok()).collect();
     let order = |dir: &Path| known.iter().position(|known| known.as_deref() == Some(dir));
-    source.image.dirs.sort_by_key(|image| order(&image.dir));
+    source
+        .image
+        .dirs
+        .cold_sort_by_key(|image| order(&image.dir));
     let name = backup_name(&rfc3339(SystemClock.now()));
     let (mut progress, total) = (Progress::new(true), source.image.partitions());
     let stored = destination.store(&source.image, &name, &mut |stored| {

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
+use std::pin::Pin;
 
 use clap::Args;
 use thiserror::Error;
@@ -81,6 +82,14 @@ pub(super) fn run<F>(args: &ConnectArgs, command: impl FnOnce(Client) -> F) -> E
 where
     F: Future<Output = Result<Exit, CommandError>>,
 {
+    run_boxed(args, Box::new(|client| Box::pin(command(client))))
+}
+
+/// A running command of any type.
+type Running<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>>;
+
+/// [`run`], compiled once for all commands.
+fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<'a> + 'a>) -> Exit {
     let outcome = config(args).and_then(|config| {
         // Responses are read on the worker while this thread formats and writes.
         let runtime = tokio::runtime::Builder::new_multi_thread()

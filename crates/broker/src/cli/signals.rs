@@ -4,13 +4,14 @@ use std::future::Future;
 use std::io;
 
 use super::connect::CommandError;
+use crate::computation::spawn;
 use crate::shutdown::{Shutdown, Signals};
 
 /// Resolves when the command has to end.
 pub(super) fn listen() -> io::Result<Shutdown> {
     let shutdown = Shutdown::new();
     let signals = Signals::install(shutdown.clone())?;
-    tokio::spawn(async move {
+    spawn::task(async move {
         let code = signals.second().await;
         std::process::exit(code.into());
     });

@@ -32,6 +32,7 @@ use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::table::Table;
 use crate::client::{Client, ClientError, OffsetSpec, Retry, check, is_unknown, topic_name};
+use crate::computation::sort::ColdSort;
 use crate::partition::trash::ONLY;
 
 mod leaders;
@@ -254,7 +255,7 @@ fn name_of(topic: &MetadataResponseTopic) -> String {
 async fn list(client: &Client, internal: bool, json: bool) -> Result<Exit, CommandError> {
     let mut topics = client.metadata(None, false).await?.topics;
     topics.retain(|topic| internal || !topic.is_internal);
-    topics.sort_by_key(name_of);
+    topics.cold_sort_by_key(name_of);
     let mut table = Table::new(json, &["topic", "partitions", "replicationFactor"]);
     for topic in &topics {
         let replicas = replication_factor(topic);
@@ -297,7 +298,7 @@ async fn describe(
         let ends = client.current_offsets(&one, OffsetSpec::Latest).await?;
         let mut details = Vec::new();
         let mut known: Vec<_> = topic.partitions.iter().collect();
-        known.sort_by_key(|known| known.partition_index);
+        known.cold_sort_by_key(|known| known.partition_index);
         for known in known {
             let partition = TopicPartition {
                 topic: name.clone(),
@@ -398,7 +399,7 @@ async fn create(
     let mut response = client.to_controller(&request, 7).await?;
     response
         .topics
-        .sort_by(|one, other| one.name.cmp(&other.name));
+        .cold_sort_by(|one, other| one.name.cmp(&other.name));
     let mut outcome = Ok(Exit::Success);
     for topic in response.topics {
         let name = topic.name.0.to_string();
@@ -457,13 +458,13 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
             in_sync: ids(&partition.isr_nodes),
         }));
     }
-    topic.sort_by_key(|partition| partition.partition);
+    topic.cold_sort_by_key(|partition| partition.partition);
     let brokers = metadata.brokers.iter().map(|broker| replicas::Candidate {
         id: broker.node_id.0,
         rack: broker.rack.as_ref().map(ToString::to_string),
     });
     let mut brokers: Vec<_> = brokers.collect();
-    brokers.sort_by_key(|broker| broker.id);
+    brokers.cold_sort_by_key(|broker| broker.id);
     if factor > brokers.len() {
         let running = match brokers.len() {
             1 => "one broker is running".to_owned(),
@@ -599,7 +600,7 @@ async fn delete(
     };
     let mut outcome = Ok(Exit::Success);
     let mut responses = client.to_controller(&request, 6).await?.responses;
-    responses.sort_by(|one, other| one.name.cmp(&other.name));
+    responses.cold_sort_by(|one, other| one.name.cmp(&other.name));
     for topic in responses {
         let name = topic
             .name

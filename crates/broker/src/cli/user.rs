@@ -18,6 +18,7 @@ use super::exit::Exit;
 use super::password;
 use super::table::Table;
 use crate::client::{Client, check};
+use crate::computation::sort::ColdSort;
 use crate::security::sasl::scram::credential::{SaltedPassword, salted_password};
 
 /// Subcommands of `ottla user`.
@@ -170,7 +171,7 @@ async fn credentials(
         let codes = result.credential_infos.iter().map(|info| info.mechanism);
         found.push((result.user.to_string(), codes.collect()));
     }
-    found.sort();
+    found.cold_sort();
     Ok(found)
 }
 

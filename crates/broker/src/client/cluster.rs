@@ -1,6 +1,6 @@
 //! The brokers of a cluster, and which of them is responsible for what.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -33,8 +33,8 @@ pub struct Client {
 struct State {
     /// The broker that was asked first.
     any: Arc<Connection>,
-    addresses: BTreeMap<BrokerId, Endpoint>,
-    connections: BTreeMap<BrokerId, Arc<Connection>>,
+    addresses: HashMap<BrokerId, Endpoint>,
+    connections: HashMap<BrokerId, Arc<Connection>>,
     controller: BrokerId,
 }
 
@@ -49,8 +49,8 @@ impl Client {
             config,
             state: Mutex::new(State {
                 any,
-                addresses: BTreeMap::new(),
-                connections: BTreeMap::new(),
+                addresses: HashMap::new(),
+                connections: HashMap::new(),
                 controller: BrokerId(-1),
             }),
         })

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::ResponseError;
-use ottla_protocol::api::{decode_response, encode_request};
+use ottla_protocol::api::{DecodeError, EncodeError, decode_response, encode_request};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
@@ -28,6 +28,7 @@ use uuid::Uuid;
 
 use super::config::ClientConfig;
 use super::error::ClientError;
+use crate::computation::spawn;
 use crate::config::Endpoint;
 use crate::security::sasl::client::{Credentials, SaslClient};
 use crate::security::tls::Refusal;
@@ -99,10 +100,10 @@ impl Connection {
         let (expected, due) = mpsc::unbounded_channel();
         let fault = Arc::new(OnceLock::new());
         let (done, written) = oneshot::channel();
-        tokio::spawn(async move {
+        spawn::task(async move {
             let _ = done.send(write(writer, outgoing, expected).await);
         });
-        tokio::spawn(read(reader, due, Arc::clone(&fault), written));
+        spawn::task(read(reader, due, Arc::clone(&fault), written));
         let mut connection = Self {
             endpoint: endpoint.clone(),
             versions: BTreeMap::new(),
@@ -142,13 +143,18 @@ impl Connection {
     /// # Errors
     /// Fails when there is none.
     pub fn version<R: Request>(&self, newest: i16) -> Result<i16, ClientError> {
-        let broker = self.versions.get(&R::KEY).copied().unwrap_or((0, -1));
-        let version = newest.min(R::VERSIONS.max).min(broker.1);
-        match version >= R::VERSIONS.min.max(broker.0) {
+        self.highest_version(R::KEY, R::VERSIONS.min, newest.min(R::VERSIONS.max))
+    }
+
+    #[inline(never)]
+    fn highest_version(&self, key: i16, oldest: i16, newest: i16) -> Result<i16, ClientError> {
+        let broker = self.versions.get(&key).copied().unwrap_or((0, -1));
+        let version = newest.min(broker.1);
+        match version >= oldest.max(broker.0) {
             true => Ok(version),
             false => Err(ClientError::Unsupported {
                 endpoint: self.endpoint.clone(),
-                api: ApiKey::try_from(R::KEY).unwrap_or(ApiKey::ApiVersions),
+                api: ApiKey::try_from(key).unwrap_or(ApiKey::ApiVersions),
             }),
         }
     }
@@ -193,9 +199,19 @@ impl Connection {
         version: i16,
         limit: Duration,
     ) -> Result<Reply<Bytes>, ClientError> {
+        self.send_frame(&|id| encode_request(version, id, CLIENT_ID, request), limit)
+    }
+
+    /// Send the frame that `encode` makes for a correlation id.
+    #[inline(never)]
+    fn send_frame(
+        &self,
+        encode: &dyn Fn(i32) -> Result<Bytes, EncodeError>,
+        limit: Duration,
+    ) -> Result<Reply<Bytes>, ClientError> {
         let correlation_id = self.next_id.fetch_add(1, Ordering::Relaxed) & i32::MAX;
-        let frame = encode_request(version, correlation_id, CLIENT_ID, request)
-            .map_err(|error| ClientError::Unencodable(error.to_string()))?;
+        let frame =
+            encode(correlation_id).map_err(|error| ClientError::Unencodable(error.to_string()))?;
         let (reply, response) = oneshot::channel();
         let expected = Expected {
             correlation_id,
@@ -242,10 +258,11 @@ impl Connection {
             let mut frame = self.send_raw(&request, 0, REQUEST_LIMIT)?.await?;
             response = decode::<ApiVersionsRequest>(&mut frame, 0, &self.endpoint)?;
         }
-        let versions = response.api_keys.iter();
-        Ok(versions
-            .map(|api| (api.api_key, (api.min_version, api.max_version)))
-            .collect())
+        let mut versions = BTreeMap::new();
+        for api in &response.api_keys {
+            versions.insert(api.api_key, (api.min_version, api.max_version));
+        }
+        Ok(versions)
     }
 
     /// Log in. Returns how long the login is valid, if that is limited.
@@ -300,12 +317,18 @@ fn decode<R: Request>(
     version: i16,
     endpoint: &Endpoint,
 ) -> Result<R::Response, ClientError> {
-    let decoded = decode_response::<R>(frame, version);
-    let (_, response) = decoded.map_err(|error| ClientError::Malformed {
+    match decode_response::<R>(frame, version) {
+        Ok((_, response)) => Ok(response),
+        Err(error) => Err(malformed(endpoint, error)),
+    }
+}
+
+#[cold]
+fn malformed(endpoint: &Endpoint, error: DecodeError) -> ClientError {
+    ClientError::Malformed {
         endpoint: endpoint.clone(),
         reason: error.to_string(),
-    })?;
-    Ok(response)
+    }
 }
 
 /// Connect a socket, with TLS if the configuration says so.
@@ -344,7 +367,7 @@ async fn dial(
     let name = ServerName::try_from(endpoint.host.clone())
         .map_err(|_| tls_error("the host is not a valid name".to_owned()))?;
     let tls = Arc::clone(tls);
-    let tls = tokio::task::spawn_blocking(move || tls.config()).await;
+    let tls = spawn::blocking(move || tls.config()).await;
     let tls = tls.map_err(|error| tls_error(error.to_string()))?;
     let connector = tokio_rustls::TlsConnector::from(tls);
     let connected = connector.connect(name, socket).await;

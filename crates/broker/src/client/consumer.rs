@@ -1,7 +1,7 @@
 //! Reads partitions from given offsets on, from all leaders at the same time. The next request to a leader is on its way
 //! before the caller gets the records of the last one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::offsets::OffsetSpec;
 use super::retry::Retry;
+use crate::computation::sort::ColdCollect;
 pub use records::{Fetched, UnreadableBatch};
 
 mod records;
@@ -40,7 +41,7 @@ pub struct Consumer<'a> {
     committed: bool,
     positions: BTreeMap<TopicPartition, Position>,
     leaders: BTreeMap<TopicPartition, BrokerId>,
-    connections: BTreeMap<BrokerId, Arc<Connection>>,
+    connections: HashMap<BrokerId, Arc<Connection>>,
     /// Leaders with a request on its way.
     busy: BTreeSet<BrokerId>,
     answers: FuturesUnordered<Reply<Answer>>,
@@ -84,7 +85,7 @@ impl<'a> Consumer<'a> {
             committed,
             positions,
             leaders: BTreeMap::new(),
-            connections: BTreeMap::new(),
+            connections: HashMap::new(),
             busy: BTreeSet::new(),
             answers: FuturesUnordered::new(),
             retry: Retry::within(PATIENCE),
@@ -158,7 +159,7 @@ impl<'a> Consumer<'a> {
             self.deleted.remove(&partition);
         }
         let wanted = self.positions.iter();
-        let wanted: BTreeSet<_> = wanted
+        let wanted: Vec<_> = wanted
             .filter(|(_, position)| !position.is_at_end())
             .map(|(partition, _)| partition)
             .collect();
@@ -166,15 +167,14 @@ impl<'a> Consumer<'a> {
             .iter()
             .any(|partition| !self.leaders.contains_key(partition))
         {
-            let topics: BTreeSet<_> = wanted.iter().map(|one| one.topic.clone()).collect();
-            let topics: Vec<_> = topics.into_iter().collect();
+            let topics = wanted.iter().map(|one| one.topic.clone()).distinct();
             self.leaders = self.client.leaders(&topics).await?;
         }
-        let needed: BTreeSet<_> = wanted
+        let needed = wanted
             .iter()
             .filter_map(|partition| self.leaders.get(partition))
             .copied()
-            .collect();
+            .distinct();
         for leader in needed {
             let known = self.connections.get(&leader);
             if known.is_none_or(|connection| connection.is_closed()) {
@@ -188,7 +188,7 @@ impl<'a> Consumer<'a> {
 
     /// Send a request to each leader that is connected and has none.
     fn send(&mut self) {
-        let mut requests: BTreeMap<BrokerId, BTreeMap<&str, Vec<FetchPartition>>> = BTreeMap::new();
+        let mut requests = Vec::new();
         for (partition, position) in &self.positions {
             let Some(leader) = self
                 .leaders
@@ -202,16 +202,15 @@ impl<'a> Consumer<'a> {
             if self.busy.contains(leader) || !is_ready {
                 continue;
             }
-            let topics = requests.entry(*leader).or_default();
-            topics.entry(&partition.topic).or_default().push(
-                FetchPartition::default()
-                    .with_partition(partition.partition.0)
-                    .with_fetch_offset(position.next.0)
-                    .with_partition_max_bytes(PARTITION),
-            );
+            let wanted = FetchPartition::default()
+                .with_partition(partition.partition.0)
+                .with_fetch_offset(position.next.0)
+                .with_partition_max_bytes(PARTITION);
+            requests.push((*leader, (partition.topic.as_str(), wanted)));
         }
         let share = (RESPONSES / self.connections.len().max(1)).max(MIN_RESPONSE);
-        for (leader, topics) in requests {
+        for (leader, topics) in requests.into_iter().grouped() {
+            let topics = topics.into_iter().grouped();
             let topics = topics.into_iter().map(|(topic, partitions)| {
                 FetchTopic::default()
                     .with_topic(topic_name(topic))

@@ -20,6 +20,7 @@ use super::cluster::{Client, PATIENCE, topic_name};
 use super::error::{ClientError, check};
 use super::groups::{GroupMember, group_id};
 use super::retry::Retry;
+use crate::computation::sort::ColdCollect;
 
 /// After this time without a heartbeat, a member is out of the group (`session.timeout.ms`).
 const SESSION: Duration = Duration::from_secs(45);
@@ -162,15 +163,14 @@ impl<'a> Membership<'a> {
             let topics = subscribed_topics(member.metadata);
             (member.member_id.to_string(), topics)
         });
-        let members: BTreeMap<String, BTreeSet<String>> = members.collect();
-        let topics: BTreeSet<_> = members.values().flatten().cloned().collect();
-        let topics: Vec<_> = topics.into_iter().collect();
+        let members: BTreeMap<String, BTreeSet<String>> = members.collect_map();
+        let topics = members.values().flatten().cloned().distinct();
         let metadata = self.client.metadata(Some(&topics), false).await?;
         let counts = metadata.topics.into_iter().map(|topic| {
             let name = topic.name.unwrap_or_default().0.to_string();
             (name, topic.partitions.len())
         });
-        let assigned = assign_ranges(&members, &counts.collect());
+        let assigned = assign_ranges(&members, &counts.collect_map());
         let assignments = assigned.into_iter().map(|(member, topics)| {
             let topics = topics.into_iter().map(|(topic, partitions)| {
                 AssignedTopic::default()
@@ -284,7 +284,7 @@ fn assign_ranges(
     let mut assigned: BTreeMap<String, Ranges> = members
         .keys()
         .map(|member| (member.clone(), Ranges::new()))
-        .collect();
+        .collect_map();
     for (topic, count) in counts {
         let subscribed: Vec<_> = members
             .iter()

@@ -10,6 +10,7 @@ use ottla_protocol::messages::{BrokerId, ListOffsetsRequest};
 use super::cluster::{Client, PATIENCE, topic_name};
 use super::error::{ClientError, check};
 use super::retry::Retry;
+use crate::computation::sort::ColdCollect;
 
 /// A place in a log (`OffsetSpec`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,19 +78,17 @@ impl Client {
     ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ClientError> {
         // Later versions have other places than those of `OffsetSpec`.
         const VERSION: i16 = 6;
-        let mut by_leader: BTreeMap<BrokerId, BTreeMap<&str, Vec<ListOffsetsPartition>>> =
-            BTreeMap::new();
-        for (partition, leader) in leaders {
-            let topics = by_leader.entry(*leader).or_default();
-            topics.entry(&partition.topic).or_default().push(
-                ListOffsetsPartition::default()
-                    .with_partition_index(partition.partition.0)
-                    .with_current_leader_epoch(-1)
-                    .with_timestamp(spec.code()),
-            );
-        }
+        let by_leader = leaders.iter().map(|(partition, leader)| {
+            let query = ListOffsetsPartition::default()
+                .with_partition_index(partition.partition.0)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(spec.code());
+            (*leader, (partition.topic.as_str(), query))
+        });
+        let by_leader = by_leader.grouped();
         let mut offsets = BTreeMap::new();
         for (leader, topics) in by_leader {
+            let topics = topics.into_iter().grouped();
             let topics = topics.into_iter().map(|(topic, partitions)| {
                 ListOffsetsTopic::default()
                     .with_name(topic_name(topic))
@@ -161,7 +160,7 @@ impl Client {
                 let offsets = offsets.into_iter();
                 Ok(offsets
                     .filter_map(|(partition, offset)| Some((partition, offset?)))
-                    .collect())
+                    .collect_map())
             })
             .await
     }

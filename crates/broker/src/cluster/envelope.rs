@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla_protocol::api::{decode_response, encode_request};
+use ottla_protocol::api::{DecodeError, EncodeError, decode_response, encode_request};
 use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
 
@@ -27,10 +27,16 @@ pub(super) fn seal<R: Request>(
     version: i16,
     requester: &Requester,
 ) -> Result<EnvelopeRequest, ClientError> {
-    let failed = |error: String| ClientError::Unencodable(error);
     let client_id = requester.client_id.as_deref().unwrap_or_default();
     // The response is matched by the envelope's own correlation id.
-    let frame = encode_request(version, 0, client_id, request);
+    seal_frame(encode_request(version, 0, client_id, request), requester)
+}
+
+fn seal_frame(
+    frame: Result<Bytes, EncodeError>,
+    requester: &Requester,
+) -> Result<EnvelopeRequest, ClientError> {
+    let failed = |error: String| ClientError::Unencodable(error);
     let frame = frame.map_err(|error| failed(error.to_string()))?;
     let principal = DefaultPrincipalData::default()
         .with_type(StrBytes::from_static_str(USER))
@@ -59,11 +65,13 @@ pub(super) fn open<R: Request>(
     version: i16,
 ) -> Result<R::Response, ClientError> {
     let mut frame = response.unwrap_or_default();
-    let decoded = decode_response::<R>(&mut frame, version);
-    let (_, response) = decoded.map_err(|error| {
-        ClientError::Invalid(format!("the controller's response cannot be read: {error}"))
-    })?;
+    let (_, response) = decode_response::<R>(&mut frame, version).map_err(unreadable)?;
     Ok(response)
+}
+
+#[cold]
+fn unreadable(error: DecodeError) -> ClientError {
+    ClientError::Invalid(format!("the controller's response cannot be read: {error}"))
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ use super::remote_controller::RemoteController;
 use super::status::MemberStatus;
 use crate::client::{ClientConfig, ClientError, Connection, check};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::lock::lock;
 use crate::metadata::broker_epoch::BrokerEpoch;
@@ -230,7 +231,7 @@ impl ClusterMember {
         let done = Shutdown::new();
         let (until, stop) = (done.clone(), self.stop.clone());
         let lifecycle = self.membership.lifecycle.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn::blocking(move || {
             let read = self.observer.catch_up(&until);
             read.map(|()| self)
         });
@@ -302,7 +303,7 @@ impl ClusterMember {
             lifecycle: controller.lifecycle.clone(),
         }));
         observer.publish_first(publishers);
-        Handle::current().spawn(async move {
+        spawn::task(async move {
             controller.serve(calls).await;
             stop.request();
         });

@@ -26,6 +26,7 @@ use super::leader::{Leader, LeaderFinder, Named, Verdict};
 use super::status::MemberStatus;
 use crate::client::{ClientConfig, ClientError, Connection};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::cache::{MetadataCache, ObservedQuorum};
 use crate::metadata::image::{MetadataImage, MetadataProvenance};
@@ -389,7 +390,7 @@ impl Observer {
         let (stop, client) = (self.with.stop.clone(), Arc::clone(&self.with.client));
         let until = self.until.clone().unwrap_or_default();
         let connect_limit = &mut self.connect_limit;
-        let answered = self.runtime.clone().block_on(async {
+        let answered = spawn::block_on(&self.runtime.clone(), async {
             let work = async {
                 let connection = match open {
                     Some(open) => open,
@@ -487,7 +488,7 @@ impl Observer {
     fn wait(&mut self) {
         let (pause, stop) = (self.pause, self.with.stop.clone());
         self.pause = (2 * pause).min(MAX_PAUSE);
-        self.runtime.block_on(async {
+        spawn::block_on(&self.runtime, async {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = stop.requested() => {}

@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 use super::BrokerConfig;
 use super::dynamic::Layers;
 use super::key::{Key, config_keys};
+use crate::computation::sort::ColdSort;
 
 config_keys! {
     /// The effective configuration of one group.
@@ -60,7 +61,7 @@ config_keys! {
 /// All keys, ordered by name.
 pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let mut keys = KEYS.to_vec();
-    keys.sort_by_key(|key| key.name);
+    keys.cold_sort_by_key(|key| key.name);
     keys
 });
 

@@ -13,6 +13,7 @@
 use ottla_storage::properties as file;
 
 use super::foreign_variables::is_foreign;
+use crate::computation::sort::ColdSort;
 
 /// Bitnami's names for the cluster id. Unlike `CLUSTER_ID` they apply to new data directories only.
 pub const NEW_CLUSTER_ID: [&str; 2] = ["KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -45,7 +46,7 @@ pub fn image_defaults<'a>(
             })
         })
         .collect();
-    found.sort_by(|a, b| a.variable.cmp(&b.variable));
+    found.cold_sort_by(|a, b| a.variable.cmp(&b.variable));
     found
 }
 
@@ -65,7 +66,7 @@ pub fn properties<'a>(
         })
         .collect();
     choose_secret_files(&mut found);
-    found.sort_by_key(|property| (rank(&property.variable), property.variable.clone()));
+    found.cold_sort_by_key(|property| (rank(&property.variable), property.variable.clone()));
     if let Some(listeners) = derived_listeners(&found) {
         found.push(listeners);
     }

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use super::key::{InvalidValue, Key, config_keys};
 use super::value::{ConfigType, Field, Value};
+use crate::computation::sort::ColdSort;
 
 config_keys! {
     /// The effective configuration of one topic.
@@ -104,7 +105,7 @@ const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 /// All topic configs, ordered by name.
 pub static TOPIC_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let mut keys = KEYS.to_vec();
-    keys.sort_by_key(|key| key.name);
+    keys.cold_sort_by_key(|key| key.name);
     keys
 });
 

@@ -33,6 +33,7 @@ use tokio::task::AbortHandle;
 use super::loader::LoadError;
 use super::shard::Shard;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::partition::role::Assignment;
 use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
@@ -206,7 +207,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             serve(new_task, calls, &load_permits, &task_status).await;
         };
         let shutdown = self.shutdown.clone();
-        let task = self.runtime.spawn(async move {
+        let task = spawn::task_on(&self.runtime, async move {
             // Dropping the task fails the pending requests with NOT_COORDINATOR.
             tokio::select! {
                 () = work => {}
@@ -310,7 +311,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             && shard.status.stage() == ACTIVE
         {
             let mailbox = shard.mailbox.clone();
-            self.runtime.spawn(async move {
+            spawn::task_on(&self.runtime, async move {
                 let _ = mailbox.send(call).await;
             });
         }

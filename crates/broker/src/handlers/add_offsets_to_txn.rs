@@ -63,7 +63,8 @@ async fn add(
     let shard = broker.groups().shard_of(&request.group_id);
     let index = shard.and_then(|shard| i32::try_from(shard).ok());
     let index = index.ok_or(ResponseError::CoordinatorNotAvailable)?;
-    let partitions = Partitions::from([(OFFSETS_TOPIC.into(), [index].into())]);
+    let mut partitions = Partitions::new();
+    partitions.insert(OFFSETS_TOPIC.into(), [index].into());
     let producer = producer(
         &request.transactional_id,
         request.producer_id,

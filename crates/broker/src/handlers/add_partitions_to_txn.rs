@@ -6,7 +6,7 @@
 //! *Versions*: v2 supports PRODUCER_FENCED; v4 and v5 are sent by brokers, for several transactions at once, and can be
 //! limited to verifying that the partitions have been added (KIP-890).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -165,9 +165,9 @@ async fn add(
 fn unknown_partitions<'a>(
     broker: &Broker,
     topics: &'a [AddPartitionsToTxnTopic],
-) -> BTreeSet<(&'a str, i32)> {
+) -> HashSet<(&'a str, i32)> {
     let image = broker.metadata().image();
-    let mut unknown = BTreeSet::new();
+    let mut unknown = HashSet::new();
     for wanted in topics {
         let topic = image.topics.by_name(&wanted.name);
         for index in &wanted.partitions {

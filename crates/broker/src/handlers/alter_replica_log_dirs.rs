@@ -3,7 +3,6 @@
 //! Versions 0-2. v2: flexible. The response says whether the move has begun; DescribeLogDirs shows how far it is. A
 //! replica that is requested where it is stays there. If a partition is listed for two directories, the last one counts.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,6 +19,8 @@ use ottla_protocol::messages::{
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
+use crate::computation::spawn;
 use crate::partition::manager::PartitionManager;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -56,7 +57,7 @@ impl Handler for AlterReplicaLogDirs {
         let partitions = Arc::clone(broker.partitions());
         let refused = refused(&request, ResponseError::UnknownServerError);
         // Blocks, because it creates directories.
-        let work = tokio::task::spawn_blocking(move || begin_moves(&partitions, &request));
+        let work = spawn::blocking(move || begin_moves(&partitions, &request));
         work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot move replicas");
             refused
@@ -68,18 +69,17 @@ fn begin_moves(
     partitions: &PartitionManager,
     request: &AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let mut wanted: BTreeMap<StrBytes, BTreeMap<i32, &str>> = BTreeMap::new();
+    let mut wanted: Vec<(StrBytes, (i32, &str))> = Vec::new();
     for dir in &request.dirs {
-        for topic in dir
-            .topics
-            .iter()
-            .filter(|topic| !topic.partitions.is_empty())
-        {
-            let partitions = wanted.entry(topic.name.0.clone()).or_default();
-            partitions.extend(topic.partitions.iter().map(|index| (*index, &*dir.path)));
+        for topic in &dir.topics {
+            for index in &topic.partitions {
+                wanted.push((topic.name.0.clone(), (*index, &*dir.path)));
+            }
         }
     }
+    let wanted = wanted.into_iter().grouped();
     let results = wanted.into_iter().map(|(topic, indexes)| {
+        let indexes = indexes.into_iter().latest();
         let results = indexes.into_iter().map(|(index, dir)| {
             let moved = begin_move(partitions, &topic, index, Path::new(dir));
             AlterReplicaLogDirPartitionResult::default()

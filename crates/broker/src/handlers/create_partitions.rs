@@ -44,7 +44,9 @@ impl Handler for CreatePartitions {
         };
         let names = denied::named_once(request.topics.iter().map(|topic| &topic.name));
         let denied = denied::topics(broker, context, Operation::Alter, names.into_iter());
-        request.topics.retain(|topic| !denied.contains(&topic.name));
+        request
+            .topics
+            .retain(|topic| denied.binary_search(&topic.name).is_err());
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
         let response = limited.client().create_partitions(request).await;

@@ -5,7 +5,6 @@
 //! quota are rejected (KIP-599). v7: topic ids. The client's timeout is ignored: a single node responds as soon as the
 //! topics are on disk. A topic with the config `ottla.topic.undelete` is brought back from the trash.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -48,10 +47,12 @@ impl Handler for CreateTopics {
         };
         let names = denied::named_once(request.topics.iter().map(|topic| &topic.name));
         let denied = match broker.authorize_quietly(context, Operation::Create, Resource::Cluster) {
-            true => BTreeSet::new(),
+            true => Vec::new(),
             false => denied::topics(broker, context, Operation::Create, names.into_iter()),
         };
-        request.topics.retain(|topic| !denied.contains(&topic.name));
+        request
+            .topics
+            .retain(|topic| denied.binary_search(&topic.name).is_err());
         let returning = undelete_topic::take_topics(&mut request);
         let validate_only = request.validate_only;
         let topics = request.topics.iter();

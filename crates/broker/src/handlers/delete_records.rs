@@ -7,7 +7,6 @@
 //!
 //! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +21,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{Errors, Handler, ThrottleTime, denied};
 use crate::broker::Broker;
+use crate::computation::sort::{ColdCollect, ColdSort};
+use crate::computation::spawn;
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::request::RequestContext;
@@ -59,25 +60,25 @@ impl Handler for DeleteRecords {
         let deadline = Instant::now() + Duration::from_millis(timeout_ms);
         let partitions = Arc::clone(broker.partitions());
         // Blocks, because the new log start offset is written to disk.
-        let work = tokio::task::spawn_blocking(move || delete(&partitions, request, &denied));
+        let work = spawn::blocking(move || delete(&partitions, request, &denied));
         let deleted = work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot delete records");
-            BTreeMap::new()
+            Vec::new()
         });
-        let mut results = BTreeMap::new();
+        let mut results = Vec::new();
         for (key, deleted) in deleted {
             let result = match deleted {
                 Ok((partition, start)) => low_watermark(&partition, start, deadline).await,
                 Err(error) => Err(error),
             };
-            results.insert(key, result);
+            results.push((key, result));
         }
         DeleteRecordsResponse::default().with_topics(by_topic(results))
     }
 }
 
 /// The result for each partition: `T` if its records were deleted.
-type Results<T> = BTreeMap<(TopicName, i32), Result<T, ResponseError>>;
+type Results<T> = Vec<((TopicName, i32), Result<T, ResponseError>)>;
 
 /// Wait until all live replicas start at `start`, and return the lowest of their log start offsets (`DelayedDeleteRecords`).
 async fn low_watermark(
@@ -104,19 +105,19 @@ async fn low_watermark(
 fn delete(
     partitions: &PartitionManager,
     request: DeleteRecordsRequest,
-    denied: &BTreeSet<TopicName>,
+    denied: &[TopicName],
 ) -> Results<(Arc<Partition>, Offset)> {
     // If a partition is listed twice, the last offset counts, as in Kafka.
-    let mut wanted = BTreeMap::new();
+    let mut wanted = Vec::new();
     for topic in request.topics {
         for partition in topic.partitions {
             let key = (topic.name.clone(), partition.partition_index);
-            wanted.insert(key, Offset(partition.offset));
+            wanted.push((key, Offset(partition.offset)));
         }
     }
-    let (mut results, mut keys, mut work) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for (key, offset) in wanted {
-        let found = match denied.contains(&key.0) {
+    let (mut results, mut keys, mut work) = (Vec::new(), Vec::new(), Vec::new());
+    for (key, offset) in wanted.into_iter().latest() {
+        let found = match denied.binary_search(&key.0).is_ok() {
             true => Err(ResponseError::TopicAuthorizationFailed),
             false => find(partitions, &key),
         };
@@ -125,16 +126,15 @@ fn delete(
                 keys.push(key);
                 work.push((partition, offset));
             }
-            Err(error) => {
-                results.insert(key, Err(error));
-            }
+            Err(error) => results.push((key, Err(error))),
         }
     }
     let done = partitions.delete_records(&work);
     for ((key, (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
         let start = start.map_err(|error| error.code());
-        results.insert(key, start.map(|start| (partition, start)));
+        results.push((key, start.map(|start| (partition, start))));
     }
+    results.cold_sort_by(|a, b| a.0.cmp(&b.0));
     results
 }
 

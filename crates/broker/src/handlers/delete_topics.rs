@@ -3,7 +3,6 @@
 //! Versions 0-6. v3: a separate error code when topic deletion is disabled. v5: requests over the controller mutation
 //! quota are rejected (KIP-599). v6: topics by id.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -56,11 +55,11 @@ impl Handler for DeleteTopics {
             let topics = request.topics.iter();
             let topics = topics.map(|topic| (topic.name.as_ref(), topic.topic_id));
             let once = denied::named_once(names.chain(topics));
-            let once: BTreeSet<_> = (once.into_iter())
+            let once: Vec<_> = (once.into_iter())
                 .map(|(name, id)| (name.cloned(), id))
                 .collect();
             let mut is_allowed = |name: Option<&TopicName>, id| {
-                if !once.contains(&(name.cloned(), id)) {
+                if once.binary_search(&(name.cloned(), id)).is_err() {
                     return true;
                 }
                 let denial = denial(broker, context, &image, name, id);

@@ -1,36 +1,31 @@
 //! The parts of a request that the client's ACLs do not allow.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::TopicName;
 
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
 use crate::metadata::image::ConfigResourceType;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
-/// The topics among `names` on which the client may not perform `operation`.
+/// The topics among `names` on which the client may not perform `operation`, sorted.
 pub(super) fn topics<'a>(
     broker: &Broker,
     context: &RequestContext<'_>,
     operation: Operation,
     names: impl Iterator<Item = &'a TopicName>,
-) -> BTreeSet<TopicName> {
-    let names: BTreeSet<&TopicName> = names.collect();
-    let denied = names
-        .into_iter()
-        .filter(|name| !broker.authorize(context, operation, Resource::Topic(name)));
-    denied.cloned().collect()
+) -> Vec<TopicName> {
+    let mut names = names.distinct();
+    names.retain(|name| !broker.authorize(context, operation, Resource::Topic(name)));
+    names.into_iter().cloned().collect()
 }
 
-/// The names that are there once. The controller refuses a topic that a request names more often, whoever sent it.
-pub(super) fn named_once<T: Ord>(names: impl Iterator<Item = T>) -> BTreeSet<T> {
-    let mut times = BTreeMap::<T, usize>::new();
-    for name in names {
-        *times.entry(name).or_default() += 1;
-    }
-    let once = times.into_iter().filter(|(_, times)| *times == 1);
+/// The names that are there once, sorted. The controller refuses a topic that a request names more often, whoever sent
+/// it.
+pub(super) fn named_once<T: Ord>(names: impl Iterator<Item = T>) -> Vec<T> {
+    let times = names.map(|name| (name, ())).grouped();
+    let once = times.into_iter().filter(|(_, times)| times.len() == 1);
     once.map(|(name, _)| name).collect()
 }
 

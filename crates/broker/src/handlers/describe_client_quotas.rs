@@ -2,7 +2,7 @@
 //!
 //! Versions 0-1, which differ only in encoding. Answered from the metadata image (`ClientQuotasImage.describe`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -63,7 +63,7 @@ enum Match<'a> {
     Any,
 }
 
-type Filter<'a> = BTreeMap<&'a str, Match<'a>>;
+type Filter<'a> = HashMap<&'a str, Match<'a>>;
 
 type FilterError = (ResponseError, String);
 

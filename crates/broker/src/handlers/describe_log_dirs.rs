@@ -6,7 +6,7 @@
 //! listed there too, as a *future* one, with the number of records that are still to be copied as its lag. The lag of all
 //! others is 0.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +21,8 @@ use ottla_storage::log_manager::{FutureLog, LogManager, PartitionLog};
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::{ColdCollect, ColdSort};
+use crate::computation::spawn;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 use crate::telemetry::disk::Space;
@@ -51,7 +53,7 @@ impl Handler for DescribeLogDirs {
         }
         let partitions = Arc::clone(broker.partitions());
         // Blocks, because it reads the free space from the file system.
-        let work = tokio::task::spawn_blocking(move || respond(partitions.logs(), request));
+        let work = spawn::blocking(move || respond(partitions.logs(), request));
         work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot describe the log directories");
             refused(ResponseError::UnknownServerError)
@@ -65,7 +67,7 @@ fn respond(logs: &LogManager, request: DescribeLogDirsRequest) -> DescribeLogDir
         let wanted = wanted.as_ref();
         wanted.is_none_or(|wanted| wanted.contains(partition))
     };
-    let mut by_dir: BTreeMap<usize, Vec<Found>> = BTreeMap::new();
+    let mut by_dir: HashMap<usize, Vec<Found>> = HashMap::new();
     for log in logs.list() {
         if is_wanted(log.topic_partition()) {
             let found = by_dir.entry(log.dir_index()).or_default();
@@ -95,11 +97,11 @@ fn respond(logs: &LogManager, request: DescribeLogDirsRequest) -> DescribeLogDir
 }
 
 /// The requested partitions.
-struct RequestedPartitions(BTreeMap<String, BTreeSet<i32>>);
+struct RequestedPartitions(HashMap<String, BTreeSet<i32>>);
 
 impl RequestedPartitions {
     fn of(topics: Vec<DescribableLogDirTopic>) -> Self {
-        let mut wanted: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
+        let mut wanted: HashMap<String, BTreeSet<i32>> = HashMap::new();
         for topic in topics {
             let partitions = wanted.entry(topic.topic).or_default();
             partitions.extend(topic.partitions);
@@ -174,13 +176,11 @@ fn describe(dir: &Path, logs: Vec<Found>) -> DescribeLogDirsResult {
 }
 
 fn by_topic(logs: Vec<Found>) -> Vec<DescribeLogDirsTopic> {
-    let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for found in logs {
-        let partitions = topics.entry(found.topic).or_default();
-        partitions.push(found.partition);
-    }
+    let topics = (logs.into_iter())
+        .map(|found| (found.topic, found.partition))
+        .grouped();
     let topic = |(name, mut partitions): (String, Vec<DescribeLogDirsPartition>)| {
-        partitions.sort_by_key(|partition| partition.partition_index);
+        partitions.cold_sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name, partitions }
     };
     topics.into_iter().map(topic).collect()

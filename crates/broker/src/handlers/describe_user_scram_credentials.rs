@@ -4,7 +4,7 @@
 //! Version 0. Answered from the metadata image (`ScramImage.describe`). Credentials cannot be set on this broker, but an
 //! existing data directory may contain some, and `kafka-configs` sends this request whenever it describes users.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -18,6 +18,7 @@ use ottla_protocol::messages::{
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -54,7 +55,7 @@ impl Handler for DescribeUserScramCredentials {
                 .with_results(vec![result; asked]);
         }
         let image = broker.metadata().image();
-        let mut credentials = BTreeMap::<&str, Vec<CredentialInfo>>::new();
+        let mut credentials = HashMap::<&str, Vec<CredentialInfo>>::new();
         for credential in image.scram.iter() {
             let info = CredentialInfo::default()
                 .with_mechanism(credential.mechanism)
@@ -62,16 +63,16 @@ impl Handler for DescribeUserScramCredentials {
             credentials.entry(&credential.name).or_default().push(info);
         }
         // How often each user is listed in the request. An empty list requests all users.
-        let mut requested = BTreeMap::<&str, usize>::new();
-        for user in request.users.iter().flatten() {
-            *requested.entry(&user.name).or_default() += 1;
-        }
+        let mut requested: Vec<&str> = (request.users.iter().flatten())
+            .map(|user| user.name.as_str())
+            .collect();
         if requested.is_empty() {
-            requested = credentials.keys().map(|user| (*user, 1)).collect();
+            requested.extend(credentials.keys());
         }
+        let requested = requested.into_iter().map(|user| (user, ())).grouped();
         let results = requested
             .into_iter()
-            .map(|(user, times)| result(user, times, credentials.remove(user)));
+            .map(|(user, times)| result(user, times.len(), credentials.remove(user)));
         DescribeUserScramCredentialsResponse::default()
             .with_error_message(None)
             .with_results(results.collect())

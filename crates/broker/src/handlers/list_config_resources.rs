@@ -5,7 +5,6 @@
 //!
 //! *Versions*: v0 is ListClientMetricsResources and returns only those (KIP-714); v1 adds the types (KIP-1142).
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -15,6 +14,7 @@ use ottla_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
 use crate::metadata::image::{ConfigResourceType, MetadataImage};
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -52,12 +52,12 @@ impl Handler for ListConfigResources {
             return refused(ResponseError::ClusterAuthorizationFailed);
         }
         let image = broker.metadata().image();
-        let requested: BTreeSet<ConfigResourceType> = match version {
-            0 => BTreeSet::from([ConfigResourceType::CLIENT_METRICS]),
-            _ if request.resource_types.is_empty() => TYPES.into(),
+        let requested: Vec<ConfigResourceType> = match version {
+            0 => vec![ConfigResourceType::CLIENT_METRICS],
+            _ if request.resource_types.is_empty() => TYPES.into_iter().distinct(),
             _ => (request.resource_types.iter().copied())
                 .map(ConfigResourceType)
-                .collect(),
+                .distinct(),
         };
         if requested.iter().any(|kind| !TYPES.contains(kind)) {
             return refused(ResponseError::UnsupportedVersion);

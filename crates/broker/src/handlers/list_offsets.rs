@@ -9,7 +9,7 @@
 //! epochs (KIP-320); v7 the largest timestamp (KIP-734); v8, v9 and v11 tiered storage (KIP-405, KIP-1005,
 //! KIP-1023).
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -23,6 +23,8 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::{Api, Errors, Handler, ResponseFuture, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::ColdSort;
+use crate::computation::spawn;
 use crate::error_code;
 use crate::partition::{Isolation, Partition};
 use crate::request::RequestContext;
@@ -150,14 +152,14 @@ impl Handler for ListOffsets {
 fn unique(
     queries: Vec<ListOffsetsPartition>,
 ) -> (Vec<ListOffsetsPartition>, Vec<ListOffsetsPartition>) {
-    let mut count = BTreeMap::new();
+    let mut count = HashMap::new();
     for query in &queries {
         *count.entry(query.partition_index).or_insert(0) += 1;
     }
     let (once, mut repeated): (Vec<_>, Vec<_>) = queries
         .into_iter()
         .partition(|query| count.get(&query.partition_index) == Some(&1));
-    repeated.sort_by_key(|query| query.partition_index);
+    repeated.cold_sort_by_key(|query| query.partition_index);
     repeated.dedup_by_key(|query| query.partition_index);
     (once, repeated)
 }
@@ -220,7 +222,7 @@ async fn search(
 ) -> Result<Found, ResponseError> {
     let reader = partition.shared_reader();
     let has_delay = partition.delivery_delay_ms() > 0;
-    let search = tokio::task::spawn_blocking(move || match timestamp {
+    let search = spawn::blocking(move || match timestamp {
         MAX_TIMESTAMP if has_delay => reader.max_timestamp_offset_below(end),
         MAX_TIMESTAMP => reader.max_timestamp_offset(end),
         at => reader.offset_for_timestamp(Timestamp(at), end),

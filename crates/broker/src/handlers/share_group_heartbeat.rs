@@ -14,6 +14,7 @@ use ottla_protocol::declared::share_group_heartbeat::{
 use super::group_request::{ask, origin, serves_share_groups};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::spawn;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::share_progress;
 use crate::request::RequestContext;
@@ -70,7 +71,7 @@ impl Handler for ShareGroupHeartbeat {
         };
         if let Some(initialize) = initialize {
             let (groups, shares) = (Arc::clone(&broker.groups), Arc::clone(&broker.shares));
-            tokio::spawn(async move {
+            spawn::task(async move {
                 share_progress::initialize(&groups, &shares, &initialize).await;
             });
         }

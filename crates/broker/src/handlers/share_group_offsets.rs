@@ -5,7 +5,7 @@
 //!
 //! *Versions*: DescribeShareGroupOffsets v1 has the lag (KIP-1226).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use ottla_protocol::ids::{PartitionIndex, TopicId};
 use super::group_request::{ask, serves_share_groups};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::group::share::DeletedOffsets;
 use crate::coordinator::share::message::{SharePartitionKey, StateSummary};
@@ -106,10 +107,7 @@ async fn describe_group(
                     _ => None,
                 },
             );
-            let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
-            for (topic, partition) in partitions.await? {
-                by_topic.entry(topic).or_default().push(partition);
-            }
+            let by_topic: Vec<(TopicId, Vec<i32>)> = partitions.await?.into_iter().grouped();
             let topics = by_topic.into_iter().filter_map(|(id, partitions)| {
                 let topic = image.topics.get(id)?;
                 may_describe(topic.name()).then(|| (id, topic.name().to_string(), partitions))

@@ -17,6 +17,8 @@ use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsReque
 use super::denied::named_once;
 use super::mutation_quota::QuotaLimitedController;
 use crate::broker::Broker;
+use crate::computation::sort::ColdSort;
+use crate::computation::spawn;
 use crate::metadata::controller::{ApiError, Undeleted};
 use crate::metadata::controller_client::ControllerClient;
 use crate::metadata::image::ConfigResourceType;
@@ -39,7 +41,8 @@ pub(super) fn take_topics(request: &mut CreateTopicsRequest) -> Vec<CreatableTop
         return Vec::new();
     }
     let once = named_once(request.topics.iter().map(|topic| topic.name.clone()));
-    let is_taken = |topic: &mut CreatableTopic| has_config(topic) && once.contains(&topic.name);
+    let is_taken =
+        |topic: &mut CreatableTopic| has_config(topic) && once.binary_search(&topic.name).is_ok();
     request.topics.extract_if(.., is_taken).collect()
 }
 
@@ -152,7 +155,7 @@ async fn undelete(
     // A task of its own, because the client may disconnect in the middle.
     let work = async move {
         let (id, reader) = (trashed.id, Arc::clone(&partitions));
-        let read = tokio::task::spawn_blocking(move || reader.read_trashed(id)).await;
+        let read = spawn::blocking(move || reader.read_trashed(id)).await;
         let undeleted = match read.map_err(io::Error::other).flatten() {
             Err(error) => Err(ApiError {
                 error: ResponseError::KafkaStorageError,
@@ -231,7 +234,7 @@ fn visible(
         &*topic.name == name
             || broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name))
     });
-    trashed.sort_by_key(|(topic, _)| (&*topic.name != name, -topic.deleted_at.0));
+    trashed.cold_sort_by_key(|(topic, _)| (&*topic.name != name, -topic.deleted_at.0));
     trashed
 }
 

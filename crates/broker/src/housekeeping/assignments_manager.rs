@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::broker::Broker;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::metadata::service::MetadataService;
 use crate::partition::manager::{PartitionManager, ReplicaDirectory};
 use crate::shutdown::Shutdown;
@@ -67,7 +68,7 @@ pub(super) fn start(broker: &Arc<Broker>) -> Assignments {
         shutdown: broker.shutdown().clone(),
     };
     let busy = broker.shutdown().busy();
-    tokio::spawn(async move {
+    spawn::task(async move {
         manager.run(reports).await;
         drop(manager);
         drop(busy);
@@ -129,7 +130,7 @@ impl AssignmentsManager {
         }
         let (partitions, image) = (Arc::clone(&self.partitions), self.metadata.cache.image());
         // There may be many.
-        let work = tokio::task::spawn_blocking(move || partitions.misplaced_replicas(&image));
+        let work = spawn::blocking(move || partitions.misplaced_replicas(&image));
         let misplaced = work.await.map_err(io::Error::other)?;
         for batch in misplaced.chunks(MAX_ASSIGNMENTS) {
             let assigned = tokio::select! {

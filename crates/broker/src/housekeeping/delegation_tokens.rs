@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 
 /// Checks for expired tokens every `delegation.token.expiry.check.interval.ms` until the shutdown is requested.
 pub(super) fn start(broker: &Arc<Broker>) {
@@ -19,7 +20,7 @@ pub(super) fn start(broker: &Arc<Broker>) {
         broker.metadata().controller.clone(),
         broker.shutdown().clone(),
     );
-    tokio::spawn(async move {
+    spawn::task(async move {
         let mut ticks = interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

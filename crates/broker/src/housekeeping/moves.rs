@@ -13,6 +13,7 @@ use super::assignments_manager::Assignments;
 use super::scheduler;
 use crate::broker::Broker;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::dynamic::dynamic_only;
 use crate::lock::lock;
 use crate::metadata::service::MetadataService;
@@ -98,13 +99,13 @@ impl Mover {
     /// Sleep, but not longer than until the broker shuts down.
     fn sleep(&self, time: Duration) {
         let sleep = tokio::time::timeout(time, self.shutdown.requested());
-        let _ = self.runtime.block_on(sleep);
+        let _ = spawn::block_on(&self.runtime, sleep);
     }
 
     /// Have the controller record in which data directory a replica is.
     fn assign(&self, replica: ReplicaDirectory) -> io::Result<()> {
         let (topic, partition) = (replica.topic_id, replica.partition);
-        let assigned = self.runtime.block_on(self.assignments.assign(replica));
+        let assigned = spawn::block_on(&self.runtime, self.assignments.assign(replica));
         assigned.inspect_err(|error| {
             if let Some(suppressed) = REFUSALS.pass(self.clock.now()) {
                 tracing::warn!(%topic, %partition, %error, suppressed, "the controller does not record the data directory of a partition that is being moved, will retry");

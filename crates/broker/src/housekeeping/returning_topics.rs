@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 
 /// Interval between two attempts.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -15,7 +16,7 @@ const PERIOD: Duration = Duration::from_secs(5);
 pub(super) fn start(broker: &Arc<Broker>) {
     let (partitions, groups) = (Arc::clone(&broker.partitions), Arc::clone(&broker.groups));
     let shutdown = broker.shutdown().clone();
-    tokio::spawn(async move {
+    spawn::task(async move {
         let mut ticks = interval_at(Instant::now() + PERIOD, PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior};
 
+use crate::computation::spawn;
 use crate::shutdown::Shutdown;
 
 /// Runs `work` every `period`, for the first time after one period, until `shutdown` is requested. The shutdown waits
@@ -17,7 +18,7 @@ pub fn every(
 ) {
     let (shutdown, busy) = (shutdown.clone(), shutdown.busy());
     let work = Arc::new(work);
-    tokio::spawn(async move {
+    spawn::task(async move {
         let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -26,7 +27,7 @@ pub fn every(
                 _ = ticks.tick() => {}
             }
             let work = Arc::clone(&work);
-            if let Err(error) = tokio::task::spawn_blocking(move || work()).await {
+            if let Err(error) = spawn::blocking(move || work()).await {
                 tracing::error!(job = name, %error, "periodic job failed");
             }
         }

@@ -8,6 +8,7 @@ use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
 use ottla_storage::read::{AbortedTransaction, FileRange, LogSlice, SliceBatch};
 
+use crate::computation::spawn;
 use crate::partition::delayed_fetch::FetchParams;
 use crate::partition::{Isolation, Partition};
 
@@ -82,7 +83,7 @@ impl Partition {
             found => return found,
         }
         let partition = Arc::clone(self);
-        let found = tokio::task::spawn_blocking(move || read(&partition, Source::Disk)).await;
+        let found = spawn::blocking(move || read(&partition, Source::Disk)).await;
         found.unwrap_or_else(|error| Err(ReadError::Io(std::io::Error::other(error))))
     }
 }

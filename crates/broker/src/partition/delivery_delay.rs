@@ -21,6 +21,7 @@ use ottla_storage::error::ReadError;
 use ottla_storage::fs::Source;
 
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::lock::lock;
 use crate::partition::{Partition, PartitionOffsets};
 
@@ -189,7 +190,7 @@ impl Partition {
         }
         let partition = Arc::clone(self);
         let search = move || partition.visible_via(Source::Disk, now);
-        let found = tokio::task::spawn_blocking(search).await;
+        let found = spawn::blocking(search).await;
         found.unwrap_or_else(|error| Err(ReadError::Io(io::Error::other(error))))
     }
 

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::client::Brokers;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::metadata::service::MetadataService;
 use crate::partition::Partition;
 use crate::partition::leader_state::IsrProposal;
@@ -64,13 +65,13 @@ pub fn start(dependencies: Dependencies) {
         assigned: HashMap::new(),
     };
     let until = shutdown.clone();
-    tokio::spawn(async move {
+    spawn::task(async move {
         tokio::select! {
             () = manager.run(events, isr_changes) => {}
             () = until.requested() => {}
         }
     });
-    tokio::spawn(async move {
+    spawn::task(async move {
         tokio::select! {
             () = alter_partitions(&metadata, proposals) => {}
             () = shutdown.requested() => {}
@@ -151,7 +152,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
         shutdown: from.shutdown.clone(),
     };
     let busy = from.shutdown.busy();
-    tokio::spawn(async move {
+    spawn::task(async move {
         task.run().await;
         drop(busy);
     });

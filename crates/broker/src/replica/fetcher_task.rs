@@ -1,7 +1,7 @@
 //! Runs a [`Fetcher`] over a connection to its leader. One request is out at a time; the leader answers as soon as it has
 //! records, or after `replica.fetch.wait.max.ms`.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::client::{Brokers, ClientError, Connection};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::lock::lock;
 use crate::metadata::record::MetadataVersion;
 use crate::metadata::service::MetadataService;
@@ -132,7 +133,7 @@ impl FetcherTask {
                     drop(response);
                     fetcher.sync(clock.monotonic());
                 };
-                if let Err(error) = tokio::task::spawn_blocking(work).await {
+                if let Err(error) = spawn::blocking(work).await {
                     tracing::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
@@ -148,7 +149,7 @@ impl FetcherTask {
     async fn sync(&mut self) {
         let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
         let work = move || lock(&fetcher).sync(clock.monotonic());
-        if let Err(error) = tokio::task::spawn_blocking(work).await {
+        if let Err(error) = spawn::blocking(work).await {
             tracing::error!(leader = %self.leader, %error, "cannot flush the records of the leader");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -184,7 +185,7 @@ impl FetcherTask {
         let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
         let work = move || {
             for partition in partitions {
-                let of = |known: &BTreeMap<TopicPartition, Result<Offset, ResponseError>>| {
+                let of = |known: &HashMap<TopicPartition, Result<Offset, ResponseError>>| {
                     let offset = known.get(&partition.partition.id).copied();
                     offset.unwrap_or(Err(ResponseError::NetworkException))
                 };
@@ -193,7 +194,7 @@ impl FetcherTask {
                 lock(&fetcher).handle_leader_log(&partition, leader, clock.monotonic());
             }
         };
-        if let Err(error) = tokio::task::spawn_blocking(work).await {
+        if let Err(error) = spawn::blocking(work).await {
             tracing::error!(leader = %self.leader, %error, "cannot truncate the logs that are outside of the leader's");
         }
     }
@@ -202,7 +203,7 @@ impl FetcherTask {
         &mut self,
         partitions: &[OutOfRange],
         timestamp: i64,
-    ) -> BTreeMap<TopicPartition, Result<Offset, ResponseError>> {
+    ) -> HashMap<TopicPartition, Result<Offset, ResponseError>> {
         let topics = partitions.iter().map(|asked| {
             let id = &asked.partition.id;
             let partition = ListOffsetsPartition::default()
@@ -222,7 +223,7 @@ impl FetcherTask {
             self.report(&error);
             Default::default()
         });
-        let mut found = BTreeMap::new();
+        let mut found = HashMap::new();
         for topic in answer.topics {
             for partition in topic.partitions {
                 let id = TopicPartition {

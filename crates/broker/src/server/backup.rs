@@ -18,6 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Mutex, watch};
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 
 /// How long a backup waits for another one to end.
 const TURN_LIMIT: Duration = Duration::from_secs(1);
@@ -55,13 +56,13 @@ pub(super) fn serve(
         running: Mutex::new(()),
     });
     let busy = broker.shutdown().busy();
-    tokio::spawn(async move {
+    spawn::task(async move {
         let shutdown = backups.broker.shutdown().clone();
         loop {
             tokio::select! {
                 () = shutdown.requested() => break,
                 accepted = listener.accept() => match accepted {
-                    Ok((client, _)) => drop(tokio::spawn(Arc::clone(&backups).answer(client))),
+                    Ok((client, _)) => drop(spawn::task(Arc::clone(&backups).answer(client))),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept a client of the socket for backups");
                         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -112,7 +113,7 @@ impl Backups {
         };
         if let Ok(((staging, _), running)) = taken {
             drop(running);
-            let removed = tokio::task::spawn_blocking(move || drop(staging)).await;
+            let removed = spawn::blocking(move || drop(staging)).await;
             removed.map_err(io::Error::other)?;
         }
         ended
@@ -129,7 +130,7 @@ impl Backups {
             return Err("a backup would lack a data directory, which has failed".to_owned());
         }
         let backups = Arc::clone(self);
-        let taken = tokio::task::spawn_blocking(move || {
+        let taken = spawn::blocking(move || {
             let (broker, clock) = (&backups.broker, backups.broker.clock());
             let (logs, metadata) = (broker.partitions().logs(), &backups.metadata_log);
             Staging::take(&backups.fs, logs, metadata, broker.now(), &|| {

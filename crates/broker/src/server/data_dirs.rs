@@ -12,6 +12,7 @@ use ottla_storage::log_dir::{LogDir, LogDirError};
 use ottla_storage::meta_properties::{MetaProperties, MetaPropertiesError};
 use uuid::Uuid;
 
+use crate::computation::sort::ColdSort;
 use crate::config::environment::NEW_CLUSTER_ID;
 use crate::config::{BrokerConfig, Origin};
 use crate::metadata::format::{self, FormatError, METADATA_DIR};
@@ -212,7 +213,7 @@ impl DataDirs {
         // The members of a cluster get the metadata from its controllers.
         let is_member = config.joins_cluster();
         // The metadata directory comes first, so that a crash never leaves a cluster id without metadata.
-        dirs.sort_by_key(|dir| dir.path() != metadata_dir);
+        dirs.cold_sort_by_key(|dir| dir.path() != metadata_dir);
         for dir in &mut dirs {
             let holds_metadata = dir.path() == metadata_dir;
             if dir.meta().is_none() && has_segments(&**fs, &dir.path().join(METADATA_DIR))? {

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::Handle;
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::lag::{Lags, sample_shards};
 use crate::coordinator::group::sample::{Counts, GroupView, ShardSample};
@@ -65,7 +66,7 @@ impl Collect for GroupSamples {
         else {
             return;
         };
-        let shards = self.runtime.block_on(sample_shards(&groups));
+        let shards = spawn::block_on(&self.runtime, sample_shards(&groups));
         let mut lags = Lags::new(&partitions);
         let counts = self.counts.update(&shards);
         let mut totals = GroupTotals::default();

@@ -27,6 +27,7 @@ use super::share_session::{Member, ShareSessions};
 use super::shared_partition::SharedPartition;
 use crate::client::Brokers;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::offset_reset::OffsetReset;
 use crate::config::{BrokerConfig, dynamic_group};
 use crate::coordinator::share::coordinator::ShareCoordinator;
@@ -288,7 +289,7 @@ impl SharePartitionManager {
         let since = Timestamp(clock.now().0.saturating_sub(age).max(0));
         let (reader, end) = (partition.shared_reader(), offsets.high_watermark);
         let search = move || reader.offset_for_timestamp(since, end);
-        match tokio::task::spawn_blocking(search).await {
+        match spawn::blocking(search).await {
             Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
             Ok(Err(error)) => Err(error_code::of_read(&error)),
             Err(_) => Err(ResponseError::UnknownServerError),
@@ -389,7 +390,7 @@ impl SharePartitionManager {
         if let Some(update) = shared.next_update() {
             let (this, shared) = (Arc::clone(self), Arc::clone(shared));
             let busy = self.dependencies.shutdown.busy();
-            tokio::spawn(async move {
+            spawn::task(async move {
                 this.write(&shared, update).await;
                 drop(busy);
             });
@@ -426,7 +427,7 @@ impl SharePartitionManager {
         }
         let (this, shared) = (Arc::clone(self), Arc::clone(shared));
         let busy = self.dependencies.shutdown.busy();
-        tokio::spawn(async move {
+        spawn::task(async move {
             while !letters.is_empty() && this.dead_letters.write(&shared, &letters).await {
                 if shared.work().partition.dead_letters_written(&letters) {
                     this.write_changes(&shared);

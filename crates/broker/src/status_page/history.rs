@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::computation::sort::{ColdCollect, ColdSort};
 use crate::lock::lock;
 use crate::telemetry::topic::{Traffic, TrafficSample};
 
@@ -187,11 +188,11 @@ impl Samples {
 
     /// Add the number of clients refused since the broker started, by reason and software.
     pub(super) fn add_refusals(&mut self, counts: Vec<(&'static str, String, u64)>) {
-        let mut totals: BTreeMap<_, u64> = BTreeMap::new();
-        for (reason, software, count) in counts {
-            *totals.entry((reason, software)).or_default() += count;
-        }
-        for (key, count) in totals {
+        let counts = counts
+            .into_iter()
+            .map(|(reason, software, count)| ((reason, software), count));
+        for (key, counts) in counts.grouped() {
+            let count: u64 = counts.iter().sum();
             let refused = self.refused.entry(key).or_insert(Refused {
                 counted: 0,
                 recent: 0,
@@ -217,7 +218,7 @@ impl Samples {
             ago: now.saturating_sub(refused.last),
         });
         let mut refused: Vec<_> = refused.filter(|known| known.ago <= REFUSALS_FOR).collect();
-        refused.sort_by_key(|known| known.ago);
+        refused.cold_sort_by_key(|known| known.ago);
         refused
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::history::Refusals;
 use super::units::{bytes, counted, duration};
+use crate::computation::sort::ColdSort;
 use crate::partition::log_dirs::LogDirState;
 
 /// A disk with less free space than this share is reported.
@@ -163,7 +164,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
         add(false, format!("OAUTHBEARER: {line}."), advice);
     }
     problems.extend(of_groups(&facts.lagging));
-    problems.sort_by_key(|problem| !problem.is_urgent);
+    problems.cold_sort_by_key(|problem| !problem.is_urgent);
     problems
 }
 

@@ -19,6 +19,8 @@ use super::table::ROWS;
 use super::topic::{PartitionRow, Replicas, TopicDetails};
 use super::topics::{Rates, Retention, TopicRow, by_name};
 use crate::broker::Broker;
+use crate::computation::sort::ColdSort;
+use crate::computation::spawn;
 use crate::coordinator::group::consumer_protocol::{self, TopicIndexes, decode_assignment};
 use crate::coordinator::group::lag::{self, Lags, sample_group, sample_shards};
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
@@ -53,7 +55,7 @@ impl Reader<'_> {
         let rows = topics.iter().map(|topic| topic_row(topic, &samples));
         let mut rows: Vec<_> = rows.collect();
         drop(samples);
-        rows.sort_by(by_name);
+        rows.cold_sort_by(by_name);
         rows
     }
 
@@ -97,18 +99,18 @@ impl Reader<'_> {
 
     /// All groups by id, and whether all shards have responded.
     pub(super) fn groups(&self) -> (Vec<GroupRow>, bool) {
-        let shards = (self.runtime).block_on(sample_shards(self.broker.groups()));
+        let shards = spawn::block_on(&self.runtime, sample_shards(self.broker.groups()));
         let is_complete = shards.iter().all(Option::is_some);
         let mut lags = Lags::new(self.broker.partitions());
         let groups = shards.into_iter().flatten().flat_map(|shard| shard.groups);
         let mut rows: Vec<_> = groups.map(|group| group_row(group, &mut lags)).collect();
-        rows.sort_by(|a, b| a.view.id.cmp(&b.view.id));
+        rows.cold_sort_by(|a, b| a.view.id.cmp(&b.view.id));
         (rows, is_complete)
     }
 
     /// The groups that have committed offsets in a topic, with their lag in it.
     fn groups_of(&self, topic: &str) -> Vec<GroupRow> {
-        let shards = (self.runtime).block_on(sample_shards(self.broker.groups()));
+        let shards = spawn::block_on(&self.runtime, sample_shards(self.broker.groups()));
         let mut lags = Lags::new(self.broker.partitions());
         let groups = shards.into_iter().flatten().flat_map(|shard| shard.groups);
         let groups = groups.filter_map(|mut group| {
@@ -116,7 +118,7 @@ impl Reader<'_> {
             (!group.offsets.is_empty()).then(|| group_row(group, &mut lags))
         });
         let mut rows: Vec<_> = groups.collect();
-        rows.sort_by(|a, b| b.lag.cmp(&a.lag).then_with(|| a.view.id.cmp(&b.view.id)));
+        rows.cold_sort_by(|a, b| b.lag.cmp(&a.lag).then_with(|| a.view.id.cmp(&b.view.id)));
         rows.truncate(ROWS);
         rows.iter_mut()
             .for_each(|row| row.behind_ms = self.behind_ms(&row.view));
@@ -133,13 +135,13 @@ impl Reader<'_> {
 
     /// A group with its members and offsets; `None` if it does not exist.
     pub(super) fn group(&self, id: &str) -> Option<GroupDetails> {
-        let view = (self.runtime).block_on(sample_group(self.broker.groups(), id))?;
-        let members = self.runtime.block_on(self.members(&view));
+        let view = spawn::block_on(&self.runtime, sample_group(self.broker.groups(), id))?;
+        let members = spawn::block_on(&self.runtime, self.members(&view));
         let now = self.now();
         let mut lags = Lags::new(self.broker.partitions());
         let mut row = group_row(view, &mut lags);
         row.behind_ms = self.behind_ms(&row.view);
-        let mut owners: BTreeMap<(Arc<str>, i32), usize> = BTreeMap::new();
+        let mut owners: HashMap<(Arc<str>, i32), usize> = HashMap::new();
         for (owner, member) in members.iter().enumerate() {
             for (topic, partitions) in &member.partitions {
                 let topic: Arc<str> = topic.as_str().into();
@@ -169,7 +171,7 @@ impl Reader<'_> {
                 ..OffsetRow::default()
             }),
         );
-        offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        offsets.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Some(GroupDetails {
             row,
             members,

@@ -9,6 +9,7 @@ use super::html::Html;
 use super::layout::topic_link;
 use super::table::{self, Column, Listing, Row};
 use super::units::{bytes, bytes_per_second, count, counted, exact_duration, per_second};
+use crate::computation::sort::ColdSort;
 
 /// A topic in the list.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -94,7 +95,7 @@ fn by_rate(a: &TopicRow, b: &TopicRow, rate: fn(&Rates) -> f64) -> Ordering {
 
 /// The busiest topics of the last ten minutes; internal ones only after all others.
 pub(super) fn busiest(mut rows: Vec<TopicRow>, count: usize) -> Vec<TopicRow> {
-    rows.sort_by(|a, b| {
+    rows.cold_sort_by(|a, b| {
         let internal = a.is_internal.cmp(&b.is_internal);
         internal.then_with(|| by_rate(a, b, |rates| rates.lately))
     });

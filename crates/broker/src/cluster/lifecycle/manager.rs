@@ -17,6 +17,7 @@ use crate::clock::Clock;
 use crate::cluster::controller_channel::ControllerChannel;
 use crate::cluster::registration::explain;
 use crate::cluster::status::MemberStatus;
+use crate::computation::spawn;
 use crate::metadata::broker_epoch::BrokerEpoch;
 
 /// The newest version of BrokerRegistration, with features whose lowest level is 0.
@@ -77,7 +78,7 @@ impl LifecycleManager {
             is_silence_logged: false,
             with,
         };
-        tokio::spawn(session.run(received));
+        spawn::task(session.run(received));
         Self {
             commands,
             phase: reported,

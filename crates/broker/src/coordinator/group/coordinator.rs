@@ -23,6 +23,7 @@ use super::message::{GroupRequest, GroupResponse};
 use super::records::GroupRecord;
 use super::topics::Topics;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::{
     BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
 };
@@ -213,7 +214,7 @@ impl GroupCoordinator {
             }
         }
         let partitions = Arc::clone(&self.partitions);
-        let completed = tokio::task::spawn_blocking(move || partitions.complete_return(id));
+        let completed = spawn::blocking(move || partitions.complete_return(id));
         completed.await.map_err(io::Error::other)?
     }
 
@@ -246,7 +247,7 @@ impl GroupCoordinator {
         responses: Vec<oneshot::Receiver<Answer<GroupShard>>>,
     ) {
         let (partitions, now) = (Arc::clone(&self.partitions), self.clock.now());
-        self.runtime.spawn(async move {
+        spawn::task_on(&self.runtime, async move {
             let mut records = Vec::new();
             for response in responses {
                 // Otherwise those that were collected before the deletion are kept.
@@ -261,7 +262,7 @@ impl GroupCoordinator {
                     partitions.keep_offsets(id, &offsets);
                 }
             };
-            let _ = tokio::task::spawn_blocking(write).await;
+            let _ = spawn::blocking(write).await;
         });
     }
 

@@ -24,6 +24,7 @@ use super::offsets::tombstone;
 use super::records::GroupRecord;
 use super::shard_state::text;
 use super::{Group, GroupShard};
+use crate::computation::sort::ColdSort;
 use crate::coordinator::shard::ReplyTo;
 use crate::response_budget::{self, ResponseBudget};
 
@@ -140,7 +141,7 @@ impl GroupShard {
                 );
             }
         }
-        groups.sort_by(|a, b| a.group_id.as_str().cmp(b.group_id.as_str()));
+        groups.cold_sort_by(|a, b| a.group_id.as_str().cmp(b.group_id.as_str()));
         ListGroupsResponse::default().with_groups(groups)
     }
 

@@ -24,6 +24,7 @@ use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicN
 use super::config::GroupConfig;
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::shard_state::text;
+use crate::computation::sort::ColdCollect;
 use crate::response_budget::ResponseBudget;
 
 /// The memory of a group in a map of offsets, with the first node of its topics, bytes.
@@ -364,7 +365,10 @@ fn put(
             }
         }
         None => {
-            topics.insert(topic.into(), BTreeMap::from([(partition, committed)]));
+            topics.insert(
+                topic.into(),
+                [(partition, committed)].into_iter().collect_map(),
+            );
             *bytes += topic_bytes(topic);
         }
     }

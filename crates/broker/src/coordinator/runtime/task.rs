@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::{Answer, Call, ShardContext};
+use crate::computation::spawn;
 use crate::coordinator::loader::{self, LoadError};
 use crate::coordinator::record::CoordinatorRecord;
 use crate::coordinator::shard::{
@@ -74,7 +75,7 @@ impl<S: Shard> ShardTask<S> {
             .acquire()
             .await
             .map_err(|_| LoadError::Aborted)?;
-        let loading = tokio::task::spawn_blocking(move || {
+        let loading = spawn::blocking(move || {
             let max_content = self.context.max_content;
             let loaded = loader::load(&mut self.shard, &self.partition, max_content);
             loaded.map(|loaded| (self, loaded))

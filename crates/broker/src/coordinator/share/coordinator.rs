@@ -22,6 +22,7 @@ use super::partitions::{ClusterPartitions, Partitions};
 use super::{ShareConfig, ShareShard, other_brokers};
 use crate::client::Brokers;
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::ShareSettings;
 use crate::coordinator::group::partition_for;
 use crate::coordinator::internal_topic::{self, config};
@@ -77,7 +78,7 @@ impl ShareCoordinator {
             runtime: tokio::runtime::Handle::current(),
             shards: CurrentRuntime::new(SHARE_STATE_TOPIC, partitions),
         });
-        this.runtime.spawn(prune(Arc::downgrade(&this)));
+        spawn::task_on(&this.runtime, prune(Arc::downgrade(&this)));
         this
     }
 
@@ -326,7 +327,7 @@ impl ShareCoordinator {
         }
         if !wanted.is_empty() {
             let partitions = Arc::clone(partitions);
-            let deleted = tokio::task::spawn_blocking(move || partitions.delete_records(&wanted));
+            let deleted = spawn::blocking(move || partitions.delete_records(&wanted));
             for error in deleted.await.into_iter().flatten().filter_map(Result::err) {
                 tracing::warn!(%error, "cannot delete old share group state");
             }

@@ -7,7 +7,6 @@
 //! No marker waits for another one: all are appended, or sent to their leaders, before any is awaited, and each is
 //! retried on its own.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use super::message::Markers;
 use super::metadata::EPOCH_BUMP_LEVEL;
 use super::other_brokers::{OtherBrokers, Written};
 use crate::clock::Clock;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::shard::TransactionalProducer;
@@ -144,14 +144,14 @@ impl MarkerWriter {
 
     /// The partitions of each other leader, which take one request, and each of the remaining ones on its own.
     fn by_leader<'a>(&self, targets: Targets<'a>) -> Vec<(Option<BrokerId>, Targets<'a>)> {
-        let (mut grouped, mut elsewhere) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut grouped, mut elsewhere) = (Vec::new(), Vec::new());
         for (topic, index) in targets {
             match (self.others.as_ref()).and_then(|others| others.leader_of(topic, index)) {
                 None => grouped.push((None, vec![(topic, index)])),
-                leader => elsewhere.entry(leader).or_default().push((topic, index)),
+                leader => elsewhere.push((leader, (topic, index))),
             }
         }
-        grouped.extend(elsewhere);
+        grouped.extend(elsewhere.into_iter().grouped());
         grouped
     }
 

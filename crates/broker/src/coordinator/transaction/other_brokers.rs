@@ -5,7 +5,7 @@
 //! Both requests wait for replicas. Each has a connection to itself, so that a slow partition holds up only the
 //! transactions that need it.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -25,6 +25,7 @@ use super::message::{Markers, Producer};
 use super::state::Partitions;
 use super::verification::Refused;
 use crate::client::{Brokers, Lane};
+use crate::computation::sort::ColdCollect;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::record::NO_LEADER;
 
@@ -117,11 +118,10 @@ impl OtherBrokers {
         coordinator_epoch: i32,
         partitions: Vec<(&'a Arc<str>, i32)>,
     ) -> Vec<Written<'a>> {
-        let mut by_topic = BTreeMap::<_, Vec<i32>>::new();
-        for (topic, index) in &partitions {
-            by_topic.entry(topic.to_string()).or_default().push(*index);
-        }
-        let topics = by_topic.into_iter();
+        let by_topic = partitions
+            .iter()
+            .map(|(topic, index)| (topic.to_string(), *index));
+        let topics = by_topic.grouped().into_iter();
         let topics = topics.map(|(name, partition_indexes)| WritableTxnMarkerTopic {
             name,
             partition_indexes,
@@ -148,7 +148,7 @@ impl OtherBrokers {
                 partitions
                     .map(move |one| ((topic.name.clone(), one.partition_index), one.error_code))
             });
-            results.collect::<BTreeMap<_, _>>()
+            results.collect::<HashMap<_, _>>()
         });
         let result = |topic: &Arc<str>, index| match &results {
             Err(_) => Err(ResponseError::NetworkException),

@@ -3,7 +3,7 @@
 //! The controllers of a cluster store any config of a broker, so only this check keeps out invalid and read-only ones. Log
 //! levels never reach a controller: they belong to this process.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -26,7 +26,7 @@ pub(in crate::handlers) struct Preprocess<'a> {
     context: &'a RequestContext<'a>,
     validate_only: bool,
     /// Where the request has each resource first, and whether it has it again.
-    places: BTreeMap<ResourceKey, (usize, bool)>,
+    places: HashMap<ResourceKey, (usize, bool)>,
 }
 
 impl<'a> Preprocess<'a> {
@@ -37,7 +37,7 @@ impl<'a> Preprocess<'a> {
         resources: impl Iterator<Item = ResourceKey>,
         validate_only: bool,
     ) -> Self {
-        let mut places = BTreeMap::<ResourceKey, (usize, bool)>::new();
+        let mut places = HashMap::<ResourceKey, (usize, bool)>::new();
         for (at, key) in resources.enumerate() {
             let place = places.entry(key).and_modify(|place| place.1 = true);
             place.or_insert((at, false));

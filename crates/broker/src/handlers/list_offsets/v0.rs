@@ -14,6 +14,7 @@ use ottla_storage::error::ReadError;
 
 use super::{API, EARLIEST, LATEST};
 use crate::broker::Broker;
+use crate::computation::spawn;
 use crate::error_code;
 use crate::handlers::{Reply, RequestError};
 use crate::partition::Partition;
@@ -102,7 +103,7 @@ async fn find(
 /// Read the files' modification times, on a thread that may block.
 async fn segment_starts_at(partition: &Partition, at: Timestamp) -> Result<Vec<Offset>, ReadError> {
     let reader = partition.shared_reader();
-    let look = tokio::task::spawn_blocking(move || reader.segment_starts(Some(at)));
+    let look = spawn::blocking(move || reader.segment_starts(Some(at)));
     look.await
         .unwrap_or_else(|error| Err(ReadError::Io(std::io::Error::other(error))))
 }

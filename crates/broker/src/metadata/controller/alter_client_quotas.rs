@@ -17,6 +17,7 @@ use ottla_protocol::messages::alter_client_quotas_response::{EntityData, EntryDa
 use ottla_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
 use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
+use crate::computation::sort::{ColdCollect, ColdSort};
 use crate::metadata::image::ClientQuotaEntity;
 use crate::metadata::record::{ClientQuotaRecord, MetadataRecord};
 
@@ -146,9 +147,9 @@ fn result(entity: &ClientQuotaEntity, error: Option<&ApiError>) -> EntryData {
 /// If a type occurs twice, the last name is used.
 fn entity_of(alteration: &Alteration) -> ClientQuotaEntity {
     let parts = alteration.entity.iter();
-    let parts: BTreeMap<_, _> = parts
+    let parts = parts
         .map(|part| (part.entity_type.as_str(), part.entity_name.as_deref()))
-        .collect();
+        .latest();
     ClientQuotaEntity::new(parts)
 }
 
@@ -226,7 +227,7 @@ fn check_value(allowed: &[(&str, ValueType)], key: &str, value: f64) -> Result<(
 /// The entity in the format of `ClientQuotaEntity.toString`, whose hash map puts the IP last.
 fn entity_text(entity: &ClientQuotaEntity) -> String {
     let mut parts: Vec<_> = entity.parts().collect();
-    parts.sort_by_key(|(part_type, _)| *part_type == ClientQuotaEntity::IP);
+    parts.cold_sort_by_key(|(part_type, _)| *part_type == ClientQuotaEntity::IP);
     let parts: Vec<_> = parts
         .iter()
         .map(|(part_type, name)| format!("{part_type}={}", name.unwrap_or("null")))

@@ -16,6 +16,7 @@ use ottla_protocol::messages::{
 
 use super::partition_change::Target;
 use super::{ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, ids};
+use crate::computation::sort::ColdSort;
 use crate::metadata::image::{PartitionRegistration, TopicImage};
 use crate::metadata::record::PartitionChangeRecord;
 
@@ -142,7 +143,7 @@ fn reassignment_target(partition: &PartitionRegistration, replicas: Vec<BrokerId
             .copied()
             .filter(|broker| !these.contains(broker));
         let mut remaining: Vec<_> = remaining.collect();
-        remaining.sort_unstable();
+        remaining.cold_sort();
         remaining
     };
     let removing = without(&partition.replicas, &replicas);

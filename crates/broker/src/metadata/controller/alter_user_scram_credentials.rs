@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
 use sha2::{Sha256, Sha512};
 
 use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
+use crate::computation::sort::ColdCollect;
 use crate::metadata::record::{
     MetadataRecord, MetadataVersion, RemoveUserScramCredentialRecord, Secret,
     UserScramCredentialRecord,
@@ -134,7 +135,7 @@ pub fn failed_credentials(
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.iter().map(|one| &one.name);
     let upsertions = request.upsertions.iter().map(|one| &one.name);
-    let users: std::collections::BTreeSet<_> = deletions.chain(upsertions).collect();
+    let users = deletions.chain(upsertions).distinct();
     response_for(users.into_iter().map(|user| (user, Some(error))))
 }
 

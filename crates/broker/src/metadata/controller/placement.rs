@@ -5,6 +5,7 @@ use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
 use super::{ApiError, Controller};
+use crate::computation::sort::ColdSort;
 use crate::metadata::image::PartitionRegistration;
 use crate::metadata::record::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 
@@ -112,7 +113,7 @@ impl Controller<'_> {
             ));
         }
         let mut sorted = replicas.to_vec();
-        sorted.sort_unstable();
+        sorted.cold_sort();
         let mut previous = None;
         for broker in sorted {
             if self.image.cluster.broker(broker).is_none() {

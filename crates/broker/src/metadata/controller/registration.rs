@@ -6,8 +6,6 @@
 //! new registration first removes it as leader. So every start of a broker begins a new leader epoch for each of its
 //! partitions.
 
-use std::collections::BTreeSet;
-
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
@@ -15,6 +13,7 @@ use uuid::Uuid;
 
 use super::partition_change::BrokerEvent;
 use super::{ApiError, Controller, Decision};
+use crate::computation::sort::{ColdCollect, ColdSort};
 use crate::metadata::image::LeaderRecoveryState;
 use crate::metadata::record::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, METADATA_VERSION_FEATURE,
@@ -105,7 +104,7 @@ impl Controller<'_> {
             true => request.log_dirs.clone(),
             false => Vec::new(),
         };
-        log_dirs.sort_unstable();
+        log_dirs.cold_sort();
         let broker_epoch = current.map_or(self.next_offset.0, |current| current.broker_epoch);
         let listeners = request.listeners.iter().map(|listener| BrokerEndpoint {
             name: listener.name.to_string(),
@@ -234,7 +233,7 @@ impl Controller<'_> {
         if !directories.iter().all(|id| is_directory_id(*id)) {
             return invalid("Reserved directory ID in request".into());
         }
-        if directories.iter().collect::<BTreeSet<_>>().len() != directories.len() {
+        if directories.iter().distinct().len() != directories.len() {
             return invalid("Duplicate directory ID in request".into());
         }
         for other in self

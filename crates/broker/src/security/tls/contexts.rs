@@ -11,6 +11,7 @@ use super::context::SslContext;
 use super::engine::SslError;
 use super::renewal::{self, Overrides, Reread};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::lock::lock;
 use crate::metadata::delta::MetadataDelta;
@@ -121,7 +122,7 @@ impl SslContexts {
             return;
         }
         let (contexts, shutdown) = (Arc::clone(self), shutdown.clone());
-        tokio::spawn(async move {
+        spawn::task(async move {
             loop {
                 let reread = tokio::select! {
                     () = shutdown.requested() => return,
@@ -129,7 +130,7 @@ impl SslContexts {
                     () = tokio::time::sleep(CHECK_EVERY) => Reread::Settled,
                 };
                 let contexts = Arc::clone(&contexts);
-                let refreshed = tokio::task::spawn_blocking(move || contexts.refresh(reread)).await;
+                let refreshed = spawn::blocking(move || contexts.refresh(reread)).await;
                 if let Err(error) = refreshed {
                     tracing::error!(%error, "reading the certificates again failed");
                 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::TopicId;
 
 use super::{Assignment, AssignorMembers};
+use crate::computation::sort::{ColdCollect, ColdSort};
 
 type Partition = (TopicId, i32);
 
@@ -22,7 +23,7 @@ pub fn assign(
     let mut assigned: BTreeMap<Arc<str>, BTreeSet<Partition>> = members
         .keys()
         .map(|id| (id.clone(), BTreeSet::new()))
-        .collect();
+        .collect_map();
     let mut spread = |topics: &BTreeSet<TopicId>| {
         let of_topics = |assignment: &Assignment| -> BTreeSet<Partition> {
             let indexes = topics
@@ -30,7 +31,7 @@ pub fn assign(
                 .filter_map(|topic| assignment.get_key_value(topic));
             let partitions =
                 indexes.flat_map(|(topic, of)| of.iter().map(|index| (*topic, *index)));
-            partitions.collect()
+            partitions.collect_set()
         };
         let subscribers: Vec<_> = (members.iter())
             .filter(|(_, member)| topics.iter().any(|topic| member.topics.contains(topic)))
@@ -64,7 +65,7 @@ pub fn assign(
     };
     (assigned.into_iter())
         .map(|(id, partitions)| (id, by_topic(partitions)))
-        .collect()
+        .collect_map()
 }
 
 /// Spread `wanted` over members that had the partitions in `previous`.
@@ -82,7 +83,7 @@ fn distribute(
     let slots = sharing * wanted.len();
     let capacity =
         |member: usize| (slots * (member + 1)).div_ceil(count) - (slots * member).div_ceil(count);
-    let mut readers: BTreeMap<Partition, usize> = wanted.iter().map(|at| (*at, 0)).collect();
+    let mut readers: BTreeMap<Partition, usize> = wanted.iter().map(|at| (*at, 0)).collect_map();
     for (member, kept) in previous.iter().enumerate() {
         for partition in kept.iter() {
             let readers = readers
@@ -102,7 +103,7 @@ fn distribute(
     // Partitions without a member come first, and so do members without a partition.
     unfilled
         .make_contiguous()
-        .sort_by_key(|member| shares[*member].len());
+        .cold_sort_by_key(|member| shares[*member].len());
     for round in 0..sharing {
         for (partition, readers) in readers.iter_mut().filter(|(_, readers)| **readers <= round) {
             let next = unfilled

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::TopicId;
 
 use super::{Assignment, AssignorMembers};
+use crate::computation::sort::ColdCollect;
 
 type Partition = (TopicId, i32);
 
@@ -25,7 +26,7 @@ pub(super) fn assign(
             let subscribed = |at: &usize| members[ids[*at]].topics.contains(topic);
             (*topic, (0..ids.len()).filter(subscribed).collect())
         })
-        .collect();
+        .collect_map();
     let mut owned: Vec<Vec<Partition>> = vec![Vec::new(); ids.len()];
     let mut owners: BTreeMap<Partition, usize> = BTreeMap::new();
     keep_previous(members, sizes, &ids, &mut owned, &mut owners);
@@ -53,7 +54,7 @@ pub(super) fn assign(
         }
         assignment
     });
-    ids.into_iter().cloned().zip(assignments).collect()
+    ids.into_iter().cloned().zip(assignments).collect_map()
 }
 
 /// Let each member keep its previous partitions, if it still subscribes and no other member has them.

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use ottla_protocol::ids::TopicId;
 
 use super::member::Member;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::member_state::MemberState;
 
@@ -52,7 +53,7 @@ impl CurrentAssignmentBuilder<'_> {
         let mut revoked = Assignment::new();
         let mut added = Assignment::new();
         let mut unreleased = false;
-        let topics: BTreeSet<&TopicId> = self.target.keys().chain(member.assigned.keys()).collect();
+        let topics = self.target.keys().chain(member.assigned.keys()).distinct();
         let none = BTreeSet::new();
         for topic in topics {
             let target = self.target.get(topic).unwrap_or(&none);

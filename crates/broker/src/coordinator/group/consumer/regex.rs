@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 
+use crate::computation::sort::ColdSort;
 use crate::coordinator::group::records::ConsumerGroupRegularExpressionValue;
 use crate::expression;
 use crate::memory_limit::shortened;
@@ -37,7 +38,7 @@ pub(super) fn resolve(
             before.to_vec()
         }
     };
-    matching.sort();
+    matching.cold_sort();
     ConsumerGroupRegularExpressionValue {
         topics: matching,
         version,

@@ -3,6 +3,7 @@
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::schema::{Blob, messages};
 
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::assignor::Assignment;
 
 messages! {
@@ -173,6 +174,6 @@ impl TargetTopicPartitions {
         let topics = topics.into_iter();
         topics
             .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
-            .collect()
+            .collect_map()
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Timestamp, TopicId};
 
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::records::{
     ShareGroupStatePartitionMetadataValue, TopicInfo, TopicPartitionsInfo,
 };
@@ -106,7 +107,7 @@ impl Progress {
                 };
                 (topic.topic_id, entry)
             });
-            topics.collect()
+            topics.collect_map()
         };
         let deleting = value.deleting_topics.into_iter();
         Self {
@@ -114,7 +115,7 @@ impl Progress {
             initialized: entries(value.initialized_topics),
             deleting: deleting
                 .map(|topic| (topic.topic_id, topic.topic_name.into()))
-                .collect(),
+                .collect_map(),
         }
     }
 
@@ -221,7 +222,7 @@ impl Progress {
         let entries = self.initialized.iter();
         entries
             .map(|(topic, entry)| (*topic, entry.partitions.clone()))
-            .collect()
+            .collect_map()
     }
 }
 

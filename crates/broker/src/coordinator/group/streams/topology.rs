@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::assignor::AssignorSubtopology;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::records::{InternalTopic, StreamsGroupTopologyValue, Subtopology};
 use crate::coordinator::group::topics::Topics;
 
@@ -52,7 +53,7 @@ pub(super) fn configure(
     let mut decided = repartition_topics(topology, &existing)?;
     let internal: BTreeMap<&str, bool> = repartition_sources(topology)
         .map(|topic| (&*topic.name, topic.partitions != 0))
-        .collect();
+        .collect_map();
     for subtopology in &topology.subtopologies {
         for group in &subtopology.copartition_groups {
             let names = copartitioned(subtopology, group)?;
@@ -233,7 +234,7 @@ fn enforce_copartitioning(
     };
     let all_of = |wanted: &dyn Fn(&str) -> bool| -> BTreeMap<&str, i32> {
         let names = names.iter().filter(|name| wanted(name));
-        names.map(|name| (*name, count(name))).collect()
+        names.map(|name| (*name, count(name))).collect_map()
     };
     let of_user = all_of(&|name| !internal.contains_key(name));
     let fixed = all_of(&|name| internal.get(name) == Some(&true));
