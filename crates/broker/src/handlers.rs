@@ -72,6 +72,7 @@ mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
+mod offset_topics;
 mod partition_view;
 mod produce;
 mod raft_voters;
@@ -87,7 +88,6 @@ mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 mod sync_group;
-mod topic_ids;
 mod transaction_request;
 mod txn_offset_commit;
 mod undelete_topic;
@@ -173,8 +173,8 @@ pub static APIS: &[Api] = &[
     fetch::API,
     list_offsets::API,
     api::<metadata::Metadata>(),
-    offset_commit::API,
-    offset_fetch::API,
+    api::<offset_commit::OffsetCommit>(),
+    api::<offset_fetch::OffsetFetch>(),
     api::<find_coordinator::FindCoordinator>(),
     api::<join_group::JoinGroup>(),
     api::<heartbeat::Heartbeat>(),
@@ -193,7 +193,7 @@ pub static APIS: &[Api] = &[
     api::<add_offsets_to_txn::AddOffsetsToTxn>(),
     api::<end_txn::EndTxn>(),
     api::<write_txn_markers::WriteTxnMarkers>(),
-    txn_offset_commit::API,
+    api::<txn_offset_commit::TxnOffsetCommit>(),
     api::<acls::DescribeAcls>(),
     api::<acls::CreateAcls>(),
     api::<acls::DeleteAcls>(),
@@ -268,18 +268,6 @@ pub fn find(prefix: RequestPrefix) -> Result<&'static Api, RequestError> {
             min,
             max,
         })
-    }
-}
-
-/// An API whose newest versions, from those of `New` on, have another request type.
-const fn api_with_new_type<Old: Handler, New: Handler>() -> Api {
-    Api {
-        max: *New::VERSIONS.end(),
-        run: |broker, context, version, body| match version < *New::VERSIONS.start() {
-            true => run::<Old>(broker, context, version, body),
-            false => run::<New>(broker, context, version, body),
-        },
-        ..api::<Old>()
     }
 }
 

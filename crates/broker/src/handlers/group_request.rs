@@ -1,18 +1,14 @@
 //! Shared by the handlers of the group APIs: the origin of a request, and sending it to the group's coordinator.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::PartitionIndex;
-use ottla_protocol::messages::TopicName;
 
 use crate::broker::Broker;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use crate::metadata::controller::restore::was_restored;
-use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::request::RequestContext;
-use crate::security::{Operation, Resource};
 
 /// The client that sent the request, as recorded by the coordinator.
 pub(super) fn origin(context: &RequestContext<'_>, version: i16) -> Origin {
@@ -74,69 +70,16 @@ fn rejoin_lost_group(broker: &Broker, response: &mut GroupResponse) {
     }
 }
 
-/// The topics whose offsets a request changes. The error for a topic that the client may not read does not reveal
-/// whether it exists.
-pub(super) struct OffsetTopics<'a>(HashMap<TopicName, Result<&'a TopicImage, ResponseError>>);
-
-impl<'a> OffsetTopics<'a> {
-    /// Look up the topics `names`. If these replace ids, an empty one stands for an unknown id.
-    pub(super) fn find<'n>(
-        broker: &Broker,
-        context: &RequestContext<'_>,
-        image: &'a MetadataImage,
-        names: impl Iterator<Item = &'n TopicName>,
-        replace_ids: bool,
-    ) -> Self {
-        let find = |name: &str| {
-            if replace_ids && name.is_empty() {
-                return Err(ResponseError::UnknownTopicId);
-            }
-            match broker.authorize(context, Operation::Read, Resource::Topic(name)) {
-                true => (image.topics.by_name(name)).ok_or(ResponseError::UnknownTopicOrPartition),
-                false => Err(ResponseError::TopicAuthorizationFailed),
-            }
-        };
-        let mut topics = HashMap::new();
-        for name in names {
-            topics.entry(name.clone()).or_insert_with(|| find(name));
-        }
-        Self(topics)
-    }
-
-    /// The topic, or why its offsets cannot be changed.
-    pub(super) fn get(&self, name: &TopicName) -> Result<&'a TopicImage, ResponseError> {
-        let unknown = Err(ResponseError::UnknownTopicOrPartition);
-        self.0.get(name).copied().unwrap_or(unknown)
-    }
-
-    /// Why the offset of a partition cannot be changed.
-    pub(super) fn error(&self, name: &TopicName, partition: i32) -> Option<ResponseError> {
-        match self.get(name) {
-            Ok(topic) if topic.partition(PartitionIndex(partition)).is_some() => None,
-            Ok(_) => Some(ResponseError::UnknownTopicOrPartition),
-            Err(error) => Some(error),
-        }
-    }
-
-    /// Whether the response to a commit includes a topic for which the request lists this many partitions. The response
-    /// lists topics without an error by partition, so one without partitions is omitted
-    /// (`KafkaApis.handleOffsetCommitRequest`, `handleTxnOffsetCommitRequest`).
-    pub(super) fn is_in_response(&self, name: &TopicName, partitions: usize) -> bool {
-        partitions > 0 || self.get(name).is_err()
-    }
-}
-
 /// Group ids by the coordinator shard that owns them, in shard order. `None` if there are no shards yet.
 pub(super) fn by_shard(
     broker: &Broker,
     groups: &[Arc<str>],
 ) -> Option<Vec<(usize, Vec<Arc<str>>)>> {
-    let mut shards: std::collections::BTreeMap<usize, Vec<Arc<str>>> = Default::default();
+    let mut shards = Vec::with_capacity(groups.len());
     for group in groups {
-        let shard = broker.groups().shard_of(group)?;
-        shards.entry(shard).or_default().push(Arc::clone(group));
+        shards.push((broker.groups().shard_of(group)?, Arc::clone(group)));
     }
-    Some(shards.into_iter().collect())
+    Some(shards.into_iter().grouped())
 }
 
 #[cfg(test)]

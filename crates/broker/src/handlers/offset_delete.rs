@@ -9,7 +9,8 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
-use super::group_request::{OffsetTopics, ask};
+use super::group_request::ask;
+use super::offset_topics::OffsetTopics;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
@@ -88,14 +89,14 @@ fn without_unknown(
     request: &mut OffsetDeleteRequest,
 ) -> Vec<OffsetDeleteResponseTopic> {
     let image = broker.metadata().image();
-    let names = request.topics.iter().map(|topic| &topic.name);
-    let topics = OffsetTopics::find(broker, context, &image, names, false);
+    let mut topics = OffsetTopics::new(broker, context, &image);
     let mut results = Vec::new();
     for wanted in &mut request.topics {
+        let topic = topics.by_name(&wanted.name);
         let mut unknown = Vec::new();
         wanted.partitions.retain(|partition| {
             let index = partition.partition_index;
-            let error = topics.error(&wanted.name, index);
+            let error = topic.error(index);
             unknown.extend(error.map(|error| {
                 OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
@@ -104,7 +105,7 @@ fn without_unknown(
             error.is_none()
         });
         // A topic with an error is included in the response even if the request lists none of its partitions.
-        if topics.is_in_response(&wanted.name, unknown.len()) {
+        if topic.is_in_response(unknown.len()) {
             results.push(
                 OffsetDeleteResponseTopic::default()
                     .with_name(wanted.name.clone())

@@ -9,22 +9,20 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::offset_fetch as by_id;
-use ottla_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+use ottla_protocol::declared::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+    OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use ottla_protocol::messages::offset_fetch_response::{
-    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
-    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
-};
-use ottla_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use ottla_protocol::ids::TopicId;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::{offset_fetch_request, offset_fetch_response};
+use uuid::Uuid;
 
 use super::group_request::ask;
-use super::topic_ids::{self, text};
-use super::{Api, Errors, Handler, ThrottleTime};
+use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
-use crate::metadata::image::MetadataImage;
 use crate::request::RequestContext;
 use crate::response_budget::ResponseBudget;
 use crate::security::{Operation, Resource};
@@ -35,17 +33,17 @@ const GROUPS_FROM: i16 = 8;
 /// First version with topic ids.
 const TOPIC_IDS_FROM: i16 = 10;
 
-/// The entry in [`super::APIS`].
-pub(super) const API: Api = super::api_with_new_type::<OffsetFetch, OffsetFetchById>();
+/// The most that a partition without an offset takes in a response, bytes.
+const REFUSED_PARTITION_BYTES: usize = 20;
 
-/// The OffsetFetch API with topic names.
+/// The OffsetFetch API.
 #[derive(Debug)]
 pub(super) struct OffsetFetch;
 
 impl Handler for OffsetFetch {
     type Request = OffsetFetchRequest;
     const NAME: &'static str = "OffsetFetch";
-    const VERSIONS: RangeInclusive<i16> = 1..=9;
+    const VERSIONS: RangeInclusive<i16> = 1..=10;
     // Up to version 7, the error of the single group is in the response itself.
     const ERRORS: Errors<Self> = |response, errors| match response.groups.as_slice() {
         [] => errors.add(response.error_code),
@@ -59,135 +57,23 @@ impl Handler for OffsetFetch {
         version: i16,
         request: OffsetFetchRequest,
     ) -> OffsetFetchResponse {
-        let require_stable = request.require_stable;
-        if version >= GROUPS_FROM {
-            let mut groups = Vec::with_capacity(request.groups.len());
-            let mut budget = ResponseBudget::default();
-            for group in request.groups {
-                let fetched = fetch(broker, context, group, require_stable, budget).await;
-                budget.spend(&fetched, version);
-                groups.push(fetched);
-            }
-            return OffsetFetchResponse::default().with_groups(groups);
-        }
-        let group = fetch(
-            broker,
-            context,
-            one_group(&request),
-            require_stable,
-            ResponseBudget::default(),
-        )
-        .await;
-        single_group_response(version, &request, group)
-    }
-}
-
-/// The OffsetFetch API with topic ids.
-#[derive(Debug)]
-pub(super) struct OffsetFetchById;
-
-impl Handler for OffsetFetchById {
-    type Request = by_id::OffsetFetchRequest;
-    const NAME: &'static str = OffsetFetch::NAME;
-    const VERSIONS: RangeInclusive<i16> = TOPIC_IDS_FROM..=10;
-    const ERRORS: Errors<Self> =
-        |response, errors| errors.add_all(response.groups.iter().map(|group| group.error_code));
-    const THROTTLE_TIME: ThrottleTime<Self> = |response, ms| response.throttle_time_ms = ms;
-
-    async fn handle(
-        broker: &Broker,
-        context: &RequestContext<'_>,
-        _: i16,
-        request: by_id::OffsetFetchRequest,
-    ) -> by_id::OffsetFetchResponse {
-        let image = broker.metadata().image();
-        let mut groups = Vec::with_capacity(request.groups.len());
+        let wanted = match version >= GROUPS_FROM {
+            true => request.groups,
+            false => vec![one_group(request.group_id, request.topics.as_deref())],
+        };
+        let stable = request.require_stable;
         let mut budget = ResponseBudget::default();
-        for mut wanted in request.groups {
-            let unknown: Vec<_> = match &mut wanted.topics {
-                Some(topics) => topics
-                    .extract_if(.., |topic| {
-                        topic_ids::name(&image, topic.topic_id).is_empty()
-                    })
-                    .collect(),
-                None => Vec::new(),
-            };
-            let wanted = named(&image, wanted);
-            let fetched = fetch(broker, context, wanted, request.require_stable, budget).await;
-            budget.spend(&fetched, TOPIC_IDS_FROM - 1);
-            let mut group = with_ids(&image, fetched);
-            if group.error_code == 0 {
-                group.topics.extend(unknown.iter().map(unknown_topic));
-            }
-            groups.push(group);
+        let mut groups = Vec::with_capacity(wanted.len());
+        for group in wanted {
+            groups.push(fetch(broker, context, version, group, stable, &mut budget).await);
         }
-        by_id::OffsetFetchResponse {
-            groups,
-            ..Default::default()
+        match groups.pop_if(|_| version < GROUPS_FROM) {
+            Some(group) => single_group_response(version, request.topics, group),
+            None => OffsetFetchResponse {
+                groups,
+                ..Default::default()
+            },
         }
-    }
-}
-
-fn named(image: &MetadataImage, group: by_id::OffsetFetchRequestGroup) -> OffsetFetchRequestGroup {
-    let topics = group.topics.map(|topics| {
-        let topics = topics.into_iter().map(|topic| {
-            OffsetFetchRequestTopics::default()
-                .with_name(topic_ids::name(image, topic.topic_id))
-                .with_partition_indexes(topic.partition_indexes)
-        });
-        topics.collect()
-    });
-    OffsetFetchRequestGroup::default()
-        .with_group_id(text(&group.group_id).into())
-        .with_member_id(group.member_id.as_deref().map(text))
-        .with_member_epoch(group.member_epoch)
-        .with_topics(topics)
-}
-
-/// Topics that were deleted since their offsets were committed have no id and are omitted.
-fn with_ids(
-    image: &MetadataImage,
-    group: OffsetFetchResponseGroup,
-) -> by_id::OffsetFetchResponseGroup {
-    let topics =
-        group.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|partition| {
-                by_id::OffsetFetchResponsePartitions {
-                    partition_index: partition.partition_index,
-                    committed_offset: partition.committed_offset,
-                    committed_leader_epoch: partition.committed_leader_epoch,
-                    metadata: partition.metadata.map(|text| text.to_string()),
-                    error_code: partition.error_code,
-                }
-            });
-            by_id::OffsetFetchResponseTopics {
-                topic_id: topic_ids::id(image, &topic.name),
-                partitions: partitions.collect(),
-                ..Default::default()
-            }
-        });
-    by_id::OffsetFetchResponseGroup {
-        group_id: group.group_id.to_string(),
-        topics: topics.filter(|topic| !topic.topic_id.is_nil()).collect(),
-        error_code: group.error_code,
-    }
-}
-
-fn unknown_topic(topic: &by_id::OffsetFetchRequestTopics) -> by_id::OffsetFetchResponseTopics {
-    let partitions =
-        topic
-            .partition_indexes
-            .iter()
-            .map(|index| by_id::OffsetFetchResponsePartitions {
-                partition_index: *index,
-                committed_offset: -1,
-                error_code: ResponseError::UnknownTopicId.code(),
-                ..Default::default()
-            });
-    by_id::OffsetFetchResponseTopics {
-        topic_id: topic.topic_id,
-        partitions: partitions.collect(),
-        ..Default::default()
     }
 }
 
@@ -196,122 +82,197 @@ fn unknown_topic(topic: &by_id::OffsetFetchRequestTopics) -> by_id::OffsetFetchR
 async fn fetch(
     broker: &Broker,
     context: &RequestContext<'_>,
-    mut request: OffsetFetchRequestGroup,
+    version: i16,
+    wanted: OffsetFetchRequestGroup,
     require_stable: bool,
-    budget: ResponseBudget,
+    budget: &mut ResponseBudget,
 ) -> OffsetFetchResponseGroup {
-    let group_id = request.group_id.clone();
-    let refused = |error: ResponseError| {
-        OffsetFetchResponseGroup::default()
-            .with_group_id(group_id.clone())
-            .with_error_code(error.code())
+    let mut group = OffsetFetchResponseGroup {
+        group_id: wanted.group_id.clone(),
+        ..Default::default()
     };
-    if !broker.authorize(context, Operation::Describe, Resource::Group(&group_id)) {
-        return refused(ResponseError::GroupAuthorizationFailed);
+    let id = &group.group_id;
+    if !broker.authorize(context, Operation::Describe, Resource::Group(id)) {
+        group.error_code = ResponseError::GroupAuthorizationFailed.code();
+        return group;
     }
-    let mut denied = Vec::new();
-    let is_all = request.topics.is_none();
-    if let Some(topics) = &mut request.topics {
-        let may_describe = |topic: &mut OffsetFetchRequestTopics| {
-            broker.authorize(context, Operation::Describe, Resource::Topic(&topic.name))
-        };
-        denied.extend(topics.extract_if(.., |topic| !may_describe(topic)));
-    }
-    let request = GroupRequest::OffsetFetch(request, require_stable, budget);
-    let response = ask(broker, &group_id, request, |response| match response {
+    let is_all = wanted.topics.is_none();
+    let (request, mut refused) = sort_out(broker, context, version, wanted);
+    let request = GroupRequest::OffsetFetch(request, require_stable, *budget);
+    let fetched = ask(broker, id, request, |response| match response {
         GroupResponse::OffsetFetch(response) => Some(response),
         _ => None,
     });
-    let mut response = response.await.unwrap_or_else(|error| match error {
-        // Consumers before 3.9 do not know it here (`GroupCoordinatorService.handleOffsetFetchException`).
-        ResponseError::CoordinatorNotAvailable => refused(ResponseError::NotCoordinator),
-        error => refused(error),
-    });
+    let mut fetched = match fetched.await {
+        Ok(fetched) => fetched,
+        Err(error) => {
+            group.error_code = match error {
+                // Consumers before 3.9 do not know it here (`GroupCoordinatorService.handleOffsetFetchException`).
+                ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator.code(),
+                error => error.code(),
+            };
+            return group;
+        }
+    };
     if is_all {
-        response.topics.retain(|topic| {
+        fetched.topics.retain(|topic| {
             broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name))
         });
     }
-    if response.error_code == 0 {
-        response.topics.extend(denied.iter().map(denied_topic));
+    budget.spend(&fetched, TOPIC_IDS_FROM - 1);
+    group.error_code = fetched.error_code;
+    let image = broker.metadata().image();
+    for topic in &fetched.topics {
+        match image.topics.by_name(&topic.name) {
+            Some(known) => group.topics.push(offsets(topic, known.id().0)),
+            // A topic that was deleted since its offsets were committed has no id.
+            None if version >= TOPIC_IDS_FROM => {}
+            None => group.topics.push(offsets(topic, Uuid::nil())),
+        }
+    }
+    if group.error_code == 0 {
+        let partitions: usize = refused.iter().map(|topic| topic.partitions.len()).sum();
+        // They stay in the response; if they exhaust the budget, later groups are refused.
+        let _ = budget.take(partitions * REFUSED_PARTITION_BYTES);
+        group.topics.append(&mut refused);
+    }
+    group
+}
+
+/// The request for the coordinator, and the results for the topics that it is not asked for: first those that the client
+/// may not describe, then those with an unknown id.
+fn sort_out(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    version: i16,
+    group: OffsetFetchRequestGroup,
+) -> (
+    offset_fetch_request::OffsetFetchRequestGroup,
+    Vec<OffsetFetchResponseTopics>,
+) {
+    let image = broker.metadata().image();
+    let (mut denied, mut unknown) = (Vec::new(), Vec::new());
+    let topics = group.topics.map(|topics| {
+        let mut known = Vec::with_capacity(topics.len());
+        for mut topic in topics {
+            if version >= TOPIC_IDS_FROM {
+                let Some(found) = image.topics.get(TopicId(topic.topic_id)) else {
+                    unknown.push(refused(topic, ResponseError::UnknownTopicId));
+                    continue;
+                };
+                topic.name = found.name().to_string();
+            }
+            match broker.authorize(context, Operation::Describe, Resource::Topic(&topic.name)) {
+                true => known.push(
+                    offset_fetch_request::OffsetFetchRequestTopics::default()
+                        .with_name(StrBytes::from_string(topic.name).into())
+                        .with_partition_indexes(topic.partition_indexes),
+                ),
+                false => denied.push(refused(topic, ResponseError::TopicAuthorizationFailed)),
+            }
+        }
+        known
+    });
+    let request = offset_fetch_request::OffsetFetchRequestGroup::default()
+        .with_group_id(StrBytes::from_string(group.group_id).into())
+        .with_member_id(group.member_id.map(StrBytes::from_string))
+        .with_member_epoch(group.member_epoch)
+        .with_topics(topics);
+    denied.append(&mut unknown);
+    (request, denied)
+}
+
+fn offsets(
+    topic: &offset_fetch_response::OffsetFetchResponseTopics,
+    topic_id: Uuid,
+) -> OffsetFetchResponseTopics {
+    let partitions = (topic.partitions.iter()).map(|partition| OffsetFetchResponsePartitions {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata.as_deref().map(str::to_owned),
+        error_code: partition.error_code,
+    });
+    OffsetFetchResponseTopics {
+        name: topic.name.as_str().to_owned(),
+        topic_id,
+        partitions: partitions.collect(),
+    }
+}
+
+fn refused(topic: OffsetFetchRequestTopics, error: ResponseError) -> OffsetFetchResponseTopics {
+    let partitions = (topic.partition_indexes.iter()).map(|index| OffsetFetchResponsePartitions {
+        partition_index: *index,
+        committed_offset: -1,
+        error_code: error.code(),
+        ..Default::default()
+    });
+    OffsetFetchResponseTopics {
+        name: topic.name,
+        topic_id: topic.topic_id,
+        partitions: partitions.collect(),
+    }
+}
+
+/// Convert a request before version 8 to the format for one of several groups.
+fn one_group(
+    group_id: String,
+    topics: Option<&[OffsetFetchRequestTopic]>,
+) -> OffsetFetchRequestGroup {
+    let topic = |topic: &OffsetFetchRequestTopic| OffsetFetchRequestTopics {
+        name: topic.name.clone(),
+        topic_id: Uuid::nil(),
+        partition_indexes: topic.partition_indexes.clone(),
+    };
+    OffsetFetchRequestGroup {
+        group_id,
+        topics: topics.map(|topics| topics.iter().map(topic).collect()),
+        ..Default::default()
+    }
+}
+
+/// Convert the response to the format before version 8. Version 1 has no error for the whole response, so every
+/// partition that was `wanted` gets it.
+fn single_group_response(
+    version: i16,
+    wanted: Option<Vec<OffsetFetchRequestTopic>>,
+    group: OffsetFetchResponseGroup,
+) -> OffsetFetchResponse {
+    let mut response = OffsetFetchResponse {
+        error_code: group.error_code,
+        ..Default::default()
+    };
+    if group.error_code == 0 {
+        for topic in group.topics {
+            response.topics.push(OffsetFetchResponseTopic {
+                name: topic.name,
+                partitions: topic.partitions.into_iter().map(old_partition).collect(),
+            });
+        }
+    } else if version == 1 {
+        for topic in wanted.unwrap_or_default() {
+            let partitions =
+                (topic.partition_indexes.iter()).map(|index| OffsetFetchResponsePartition {
+                    partition_index: *index,
+                    committed_offset: -1,
+                    error_code: group.error_code,
+                    ..Default::default()
+                });
+            response.topics.push(OffsetFetchResponseTopic {
+                name: topic.name,
+                partitions: partitions.collect(),
+            });
+        }
     }
     response
 }
 
-fn denied_topic(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
-    let partitions = topic.partition_indexes.iter().map(|index| {
-        OffsetFetchResponsePartitions::default()
-            .with_partition_index(*index)
-            .with_committed_offset(-1)
-            .with_error_code(ResponseError::TopicAuthorizationFailed.code())
-    });
-    OffsetFetchResponseTopics::default()
-        .with_name(topic.name.clone())
-        .with_partitions(partitions.collect())
-}
-
-/// Convert a request before version 8 to the format for one of several groups.
-fn one_group(request: &OffsetFetchRequest) -> OffsetFetchRequestGroup {
-    let topics = request.topics.as_ref().map(|topics| {
-        let topics = topics.iter().map(|topic| {
-            OffsetFetchRequestTopics::default()
-                .with_name(topic.name.clone())
-                .with_partition_indexes(topic.partition_indexes.clone())
-        });
-        topics.collect()
-    });
-    OffsetFetchRequestGroup::default()
-        .with_group_id(request.group_id.clone())
-        .with_topics(topics)
-}
-
-/// Convert the response to the format before version 8. Version 1 has no error for the whole response, so every
-/// partition gets it.
-fn single_group_response(
-    version: i16,
-    request: &OffsetFetchRequest,
-    group: OffsetFetchResponseGroup,
-) -> OffsetFetchResponse {
-    if group.error_code != 0 {
-        let topics = match version {
-            1 => refused_topics(request, group.error_code),
-            _ => Vec::new(),
-        };
-        return OffsetFetchResponse::default()
-            .with_error_code(group.error_code)
-            .with_topics(topics);
-    }
-    let topics = group.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.into_iter().map(old_partition);
-        OffsetFetchResponseTopic::default()
-            .with_name(topic.name)
-            .with_partitions(partitions.collect())
-    });
-    OffsetFetchResponse::default().with_topics(topics.collect())
-}
-
 fn old_partition(partition: OffsetFetchResponsePartitions) -> OffsetFetchResponsePartition {
-    OffsetFetchResponsePartition::default()
-        .with_partition_index(partition.partition_index)
-        .with_committed_offset(partition.committed_offset)
-        .with_committed_leader_epoch(partition.committed_leader_epoch)
-        .with_metadata(partition.metadata)
-        .with_error_code(partition.error_code)
-}
-
-fn refused_topics(request: &OffsetFetchRequest, code: i16) -> Vec<OffsetFetchResponseTopic> {
-    let topics = request.topics.iter().flatten().map(|topic| {
-        let partitions = topic.partition_indexes.iter().map(|index| {
-            OffsetFetchResponsePartition::default()
-                .with_partition_index(*index)
-                .with_committed_offset(-1)
-                .with_committed_leader_epoch(-1)
-                .with_metadata(Some(Default::default()))
-                .with_error_code(code)
-        });
-        OffsetFetchResponseTopic::default()
-            .with_name(topic.name.clone())
-            .with_partitions(partitions.collect())
-    });
-    topics.collect()
+    OffsetFetchResponsePartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        metadata: partition.metadata,
+        error_code: partition.error_code,
+    }
 }

@@ -1,4 +1,4 @@
-//! OffsetCommit 10, which has topic ids instead of names (KIP-848).
+//! OffsetCommit. Version 10 has topic ids instead of names (KIP-848); version 1 is converted to 2 (`legacy.rs`).
 
 use uuid::Uuid;
 
@@ -71,5 +71,5 @@ messages! {
 }
 
 apis! {
-    OffsetCommitRequest => OffsetCommitResponse: key 8, versions 10-10, flexible 8+;
+    OffsetCommitRequest => OffsetCommitResponse: key 8, versions 2-10, flexible 8+;
 }

@@ -1,4 +1,4 @@
-//! OffsetFetch 10, which has topic ids instead of names (KIP-848).
+//! OffsetFetch. Version 10 has topic ids instead of names (KIP-848).
 
 use uuid::Uuid;
 
@@ -117,5 +117,5 @@ messages! {
 }
 
 apis! {
-    OffsetFetchRequest => OffsetFetchResponse: key 9, versions 10-10, flexible 6+;
+    OffsetFetchRequest => OffsetFetchResponse: key 9, versions 1-10, flexible 6+;
 }

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit 6, which has topic ids instead of names (KIP-1319).
+//! TxnOffsetCommit. Version 6 has topic ids instead of names (KIP-1319).
 
 use uuid::Uuid;
 
@@ -75,5 +75,5 @@ messages! {
 }
 
 apis! {
-    TxnOffsetCommitRequest => TxnOffsetCommitResponse: key 28, versions 6-6, flexible 3+;
+    TxnOffsetCommitRequest => TxnOffsetCommitResponse: key 28, versions 0-6, flexible 3+;
 }

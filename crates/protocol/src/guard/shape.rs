@@ -84,6 +84,12 @@ impl Shape {
         self.oldest = oldest;
         self
     }
+
+    /// Describe only this version of an API that is [`crate::declared`].
+    pub(super) const fn only(mut self, version: i16) -> Self {
+        (self.oldest, self.newest) = (version, version);
+        self
+    }
 }
 
 impl Field {

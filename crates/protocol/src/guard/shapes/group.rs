@@ -9,9 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest,
@@ -107,14 +105,13 @@ pub(super) static LIST_GROUPS: Shape = shape::<ListGroupsRequest>(
     ],
 );
 
-pub(super) static OFFSET_COMMIT: Shape = shape::<OffsetCommitRequest>(
+/// Only version 1, which is converted before it is decoded. The others have a table.
+pub(super) static OFFSET_COMMIT_1: Shape = shape::<OffsetCommitRequest>(
     8,
     &[
         text("group_id"),
-        fixed("generation_id_or_member_epoch", 4),
+        fixed("generation_id", 4),
         text("member_id"),
-        text("group_instance_id").since(7),
-        fixed("retention_time_ms", 8).since(2).until(4),
         array::<OffsetCommitRequestTopic>(
             "topics",
             &[
@@ -122,9 +119,7 @@ pub(super) static OFFSET_COMMIT: Shape = shape::<OffsetCommitRequest>(
                 array::<OffsetCommitRequestPartition>(
                     "partitions",
                     &[
-                        fixed("partition_index, committed_offset", 12),
-                        fixed("commit_timestamp", 8).until(1),
-                        fixed("committed_leader_epoch", 4).since(6),
+                        fixed("partition_index, committed_offset, commit_timestamp", 20),
                         text("committed_metadata"),
                     ],
                 ),
@@ -132,42 +127,19 @@ pub(super) static OFFSET_COMMIT: Shape = shape::<OffsetCommitRequest>(
         ),
     ],
 )
-.served_since(1)
+.only(1)
 .large();
 
-pub(super) static OFFSET_FETCH: Shape = shape::<OffsetFetchRequest>(
+/// Only version 1, because a table cannot say that its topics may not be null.
+pub(super) static OFFSET_FETCH_1: Shape = shape::<OffsetFetchRequest>(
     6,
     &[
-        text("group_id").until(7),
-        array::<OffsetFetchRequestTopic>(
-            "topics",
-            &[
-                text("name").until(7),
-                fixeds("partition_indexes", 4).until(7),
-            ],
-        )
-        .until(7)
-        .nullable_since(2),
-        array::<OffsetFetchRequestGroup>(
-            "groups",
-            &[
-                text("group_id").since(8),
-                text("member_id").since(9),
-                fixed("member_epoch", 4).since(9),
-                array::<OffsetFetchRequestTopics>(
-                    "topics",
-                    &[
-                        text("name").since(8),
-                        fixeds("partition_indexes", 4).since(8),
-                    ],
-                )
-                .since(8),
-            ],
-        )
-        .since(8),
-        fixed("require_stable", 1).since(7),
+        text("group_id"),
+        array::<OffsetFetchRequestTopic>("topics", &[text("name"), fixeds("partition_indexes", 4)])
+            .nullable_since(2),
     ],
 )
+.only(1)
 .large();
 
 pub(super) static OFFSET_DELETE: Shape = shape::<OffsetDeleteRequest>(

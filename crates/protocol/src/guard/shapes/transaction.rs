@@ -3,12 +3,9 @@
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
-    InitProducerIdRequest, ListTransactionsRequest, TxnOffsetCommitRequest,
+    InitProducerIdRequest, ListTransactionsRequest,
 };
 
 use crate::guard::shape::{Shape, array, fixed, fixeds, shape, text, texts};
@@ -64,33 +61,6 @@ pub(super) static END_TXN: Shape = shape::<EndTxnRequest>(
         fixed("producer_id, producer_epoch, committed", 11),
     ],
 );
-
-pub(super) static TXN_OFFSET_COMMIT: Shape = shape::<TxnOffsetCommitRequest>(
-    3,
-    &[
-        text("transactional_id"),
-        text("group_id"),
-        fixed("producer_id, producer_epoch", 10),
-        fixed("generation_id", 4).since(3),
-        text("member_id").since(3),
-        text("group_instance_id").since(3),
-        array::<TxnOffsetCommitRequestTopic>(
-            "topics",
-            &[
-                text("name"),
-                array::<TxnOffsetCommitRequestPartition>(
-                    "partitions",
-                    &[
-                        fixed("partition_index, committed_offset", 12),
-                        fixed("committed_leader_epoch", 4).since(2),
-                        text("committed_metadata"),
-                    ],
-                ),
-            ],
-        ),
-    ],
-)
-.large();
 
 pub(super) static DESCRIBE_TRANSACTIONS: Shape =
     shape::<DescribeTransactionsRequest>(0, &[texts("transactional_ids")]);
