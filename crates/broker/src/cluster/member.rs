@@ -19,7 +19,6 @@ use ottla_protocol::messages::{
 };
 use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::fs::Fs;
-use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
