@@ -26,6 +26,7 @@ mod offsets;
 mod old_versions;
 mod one_node;
 mod produce_and_fetch;
+mod produce_validation;
 mod quotas;
 mod response_size;
 mod restart;

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::record::Validation;
 
 use crate::quota::{ClientQuotas, QuotaClient, QuotaKind, Throttle};
 use crate::security::{Principal, Subject};
@@ -36,6 +37,8 @@ pub struct ConnectionContext {
     pub peer_addr: SocketAddr,
     /// Who the client is.
     pub principal: Principal,
+    /// What is checked of the batches of producers.
+    pub produce_validation: Validation,
     /// Name and version of the client software, from ApiVersions (KIP-511).
     pub software: OnceLock<String>,
     /// Limits log lines about rejected requests to one per second for the client's address.
@@ -53,6 +56,7 @@ impl ConnectionContext {
             local_addr,
             peer_addr,
             principal: Principal::anonymous(),
+            produce_validation: Validation::Records,
             software: OnceLock::new(),
             refusals: REFUSALS.of(peer_addr.ip()),
             share_sessions: OnceLock::new(),

@@ -9,6 +9,7 @@ pub mod legacy_record;
 #[expect(clippy::module_inception, reason = "Kafka calls both of them record")]
 pub mod record;
 pub mod stored;
+mod stored_records;
 mod valid_batch;
 pub mod validate;
 
@@ -18,5 +19,6 @@ pub use control::{ControlType, EndTxnMarker};
 pub use invalid_batch::InvalidBatch;
 pub use legacy_record::{LegacyBatch, LegacyRecord};
 pub use record::{Headers, Record, RecordError, RecordReader};
+pub use stored_records::StoredRecords;
 pub use valid_batch::ValidBatch;
-pub use validate::{BatchRules, TimestampType, TopicCodec};
+pub use validate::{BatchRules, TimestampType, TopicCodec, Validation};

@@ -12,6 +12,9 @@
 //! batches left, are kept for another `delete.retention.ms`: the run that finds them writes the time when they may be
 //! deleted, the delete horizon, to their batch (KIP-534).
 //!
+//! A batch whose checksum is right but whose records cannot be read is copied as it is, and replaces no record. If
+//! consumers may get records from it, later tombstones are kept, or their keys would come back.
+//!
 //! The active segment is never cleaned, nor are records above the high watermark or in open transactions, as given by
 //! the caller. The log is flushed first, because a record may be deleted only once its successor is on disk.
 //!

@@ -1,5 +1,8 @@
 //! Listeners, sockets, connection limits and request limits.
 
+use ottla_protocol::record::Validation;
+
+use super::BrokerConfig;
 use super::key::config_keys;
 
 config_keys! {
@@ -45,6 +48,10 @@ config_keys! {
         max_incremental_fetch_session_cache_slots: i32, "max.incremental.fetch.session.cache.slots" = 1000, ReadOnly, AtLeast(0), Applied;
         /// Maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partition_size_limit: i32, "max.request.partition.size.limit" = 2000, ReadOnly, AtLeast(1), Applied;
+        /// What is checked of a producer's batch: all `records`, or only `header` and CRC, which saves decompressing
+        /// it but lets records that cannot be read into the log. With the prefix `listener.name.NAME.` it applies to one
+        /// listener.
+        ottla_produce_validation: String, "ottla.produce.validation" = "records", ReadOnly, OneOf(&["records", "header"]), Applied;
     }
     without_field {
         /// Listeners that open before recovery has finished; all open at the same time.
@@ -63,5 +70,15 @@ config_keys! {
         Int "delete.records.purgatory.purge.interval.requests" = 1, ReadOnly, Any, NoEffect;
         /// Purge interval for completed delayed share fetches; not needed, as they are removed at once.
         Int "share.fetch.purgatory.purge.interval.requests" = 1000, ReadOnly, Any, NoEffect;
+    }
+}
+
+impl BrokerConfig {
+    /// What is checked of the batches that producers send to this listener.
+    pub fn produce_validation(&self, listener: &str) -> Validation {
+        match self.value_for_listener(listener, "ottla.produce.validation") {
+            Some(value) if value.to_string().eq_ignore_ascii_case("header") => Validation::Header,
+            _ => Validation::Records,
+        }
     }
 }

@@ -169,7 +169,8 @@ fn resembled(name: &str) -> Option<&'static Key> {
 
 /// Why nothing reads the known key `name` under its prefix `listener.name.`, if that loses protection.
 pub(super) fn misplaced(name: &str, value: &Value, listeners: &NamedListeners) -> Option<String> {
-    let key = super::key(name).filter(|key| is_protective(key))?;
+    let is_validation = |key: &Key| key.name == "ottla.produce.validation";
+    let key = super::key(name).filter(|key| is_protective(key) || is_validation(key))?;
     let text = match value {
         Value::Password(text) => text.reveal().to_owned(),
         value => value.to_string(),
@@ -205,7 +206,9 @@ pub(super) fn misplaced(name: &str, value: &Value, listeners: &NamedListeners) -
             "the prefix must be in lower case: {}",
             name.to_ascii_lowercase()
         ))
-    } else if !starts(&["ssl.", "sasl.", "connections.max.reauth.", "principal."]) {
+    } else if !is_validation(key)
+        && !starts(&["ssl.", "sasl.", "connections.max.reauth.", "principal."])
+    {
         // Without one of these secrets nobody can use what it opens.
         (!key.is_sensitive())
             .then(|| format!("{} is for the whole broker: remove the prefix", key.name))

@@ -24,7 +24,7 @@ use ottla_protocol::messages::produce_response::{
 };
 use ottla_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TransactionalId};
 use ottla_protocol::produce_request;
-use ottla_protocol::record::{BatchHeader, InvalidBatch, ValidBatch, validate};
+use ottla_protocol::record::{BatchHeader, InvalidBatch, ValidBatch, Validation, validate};
 use ottla_storage::append::AppendInfo;
 use ottla_storage::error::AppendError;
 
@@ -308,9 +308,14 @@ impl TopicProduce<'_> {
         let rules = partition
             .rules()
             .batch_rules(self.version, now, records.len());
+        // Coordinators have to read every record of their topics.
+        let validation = match self.topic.internal {
+            true => Validation::Records,
+            false => self.context.connection.produce_validation,
+        };
         // Errors take precedence in Kafka's order: the batch's frame, its transaction, the request, the batch's
         // content.
-        let checked = ValidBatch::check(records, &rules).map_err(|invalid| {
+        let checked = ValidBatch::check_with(validation, records, &rules).map_err(|invalid| {
             (
                 invalid.is_of_frame(),
                 Failure::of_batch(&invalid, partition),

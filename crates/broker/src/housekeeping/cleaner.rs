@@ -129,7 +129,7 @@ fn limits(config: &BrokerConfig, threads: usize) -> CleanerLimits {
         // Half for reading, half for writing.
         io_buffer_bytes: (share(config.log.log_cleaner_io_buffer_size.into()) / 2)
             .max(MIN_IO_BUFFER),
-        max_content: DecompressedLimit::new(&config.ottla).of_stored(),
+        max_content: DecompressedLimit::of_produced(config),
     }
 }
 

@@ -169,6 +169,7 @@ impl Connection {
         if let Some(principal) = stream.principal() {
             context.principal = principal.clone();
         }
+        context.produce_validation = broker.config().produce_validation(&context.listener);
         let metrics = broker.telemetry().network.listener(&context.listener);
         metrics.connection_opened();
         let limits = &network.limits;

@@ -4,7 +4,9 @@
 //! gigabytes. Apache Kafka has no such limit by default. The default here grows with the compressed size, so that it
 //! stops decompression bombs and not ordinary data.
 
-use crate::config::OttlaSettings;
+use ottla_protocol::record::Validation;
+
+use crate::config::{BrokerConfig, OttlaSettings};
 
 /// Every batch may decompress to at least this size.
 const BYTES: usize = 100 << 20;
@@ -32,12 +34,23 @@ impl DecompressedLimit {
     pub fn of_stored(self) -> usize {
         self.0.unwrap_or(usize::MAX)
     }
+
+    /// The limit for a stored batch of a producer. If a listener stores batches without decompressing them, the limit
+    /// that they would have met there applies now.
+    pub(crate) fn of_produced(config: &BrokerConfig) -> usize {
+        let limit = Self::new(&config.ottla);
+        let mut listeners = config.listeners.for_clients();
+        match listeners.any(|one| config.produce_validation(&one.name) == Validation::Header) {
+            true => limit
+                .of_sent(usize::try_from(config.topic_defaults().max_message_bytes).unwrap_or(0)),
+            false => limit.of_stored(),
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::BrokerConfig;
 
     #[test]
     fn a_batch_may_grow_with_its_size_unless_a_limit_is_set() {
@@ -52,5 +65,19 @@ mod tests {
         assert_eq!(unset.of_sent(10 * MIB), 640 * MIB);
         let set = limit(&[("ottla.max.decompressed.message.bytes", "2000")]);
         assert_eq!((set.of_sent(10 * MIB), set.of_stored()), (2000, 2000));
+    }
+
+    #[test]
+    fn batches_that_were_stored_unread_are_limited_later() {
+        let limit = |key, value| {
+            let config = BrokerConfig::with_overrides([(key, value)]).ok()?;
+            Some(DecompressedLimit::of_produced(&config))
+        };
+        let key = "listener.name.plaintext.ottla.produce.validation";
+        assert_eq!(limit(key, "records"), Some(usize::MAX));
+        assert_eq!(limit(key, "header"), Some(BYTES));
+        assert_eq!(limit(key, "none"), None);
+        let misspelt = "listener.name.plaintxet.ottla.produce.validation";
+        assert_eq!(limit(misspelt, "records"), None);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ottla_protocol::ids::Offset;
-use ottla_protocol::record::{BatchHeader, RecordError, RecordReader};
+use ottla_protocol::record::{BatchHeader, RecordError, StoredRecords};
 use ottla_storage::fs::Source;
 
 use super::dead_letters::DeadLetters;
@@ -85,6 +85,7 @@ impl Contents {
                         Ok(copied) => bytes += copied,
                         Err(error) => {
                             let offset = header.base_offset().0;
+                            contents.records.retain(|at, _| *at < offset);
                             tracing::warn!(partition = %partition.id, offset, %error, "dead letters have no keys and values of a corrupt batch");
                         }
                     }
@@ -110,9 +111,8 @@ impl Contents {
                 .is_some_and(|letters| letters.first <= offset)
         };
         let mut copied = 0;
-        let mut records = RecordReader::new(header, body, max_content)?;
-        while let Some(record) = records.next()? {
-            let offset = header.base_offset().plus(record.offset_delta.into()).0;
+        let mut records = StoredRecords::new(header, body, max_content)?;
+        while let Some((Offset(offset), record)) = records.next()? {
             if is_wanted(offset) && !header.is_control() {
                 let copy = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
                 let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);

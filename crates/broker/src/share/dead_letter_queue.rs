@@ -192,7 +192,7 @@ impl DeadLetterQueue {
         letters: &[DeadLetters],
         from: i64,
     ) -> Result<Contents, Failure> {
-        let max_content = DecompressedLimit::new(&self.metadata.config.ottla).of_stored();
+        let max_content = DecompressedLimit::of_produced(&self.metadata.config);
         let (partition, letters) = (Arc::clone(source), letters.to_vec());
         let read = move || Contents::read(&partition, &letters, from, max_content);
         match tokio::task::spawn_blocking(read).await {

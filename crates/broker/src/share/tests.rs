@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::record::ValidBatch;
+use ottla_protocol::record::batch::{CRC_AT, CRC_START, HEADER_LEN, crc32c};
 use ottla_protocol::record::record::RecordReader;
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::Source;
@@ -524,6 +526,38 @@ async fn rejected_records_come_to_the_dead_letter_topic() {
     assert_eq!(group.acquire("a", 10).await, []);
     group.reaches(6).await;
     assert_eq!(dead_letters(&group), ["0", "1", "2", "5"].map(letter));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_gets_past_a_batch_whose_records_are_garbage() {
+    let configs = [
+        ("errors.deadletterqueue.topic.name", "dlq.t"),
+        ("errors.deadletterqueue.copy.record.enable", "true"),
+    ];
+    let group = configured(Group::new(&[]).await, &configs);
+    group.open_session("a");
+    assert_eq!(group.acquire("a", 10).await, []);
+    group.append(1);
+    // Its first record claims the offset of the one before the batch.
+    let mut odd = BatchBuilder::new();
+    odd.append(Timestamp(5), None, Some(b"false"));
+    odd.append(Timestamp(5), None, Some(b"false"));
+    let mut odd = odd.build().unwrap().to_bytes().to_vec();
+    odd[HEADER_LEN + 3] = 1;
+    let crc = crc32c(&odd[CRC_START..]);
+    odd[CRC_AT..CRC_START].copy_from_slice(&crc.to_be_bytes());
+    let odd = ValidBatch::from_trusted_bytes(odd.into()).unwrap();
+    let epoch = group.partition.leader_epoch();
+    (group.partition)
+        .append(odd, AppendOrigin::Client, epoch, Timestamp(5))
+        .unwrap();
+    group.append(1);
+    assert_eq!(group.acquire("a", 10).await.last().unwrap().1, 3);
+    group.acknowledge("a", 0, 3, AcknowledgeType::Reject).await;
+    group.reaches(4).await;
+    let values = dead_letters(&group).into_iter().map(|letter| letter.0);
+    let good = Some("v".to_owned());
+    assert_eq!(values.collect::<Vec<_>>(), [good.clone(), None, None, good]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

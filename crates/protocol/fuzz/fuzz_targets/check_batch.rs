@@ -6,7 +6,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::record::batch::{CRC_AT, CRC_START, crc32c};
-use ottla_protocol::record::{BatchRules, TimestampType, TopicCodec, ValidBatch};
+use ottla_protocol::record::{BatchRules, StoredRecords, TimestampType, TopicCodec, ValidBatch, Validation};
 
 fuzz_target!(|data: &[u8]| {
     let Some((choice, batch)) = data.split_first() else {
@@ -17,7 +17,14 @@ fuzz_target!(|data: &[u8]| {
         let crc = crc32c(&batch[CRC_START..]);
         batch[CRC_AT..CRC_START].copy_from_slice(&crc.to_be_bytes());
     }
-    if let Ok(valid) = ValidBatch::check(Bytes::from(batch), &rules(*choice)) {
+    let (batch, rules) = (Bytes::from(batch), rules(*choice));
+    let by_header = ValidBatch::check_with(Validation::Header, batch.clone(), &rules);
+    if let Ok(unread) = &by_header {
+        assert!(unread.header().matches_crc(&unread.to_bytes()));
+        let _ = StoredRecords::check(unread.header(), unread.body(), 1 << 20);
+    }
+    if let Ok(valid) = ValidBatch::check(batch, &rules) {
+        assert!(by_header.is_ok());
         let header = valid.header();
         assert_eq!(header.crc(), crc32c(&valid.to_bytes()[CRC_START..]));
         assert_eq!(header.size(), Some(valid.size()));

@@ -5,7 +5,8 @@ use bytes::{Bytes, BytesMut};
 use super::batch::{BatchHeader, HEADER_LEN};
 use super::record::{RecordError, RecordReader};
 
-/// A batch whose header and records are valid and follow the topic's settings.
+/// A batch whose header and records are valid and follow the topic's settings. With
+/// [`super::Validation::Header`] only the header is known to be valid.
 ///
 /// The log sets base offset and leader epoch with [`Self::header_mut`]; the CRC covers neither.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,8 +11,10 @@
 //! There are four intended differences to Kafka 4.3: bytes after the batch are rejected instead of ignored; the lengths
 //! of records are also checked in compressed batches; the decompressed size is limited; and for corrupt compressed data
 //! and unknown compression types, where Kafka returns UNKNOWN_SERVER_ERROR, the error names the cause.
+//!
+//! With [`Validation::Header`] the records are not read if the header says all that the topic needs.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::batch::{
     BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, MAGIC_AT, MAGIC_V2, TRANSACTIONAL, crc32c,
@@ -32,6 +34,21 @@ const ZSTD_PRODUCE_VERSION: i16 = 7;
 const MIN_BATCH_LENGTH: i32 = 14;
 /// Maximum number of invalid records in an error.
 const MAX_RECORD_ERRORS: usize = 1000;
+
+/// A header that claims more records than this for each byte is doubted. Share groups do work for each offset.
+const MAX_RECORDS_PER_BYTE: usize = 16;
+/// The default of `max.decompressed.message.bytes`, which limits nothing.
+const UNLIMITED_RECORD_BYTES: usize = i32::MAX as usize - 8;
+
+/// What is checked of a batch (`ottla.produce.validation`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Validation {
+    /// Header, CRC and every record, as in Kafka.
+    #[default]
+    Records,
+    /// Header and CRC; the records only if the topic has rules for them, or the header is doubtful.
+    Header,
+}
 
 /// Settings of the topic that apply to a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,14 +128,34 @@ impl TopicCodec {
 impl ValidBatch {
     /// Validate the records that a producer sent for one partition.
     pub fn check(records: Bytes, rules: &BatchRules) -> Result<Self, InvalidBatch> {
+        Self::check_with(Validation::Records, records, rules)
+    }
+
+    /// As [`Self::check`], as far as `validation` says.
+    pub fn check_with(
+        validation: Validation,
+        records: Bytes,
+        rules: &BatchRules,
+    ) -> Result<Self, InvalidBatch> {
         let mut header = single_batch(&records)?;
         let source = check_codec(&header, rules)?;
         check_whole(&header, &records, rules)?;
         check_counts(&header)?;
-        let body = records.slice(HEADER_LEN..);
+        let mut body = records;
+        body.advance(HEADER_LEN);
 
-        let seen = check_records(&header, &body, rules)?;
         let target = rules.codec.target(source);
+        let is_trusted = validation == Validation::Header
+            && target.compression() == source
+            && !topic_needs_records(source, rules)
+            && !is_doubtful(&header, body.len(), rules);
+        let seen = match is_trusted {
+            true => Seen {
+                max_timestamp: header.max_timestamp(),
+                offsets_in_order: true,
+            },
+            false => check_records(&header, &body, rules)?,
+        };
         if target.compression() != source || !seen.offsets_in_order {
             return rebuild(&header, &body, target, rules);
         }
@@ -239,6 +276,28 @@ fn check_counts(header: &BatchHeader) -> Result<(), InvalidBatch> {
         });
     }
     Ok(())
+}
+
+/// Whether the topic has a rule that no header can be checked against. A header does not have the oldest timestamp.
+fn topic_needs_records(codec: Compression, rules: &BatchRules) -> bool {
+    rules.require_keys
+        || (codec != Compression::None && rules.max_record_bytes < UNLIMITED_RECORD_BYTES)
+        || (rules.timestamp_type == TimestampType::CreateTime
+            && rules.timestamp_before_max_ms < i64::MAX)
+}
+
+/// Whether the header is not as producers usually write it. Retention and searches by time rely on the max timestamp,
+/// which some clients do not set.
+fn is_doubtful(header: &BatchHeader, body_len: usize, rules: &BatchRules) -> bool {
+    let (first, max) = (header.base_timestamp(), header.max_timestamp());
+    let has_doubtful_max = first.0 < 0
+        || max < first
+        || (header.records_count() == 1 && max != first)
+        || max.0.saturating_sub(rules.now.0) > rules.timestamp_after_max_ms;
+    header.is_log_append_time()
+        || header.has_delete_horizon()
+        || header.records_count() as usize > body_len.saturating_mul(MAX_RECORDS_PER_BYTE)
+        || (rules.timestamp_type == TimestampType::CreateTime && has_doubtful_max)
 }
 
 /// Result of reading the records.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::record::RecordReader;
-use ottla_protocol::record::{BatchHeader, LegacyBatch, RecordError};
+use ottla_protocol::record::{BatchHeader, LegacyBatch, RecordError, StoredRecords};
 
 use super::batches::Batches;
 use super::cleanable::Cleanable;
@@ -89,6 +89,8 @@ struct Run<'a> {
     now: Timestamp,
     pace: Pace<'a>,
     stats: CleanStats,
+    /// See [`Filter::keeps_tombstones`].
+    keeps_tombstones: bool,
 }
 
 /// Clean the `target` part of `log`, which must have been flushed.
@@ -114,6 +116,7 @@ pub(crate) fn clean(
             now,
             pace,
             stats: CleanStats::default(),
+            keeps_tombstones: false,
         }
     };
     let map = run.map_keys()?;
@@ -200,13 +203,18 @@ impl Run<'_> {
                 true => LegacyBatch::parse(bytes)
                     .and_then(|message| message.up_convert())
                     .and_then(|new| map_batch(new.header(), new.body(), map, transactions, &dirty)),
-                false => map_batch(
-                    &batch.header,
-                    &bytes[HEADER_LEN..],
-                    map,
-                    transactions,
-                    &dirty,
-                ),
+                false => {
+                    let (header, body) = (&batch.header, &bytes[HEADER_LEN..]);
+                    // No key is added before all are known to be readable: they replace earlier records.
+                    if !header.is_control()
+                        && StoredRecords::check(header, body, dirty.max_content).is_err()
+                    {
+                        transactions.on_data(header);
+                        map.set_latest(header.last_offset());
+                        continue;
+                    }
+                    map_batch(header, body, map, transactions, &dirty)
+                }
             };
             if !is_complete.map_err(|error| records_error(segment, &batch, error))? {
                 return Ok(false);
@@ -275,20 +283,26 @@ impl Run<'_> {
     ) -> Result<Segment, CleanError> {
         let chunk = self.limits.io_buffer_bytes;
         let mut output = Output::create(&self.fs, &self.dir, base, chunk, self.pace)?;
-        let filter = Filter {
+        let mut filter = Filter {
             map,
             last_records: last_records(self.log.lock().producers()),
             run_end: self.target.first_uncleanable,
             delete_retention_ms: self.config.delete_retention_ms,
             now: self.now,
             max_content: self.limits.max_content,
+            keeps_tombstones: self.keeps_tombstones,
         };
         let first = self.set.first().base();
         let mut tally = Tally::new(self.config.index_interval_bytes);
         for (segment, end) in group {
             let from = segment.base();
             transactions.expect(self.aborted(from, *end)?, from, from == first);
-            self.filter_segment(segment, &filter, transactions, &mut output, &mut tally)?;
+            self.filter_segment(segment, &mut filter, transactions, &mut output, &mut tally)?;
+        }
+        self.keeps_tombstones = filter.keeps_tombstones;
+        if let Some((offset, error)) = &tally.first_unreadable {
+            tracing::warn!(partition = %self.log.topic_partition(), %offset, %error, batches = tally.unreadable,
+                keeps_tombstones = self.keeps_tombstones, "batches whose records cannot be read are not compacted");
         }
         tally.indexer.finish(output.segment())?;
         self.stats.batches_copied += tally.copied;
@@ -322,7 +336,7 @@ impl Run<'_> {
     fn filter_segment(
         &self,
         segment: &Segment,
-        filter: &Filter<'_>,
+        filter: &mut Filter<'_>,
         transactions: &mut Transactions,
         output: &mut Output<'_>,
         tally: &mut Tally,
@@ -351,12 +365,23 @@ impl Run<'_> {
                 FilterError::Records(error) => records_error(segment, &batch, error),
                 FilterError::Build(error) => error.into(),
             })?;
-            let written = match &kept {
+            let written = match kept {
                 Kept::Nothing => {
                     tally.removed += 1;
                     continue;
                 }
                 Kept::Whole => {
+                    tally.copied += 1;
+                    output.push(&batch.header, &[bytes])?
+                }
+                Kept::Unreadable {
+                    error,
+                    may_have_records,
+                } => {
+                    filter.keeps_tombstones |= may_have_records;
+                    let offset = batch.header.base_offset();
+                    tally.first_unreadable.get_or_insert((offset, error));
+                    tally.unreadable += 1;
                     tally.copied += 1;
                     output.push(&batch.header, &[bytes])?
                 }
@@ -378,6 +403,8 @@ struct Tally {
     copied: u64,
     rebuilt: u64,
     removed: u64,
+    unreadable: u64,
+    first_unreadable: Option<(Offset, RecordError)>,
 }
 
 impl Tally {
@@ -387,6 +414,8 @@ impl Tally {
             copied: 0,
             rebuilt: 0,
             removed: 0,
+            unreadable: 0,
+            first_unreadable: None,
         }
     }
 }

@@ -6,7 +6,9 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Timestamp};
 use ottla_protocol::record::builder::{BatchBuilder, BuildError};
 use ottla_protocol::record::record::{Record, RecordError, RecordReader};
-use ottla_protocol::record::{BatchHeader, EndTxnMarker, LegacyBatch, LegacyRecord, ValidBatch};
+use ottla_protocol::record::{
+    BatchHeader, EndTxnMarker, LegacyBatch, LegacyRecord, StoredRecords, ValidBatch,
+};
 
 use super::offset_map::OffsetMap;
 use super::transactions::Transactions;
@@ -21,6 +23,12 @@ pub(crate) enum Kept {
     Part(ValidBatch),
     /// Nothing.
     Nothing,
+    /// The whole batch, because its records cannot be read.
+    Unreadable {
+        error: RecordError,
+        /// Consumers may get records from it all the same.
+        may_have_records: bool,
+    },
 }
 
 /// Why a batch cannot be filtered.
@@ -70,6 +78,8 @@ pub(crate) struct Filter<'a> {
     pub(crate) now: Timestamp,
     /// Maximum decompressed size of a batch.
     pub(crate) max_content: usize,
+    /// Tombstones do not expire, because an earlier batch that cannot be read may have their keys.
+    pub(crate) keeps_tombstones: bool,
 }
 
 impl Filter<'_> {
@@ -97,7 +107,16 @@ impl Filter<'_> {
                 false => Ok(Kept::Nothing),
             };
         }
-        let found = self.filter_records(header, body, retained)?;
+        let found = match self.filter_records(header, body, retained) {
+            Ok(found) => found,
+            Err(error) => {
+                let may_have_records = self.may_have_records(header, body);
+                return Ok(Kept::Unreadable {
+                    error,
+                    may_have_records,
+                });
+            }
+        };
         if found.kept == 0 {
             return match retain_header {
                 true if header.records_count() == 0 => Ok(Kept::Whole),
@@ -115,6 +134,13 @@ impl Filter<'_> {
             false => None,
         };
         Ok(Kept::Part(self.rebuild(header, body, retained, horizon)?))
+    }
+
+    /// Whether a batch that cannot be read as a whole begins with a record, or is only too large.
+    fn may_have_records(&self, header: &BatchHeader, body: &[u8]) -> bool {
+        let records = RecordReader::new(header, body, self.max_content);
+        let first = records.and_then(|mut records| records.next().map(drop));
+        matches!(first, Ok(()) | Err(RecordError::TooLarge(_)))
     }
 
     /// Filter a message of format v0 or v1. As in Kafka 4, what is kept becomes a batch of the current format.
@@ -194,24 +220,16 @@ impl Filter<'_> {
     ) -> Result<Found, RecordError> {
         retained.clear();
         let mut found = Found::default();
-        let keep_tombstones = !self.is_past_horizon(header);
-        let mut records = RecordReader::new(header, body, self.max_content)?;
-        while let Some(record) = records.next()? {
-            let keep = header.is_control() || self.keeps(header, &record, keep_tombstones);
+        let keep_tombstones = self.keeps_tombstones || !self.is_past_horizon(header);
+        let mut records = StoredRecords::new(header, body, self.max_content)?;
+        while let Some((offset, record)) = records.next()? {
+            let may_stay = record.value.is_some() || keep_tombstones;
+            let keep = header.is_control() || self.keeps_at(offset, record.key, may_stay);
             retained.push(keep);
             found.kept += usize::from(keep);
             found.tombstone |= keep && record.value.is_none();
         }
         Ok(found)
-    }
-
-    fn keeps(&self, header: &BatchHeader, record: &Record<'_>, keep_tombstones: bool) -> bool {
-        let offset = header.base_offset().plus(record.offset_delta.into());
-        self.keeps_at(
-            offset,
-            record.key,
-            record.value.is_some() || keep_tombstones,
-        )
     }
 
     /// Whether the record at `offset` is kept. `may_stay`: it is not an expired tombstone.

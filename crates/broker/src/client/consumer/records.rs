@@ -74,10 +74,16 @@ impl Fetched {
             let size = bytes.len();
             let bytes = rest.split_to(size);
             let offset = header.base_offset();
+            if self.until.is_some_and(|until| offset >= until) {
+                break;
+            }
             let failed = |reason: String| UnreadableBatch {
                 partition: self.partition.clone(),
                 offset,
-                reason,
+                reason: format!(
+                    "{reason}; the next batch begins at offset {}",
+                    header.next_offset()
+                ),
             };
             if !header.matches_crc(&bytes) {
                 return Err(failed(
@@ -113,11 +119,9 @@ impl Fetched {
             }
             while let Some(record) = records.next().map_err(|error| failed(error.to_string()))? {
                 let offset = header.base_offset().plus(record.offset_delta.into());
-                if offset < self.from {
+                // The offset of a record that no broker has checked says nothing about those that follow.
+                if offset < self.from || self.until.is_some_and(|until| offset >= until) {
                     continue;
-                }
-                if self.until.is_some_and(|until| offset >= until) {
-                    return Ok(ControlFlow::Continue(()));
                 }
                 let timestamp = match header.is_log_append_time() {
                     true => header.max_timestamp(),

@@ -568,6 +568,47 @@ fn batches_with_gaps_in_their_offset_deltas_are_rewritten() {
 }
 
 #[test]
+fn header_validation_reads_records_only_if_the_header_is_doubtful() {
+    let check =
+        |bytes, rules: &BatchRules| ValidBatch::check_with(Validation::Header, bytes, rules);
+    for codec in CODECS {
+        let good = builder().codec(codec).build().unwrap().to_bytes();
+        let garbage = altered(&good, |bytes| bytes[HEADER_LEN..].fill(0xff));
+        assert_eq!(
+            check(garbage.clone(), &rules()).unwrap().to_bytes(),
+            garbage
+        );
+        let mut damaged = good.to_vec();
+        damaged[HEADER_LEN] ^= 1;
+        let damaged = check(damaged.into(), &rules());
+        assert!(matches!(damaged, Err(InvalidBatch::Crc { .. })));
+
+        for max in [-1, 0, NOW.0 - 1, NOW.0 + HOUR_MS + 1] {
+            let with_max = |batch| {
+                altered(batch, |bytes| {
+                    bytes[35..43].copy_from_slice(&max.to_be_bytes())
+                })
+            };
+            assert_eq!(check(with_max(&good), &rules()).unwrap().to_bytes(), good);
+            assert!(check(with_max(&garbage), &rules()).is_err(), "{max}");
+        }
+        let too_many = altered(&garbage, |bytes| {
+            bytes[23..27].copy_from_slice(&999_999_i32.to_be_bytes());
+            bytes[57..61].copy_from_slice(&1_000_000_i32.to_be_bytes());
+        });
+        assert!(check(too_many, &rules()).is_err());
+
+        let stamping = BatchRules {
+            timestamp_type: TimestampType::LogAppendTime,
+            ..rules()
+        };
+        let stamped = check(garbage, &stamping).unwrap();
+        assert_eq!(stamped.header().max_timestamp(), NOW);
+        assert!(stamped.header().matches_crc(&stamped.to_bytes()));
+    }
+}
+
+#[test]
 fn trusted_bytes_must_be_exactly_one_batch() {
     let bytes = batch();
     assert_eq!(

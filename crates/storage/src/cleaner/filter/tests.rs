@@ -37,6 +37,7 @@ fn filter(map: &OffsetMap) -> Filter<'_> {
         delete_retention_ms: RETENTION,
         now: Timestamp(NOW),
         max_content: 1 << 20,
+        keeps_tombstones: false,
     }
 }
 
@@ -202,4 +203,30 @@ fn an_obsolete_marker_is_deleted_after_its_delete_horizon() {
     };
     late.last_records.insert(ProducerId(5), last);
     assert!(matches!(apply(&late, &marked), Kept::Whole));
+}
+
+#[test]
+fn unreadable_batches_stay_and_may_keep_later_tombstones() {
+    let map = map(&[(b"a", 200), (b"d", 103)], 500);
+    let good = batch(Compression::None);
+    let may_have_records = |filter: &Filter<'_>, batch: &ValidBatch| match apply(filter, batch) {
+        Kept::Unreadable {
+            may_have_records, ..
+        } => may_have_records,
+        other => panic!("{other:?}"),
+    };
+    let mut filter = filter(&map);
+    let garbage = ValidBatch::trusted(*good.header(), vec![0xff; 40].into());
+    assert!(!may_have_records(&filter, &garbage));
+    let cut = ValidBatch::trusted(*good.header(), good.body().slice(..20));
+    assert!(may_have_records(&filter, &cut));
+
+    let with_horizon = part(apply(&filter, &good));
+    filter.now = Timestamp(NOW + RETENTION);
+    assert!(matches!(apply(&filter, &with_horizon), Kept::Part(_)));
+    filter.keeps_tombstones = true;
+    assert!(matches!(apply(&filter, &with_horizon), Kept::Whole));
+
+    filter.max_content = 5;
+    assert!(may_have_records(&filter, &batch(Compression::Gzip)));
 }

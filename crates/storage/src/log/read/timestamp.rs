@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::batch::HEADER_LEN;
-use ottla_protocol::record::{LegacyBatch, RecordReader};
+use ottla_protocol::record::{LegacyBatch, StoredRecords};
 
 use super::LogReader;
 use crate::error::ReadError;
@@ -15,6 +15,8 @@ use crate::segment::segment_set::SegmentSet;
 
 /// Maximum decompressed size of a batch. For a larger one the result is its first offset.
 const MAX_CONTENT: usize = 1 << 30;
+/// Maximum size of a record in a compressed batch, which is in memory at once. For a larger one the result is the same.
+const MAX_RECORD: usize = 128 << 20;
 
 /// A record found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,13 +205,13 @@ fn first_in_batch(
         return Ok(first.map(|record| found(record.timestamp, record.offset)));
     }
     let body = batch.read(file, HEADER_LEN)?;
-    let Ok(mut records) = RecordReader::new(header, &body, MAX_CONTENT) else {
+    let Ok(records) = StoredRecords::new(header, &body, MAX_CONTENT) else {
         return Ok(unreadable);
     };
+    let mut records = records.with_max_record(MAX_RECORD);
     loop {
         match records.next() {
-            Ok(Some(record)) => {
-                let offset = header.base_offset().plus(record.offset_delta.into());
+            Ok(Some((offset, record))) => {
                 let timestamp = if header.is_log_append_time() {
                     header.max_timestamp()
                 } else {
