@@ -5,6 +5,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use ottla_protocol::record::Validation;
+
 use super::{NetworkSettings, QuorumSettings};
 
 /// The security protocol of a listener.
@@ -357,6 +359,16 @@ fn check_advertised(
         }
     }
     Ok(())
+}
+
+impl super::BrokerConfig {
+    /// What is checked of the batches that producers send to this listener.
+    pub fn produce_validation(&self, listener: &str) -> Validation {
+        match self.value_for_listener(listener, "ottla.produce.validation") {
+            Some(value) if value.to_string().eq_ignore_ascii_case("header") => Validation::Header,
+            _ => Validation::Records,
+        }
+    }
 }
 
 #[cfg(test)]

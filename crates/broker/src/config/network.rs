@@ -1,8 +1,5 @@
 //! Listeners, sockets, connection limits and request limits.
 
-use ottla_protocol::record::Validation;
-
-use super::BrokerConfig;
 use super::key::config_keys;
 
 config_keys! {
@@ -70,15 +67,5 @@ config_keys! {
         Int "delete.records.purgatory.purge.interval.requests" = 1, ReadOnly, Any, NoEffect;
         /// Purge interval for completed delayed share fetches; not needed, as they are removed at once.
         Int "share.fetch.purgatory.purge.interval.requests" = 1000, ReadOnly, Any, NoEffect;
-    }
-}
-
-impl BrokerConfig {
-    /// What is checked of the batches that producers send to this listener.
-    pub fn produce_validation(&self, listener: &str) -> Validation {
-        match self.value_for_listener(listener, "ottla.produce.validation") {
-            Some(value) if value.to_string().eq_ignore_ascii_case("header") => Validation::Header,
-            _ => Validation::Records,
-        }
     }
 }
