@@ -15,6 +15,7 @@ use ottla_protocol::messages::offset_commit_request::{
 use ottla_protocol::messages::{
     FindCoordinatorRequest, GroupId, MetadataRequest, OffsetCommitRequest,
 };
+use ottla_protocol::testing::skip;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{Fs, OsFs};
 use ottla_tests::TestBroker;
@@ -312,8 +313,7 @@ async fn find_coordinator(client: &mut Client) {
 async fn a_full_disk_loses_no_record_and_affects_only_producers() {
     for reserve in ["4194304", "0"] {
         let Some(disk) = SmallDisk::mount(96) else {
-            eprintln!("skipped: this process may not mount a tmpfs");
-            return;
+            return skip("permission to mount a tmpfs");
         };
         let log_dirs = disk.path().display().to_string();
         let mut broker = TestBroker::start_with(&[

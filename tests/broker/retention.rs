@@ -1,6 +1,7 @@
 //! Retention and DeleteRecords: deleted records are no longer visible, even after a kill.
 
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::delete_records_request::{
@@ -17,15 +18,18 @@ use ottla_tests::client::{Client, fetch_request, topic_name};
 use ottla_tests::process::BrokerProcess;
 use ottla_tests::records;
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 const OUT_OF_RANGE: i16 = 1;
 const HOUR_MS: i64 = 3_600_000;
+const PATIENCE: Duration = Duration::from_secs(60);
 const EARLIEST: i64 = -2;
 /// The interval of retention checks.
 const CHECKS: (&str, &str) = ("log.retention.check.interval.ms", "5");
 
 /// Waits until the log start offset is `expected`. Fails if it is higher.
 async fn wait_for_start(client: &mut Client, topic: &str, expected: i64) {
+    let deadline = Instant::now() + PATIENCE;
     loop {
         let found = client.list_offset(topic, 0, EARLIEST).await;
         assert_eq!(found.error_code, 0);
@@ -37,7 +41,14 @@ async fn wait_for_start(client: &mut Client, topic: &str, expected: i64) {
         if found.offset == expected {
             return;
         }
+        pause_before(deadline, "the log start offset does not advance").await;
     }
+}
+
+/// Waits a moment for the next try, or fails with `failure` after the deadline.
+async fn pause_before(deadline: Instant, failure: &str) {
+    assert!(Instant::now() < deadline, "{failure}");
+    tokio::time::sleep(Duration::from_millis(5)).await;
 }
 
 /// Deletes the records below `offset`. Returns error code and low watermark of each partition.
@@ -161,7 +172,10 @@ async fn retention_by_size_deletes_single_batches() {
         set_config(&mut client, "t", "retention.bytes", &batches.to_string()).await;
         wait_for_start(&mut client, "t", 10 - kept).await;
     }
-    while size_on_disk(&mut client, "t").await > 0 {}
+    let deadline = Instant::now() + PATIENCE;
+    while size_on_disk(&mut client, "t").await > 0 {
+        pause_before(deadline, "the segments are not deleted").await;
+    }
 }
 
 #[tokio::test]

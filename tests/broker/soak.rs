@@ -1,8 +1,7 @@
 //! Kills the broker at random times, while idempotent producers write with acks=all and all codecs, and retention,
 //! DeleteRecords and compaction run. No acknowledged record may be lost, duplicated or reordered.
 //!
-//! `OTTLA_SOAK_ROUNDS` and `OTTLA_SOAK_SEED` set the number of rounds and the random seed. Every test run has a few
-//! rounds.
+//! `OTTLA_ROUNDS` and `OTTLA_SEED` set the number of kills and the seed.
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
@@ -16,6 +15,7 @@ use ottla_protocol::messages::DeleteRecordsRequest;
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
+use ottla_protocol::testing::{Random, rounds, seed};
 use ottla_tests::client::{Client, topic_name};
 use ottla_tests::process::{BrokerProcess, start_and_kill};
 use ottla_tests::records;
@@ -28,7 +28,7 @@ use reading::{Reading, check_acknowledged};
 mod producer;
 mod reading;
 
-const ROUNDS: usize = 4;
+const ROUNDS: u64 = 4;
 const KEYS: i64 = 40;
 const EARLIEST: i64 = -2;
 const LIMIT: i64 = 100_000;
@@ -77,19 +77,6 @@ impl Kind {
             ],
         };
         [&[("segment.bytes", "1048576")], own].concat()
-    }
-}
-
-/// A small random number generator (splitmix64).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % limit
     }
 }
 
@@ -227,17 +214,10 @@ async fn delete_records(client: &mut Client, topic: &str, to: i64) {
     assert_eq!((result.error_code, result.low_watermark), (0, to));
 }
 
-fn setting(name: &str, default: u64) -> u64 {
-    let value = std::env::var(name).ok();
-    value.map_or(default, |value| value.parse().expect(name))
-}
-
 #[tokio::test]
 async fn no_record_is_lost_duplicated_or_reordered_by_many_kills() {
-    let seed = setting("OTTLA_SOAK_SEED", 1);
-    let rounds = setting("OTTLA_SOAK_ROUNDS", ROUNDS as u64);
-    println!("seed {seed}, {rounds} rounds");
-    let mut soak = Soak::new(seed);
+    let rounds = rounds(ROUNDS);
+    let mut soak = Soak::new(seed(1));
     {
         let broker = soak.start();
         let mut client = Client::connect(broker.addr()).await;

@@ -15,12 +15,13 @@ use ottla_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use ottla_protocol::messages::{FetchRequest, FindCoordinatorRequest, OffsetFetchRequest};
+use ottla_protocol::testing::{Random, rounds, seed};
 use ottla_tests::client::{Client, fetch_request};
 use ottla_tests::process::BrokerProcess;
 use ottla_tests::records;
 use ottla_tests::transactions::TransactionalProducer;
 use ottla_tests::transfers::producer::{group, name, version};
-use ottla_tests::transfers::{ACCOUNTS, Event, Ledger, Outcome, Random, check};
+use ottla_tests::transfers::{ACCOUNTS, Event, Ledger, Outcome, check};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -269,11 +270,10 @@ fn program() -> &'static Path {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_transfer_is_lost_incomplete_duplicated_or_visible_too_early() {
-    let rounds = std::env::var("OTTLA_ROUNDS");
-    let rounds = rounds.ok().and_then(|n| n.parse().ok()).unwrap_or(ROUNDS);
+    let rounds = rounds(ROUNDS);
     let mut lab = Lab::start().await;
     let reader = tokio::spawn(read(lab.address.subscribe()));
-    let mut random = Random(7);
+    let mut random = Random(seed(7));
     let mut round = 0;
     // Slow machines get more time.
     while round < rounds || lab.transfers() < ENOUGH {

@@ -7,6 +7,8 @@ pub mod producer;
 
 use std::collections::BTreeMap;
 
+pub use ottla_protocol::testing::Random;
+
 /// The topics. Each has one partition.
 pub const ACCOUNTS: [&str; 3] = ["account-a", "account-b", "account-c"];
 
@@ -88,21 +90,6 @@ impl Event {
             }
             _ => None,
         }
-    }
-}
-
-/// A small random number generator (splitmix64).
-#[derive(Clone, Debug)]
-pub struct Random(pub u64);
-
-impl Random {
-    /// A number below `limit`.
-    pub fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
     }
 }
 

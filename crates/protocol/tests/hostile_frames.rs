@@ -19,6 +19,7 @@ use ottla_protocol::declared::{offset_commit, offset_fetch, txn_offset_commit};
 use ottla_protocol::guard::{MEMORY_BASE, MEMORY_PER_BYTE};
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::*;
+use ottla_protocol::testing::{Random, rounds, seed};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 
 #[global_allocator]
@@ -115,8 +116,8 @@ fn dense_frames_stay_within_the_limit() {
 }
 
 fn random_frames_stay_within_the_limit() {
-    let mut random = Random(0x9E37_79B9_7F4A_7C15);
-    for round in 0..2_000 {
+    let mut random = Random(seed(1));
+    for round in 0..rounds(2_000) as u32 {
         let mut body = vec![0u8; random.below(64) as usize];
         // Small values are sometimes valid counts; 0xff gives lengths that are always too large.
         body.iter_mut().for_each(|byte| {
@@ -127,17 +128,6 @@ fn random_frames_stay_within_the_limit() {
             }
         });
         decode_as_everything(&body, round);
-    }
-}
-
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % limit
     }
 }
 

@@ -160,6 +160,8 @@ impl LeaderFinder {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
     use super::*;
 
     fn endpoint(node: i32) -> Endpoint {
@@ -213,15 +215,10 @@ mod tests {
 
     #[test]
     fn the_leader_is_found_whatever_happens_to_the_others() {
-        for seed in 0..3000_u32 {
+        for seed in seeds(3000) {
             let mut finder = finder();
-            let mut random = seed.wrapping_mul(2_654_435_761) | 1;
-            let mut pick = |below: u32| {
-                random ^= random << 13;
-                random ^= random >> 17;
-                random ^= random << 5;
-                random % below
-            };
+            let mut random = Random(seed);
+            let mut pick = |limit| random.below(limit);
             let has_endpoints = pick(2) == 0;
             if !has_endpoints {
                 (1..=3).for_each(|node| finder.know_voter(BrokerId(node), endpoint(node)));
@@ -232,7 +229,7 @@ mod tests {
                 let leader = 1 + pick(3) as i32;
                 let others = (1..=3).filter(|node| *node != leader);
                 let others: Vec<_> = others.collect();
-                let chosen = |pick: u32| others.iter().copied().take(pick as usize).collect();
+                let chosen = |pick: u64| others.iter().copied().take(pick as usize).collect();
                 let mut quorum = Quorum {
                     leader: None,
                     epoch,

@@ -12,12 +12,13 @@ mod metadata;
 mod node;
 mod simulation;
 
+use ottla_protocol::testing::seeds;
+
 use simulation::{Fault, Simulation};
 
 /// Runs with random faults.
-fn run(seeds: std::ops::Range<u64>, fault: Option<Fault>) {
+fn run(seeds: impl Iterator<Item = u64>, fault: Option<Fault>) {
     for seed in seeds {
-        println!("seed {seed}");
         let mut simulation = Simulation::new(seed, fault);
         (0..400).for_each(|_| simulation.step());
         simulation.heal();
@@ -26,17 +27,7 @@ fn run(seeds: std::ops::Range<u64>, fault: Option<Fault>) {
 
 #[test]
 fn acknowledged_records_survive_and_all_replicas_are_equal() {
-    run(0..60, None);
-}
-
-/// `cargo test --release -p ottla-broker --lib -- --ignored many_histories`, with the number of seeds in `SEEDS` and
-/// the first in `FIRST_SEED`.
-#[test]
-#[ignore = "takes minutes"]
-fn many_histories() {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let first = number("FIRST_SEED").unwrap_or(1_000);
-    run(first..first + number("SEEDS").unwrap_or(5_000), None);
+    run(seeds(60), None);
 }
 
 /// The checks find what they are for.

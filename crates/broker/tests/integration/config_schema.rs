@@ -1,7 +1,7 @@
 //! Compares the tables of config keys with those in Apache Kafka's jars.
 //!
 //! Ignored by default, because it needs these jars and a JDK:
-//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test config_schema -- --ignored`.
+//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test --workspace --test integration config_schema -- --ignored`.
 //! If a Kafka release changes a key, the test fails and prints the difference.
 
 use std::collections::BTreeMap;

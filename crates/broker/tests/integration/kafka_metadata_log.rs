@@ -1,7 +1,7 @@
 //! Reads Ottla's metadata log with Apache Kafka's tools, and Kafka's metadata log with Ottla.
 //!
 //! Ignored by default, because it needs Kafka's jars and Java:
-//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test kafka_metadata_log -- --ignored`.
+//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test --workspace --test integration kafka_metadata_log -- --ignored`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

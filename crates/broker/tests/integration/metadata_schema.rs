@@ -2,7 +2,7 @@
 //! with those in Apache Kafka's jars, and the versions of all requests with those that Kafka announces.
 //!
 //! Ignored by default, because it needs these jars and `unzip`:
-//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test metadata_schema -- --ignored`.
+//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test --workspace --test integration metadata_schema -- --ignored`.
 //! If a Kafka release changes a record, the test fails and prints the difference.
 
 use std::collections::BTreeMap;

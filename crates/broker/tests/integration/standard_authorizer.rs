@@ -1,7 +1,7 @@
 //! Compares decisions, the rules behind them and the lines of the audit log with Apache Kafka's `StandardAuthorizer`.
 //!
 //! Ignored by default, because it needs Kafka's jars and Java:
-//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test -p ottla-broker --test standard_authorizer -- --ignored`.
+//! `OTTLA_KAFKA_LIBS=<kafka>/libs cargo test --workspace --test integration standard_authorizer -- --ignored`.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -14,9 +14,10 @@ use ottla_broker::metadata::image::MetadataImage;
 use ottla_broker::metadata::image::acls::StandardAcl;
 use ottla_broker::metadata::record::AccessControlEntryRecord;
 use ottla_broker::security::{Authorizer, Operation, Principal, Resource, ResourceType, Subject};
+use ottla_protocol::testing::{Random, rounds, seed};
 use uuid::Uuid;
 
-const SETS: usize = 400;
+const SETS: u64 = 400;
 const QUESTIONS: usize = 12;
 const OPERATIONS: [Operation; 9] = [
     Operation::Read,
@@ -30,54 +31,43 @@ const OPERATIONS: [Operation; 9] = [
     Operation::IdempotentWrite,
 ];
 
-/// A linear congruential generator, so that each run asks the same.
-struct Random(u64);
+fn random_name(random: &mut Random, longest: usize) -> String {
+    let len = 1 + random.index(longest);
+    (0..len).map(|_| random.one_of(&['a', 'b', '.'])).collect()
+}
 
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        let next = self.0.wrapping_mul(6_364_136_223_846_793_005);
-        self.0 = next.wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(self.0 >> 33).unwrap() % limit
-    }
-
-    fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
-
-    fn name(&mut self, longest: usize) -> String {
-        let len = 1 + self.below(longest);
-        (0..len).map(|_| self.one_of(&['a', 'b', '.'])).collect()
-    }
-
-    fn acl(&mut self) -> AccessControlEntryRecord {
-        let is_wildcard = self.below(5) == 0;
-        AccessControlEntryRecord {
-            id: Uuid::new_v4(),
-            resource_type: self.one_of(&[2, 2, 2, 3]),
-            pattern_type: if is_wildcard { 3 } else { self.one_of(&[3, 4]) },
-            resource_name: if is_wildcard {
-                "*".into()
-            } else {
-                self.name(3)
-            },
-            principal: self
-                .one_of(&["User:alice", "User:bob", "User:*", "Group:alice"])
-                .into(),
-            host: self
-                .one_of(&["*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1"])
-                .into(),
-            operation: self.one_of(&[2, 3, 4, 5, 6, 7, 8, 10, 11, 12]),
-            permission_type: self.one_of(&[2, 3, 3, 3]),
-        }
+fn random_acl(random: &mut Random) -> AccessControlEntryRecord {
+    let is_wildcard = random.below(5) == 0;
+    AccessControlEntryRecord {
+        id: Uuid::new_v4(),
+        resource_type: random.one_of(&[2, 2, 2, 3]),
+        pattern_type: if is_wildcard {
+            3
+        } else {
+            random.one_of(&[3, 4])
+        },
+        resource_name: if is_wildcard {
+            "*".into()
+        } else {
+            random_name(random, 3)
+        },
+        principal: random
+            .one_of(&["User:alice", "User:bob", "User:*", "Group:alice"])
+            .into(),
+        host: random
+            .one_of(&["*", "*", "10.0.0.1", "0:0:0:0:0:0:0:1"])
+            .into(),
+        operation: random.one_of(&[2, 3, 4, 5, 6, 7, 8, 10, 11, 12]),
+        permission_type: random.one_of(&[2, 3, 3, 3]),
     }
 }
 
 #[test]
 #[ignore = "needs OTTLA_KAFKA_LIBS, a directory with Apache Kafka's jars, and Java"]
 fn decisions_are_those_of_standard_authorizer() {
-    let mut random = Random(7);
+    let mut random = Random(seed(7));
     let (mut commands, mut ours) = (String::new(), Vec::new());
-    for _ in 0..SETS {
+    for _ in 0..rounds(SETS) {
         let settings = SecuritySettings {
             authorizer_class_name: "StandardAuthorizer".into(),
             super_users: Some("User:root; User:admin".into()),
@@ -88,7 +78,7 @@ fn decisions_are_those_of_standard_authorizer() {
         writeln!(commands, "new\tUser:root; User:admin\t{allows}").unwrap();
         let mut image = MetadataImage::default();
         for _ in 0..random.below(10) {
-            let acl = random.acl();
+            let acl = random_acl(&mut random);
             if image.acls.contains(&StandardAcl::new(acl.clone())) {
                 continue;
             }
@@ -111,7 +101,7 @@ fn decisions_are_those_of_standard_authorizer() {
             let user = random.one_of(&["alice", "alice", "bob", "carol", "root"]);
             let host = random.one_of(&["10.0.0.1", "10.0.0.2", "0:0:0:0:0:0:0:1"]);
             let operation = random.one_of(&OPERATIONS);
-            let name = random.name(4);
+            let name = random_name(&mut random, 4);
             let question = format!("{user}\t{host}\t{}\t2", operation as i8);
             writeln!(commands, "ask\t{question}\t{name}\ntype\t{question}").unwrap();
             let principal = Principal::user(user);

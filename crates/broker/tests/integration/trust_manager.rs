@@ -1,8 +1,9 @@
 //! Compares the certificates that we accept with those that Java's PKIX trust manager accepts. `Verdicts.java` makes
 //! chains and truststores from a seed, and judges each as that of a client and of a server.
 //!
-//! Ignored by default, because it needs Java 17: `cargo test -p ottla-broker --test trust_manager -- --ignored --nocapture`.
-//! `OTTLA_CHAINS` and `OTTLA_SEED` give a longer or another run.
+//! Ignored by default, because it needs Java 17:
+//! `cargo test --workspace --test integration trust_manager -- --ignored --nocapture`.
+//! `OTTLA_ROUNDS` and `OTTLA_SEED` give a longer or another run.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -11,6 +12,7 @@ use std::process::{Command, Stdio};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ottla_broker::security::tls::{Reason, Refusal, TrustManager};
 use ottla_protocol::ids::Timestamp;
+use ottla_protocol::testing::{rounds, seed};
 use rustls::pki_types::{CertificateDer, ServerName};
 
 /// Java's verdict for a certificate that it accepts; otherwise it is the message of the exception.
@@ -52,8 +54,7 @@ fn outcome(ours: &Result<(), Refusal>, java: &str, marks: &str) -> Option<String
 #[test]
 #[ignore = "needs Java 17"]
 fn certificates_are_judged_as_by_java() {
-    let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.to_owned());
-    let (seed, count) = (setting("OTTLA_SEED", "1"), setting("OTTLA_CHAINS", "1000"));
+    let (seed, count) = (seed(1).to_string(), rounds(1000).to_string());
     let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/integration/trust_manager/Verdicts.java"

@@ -6,11 +6,12 @@ use proptest::prelude::*;
 use super::*;
 use crate::legacy;
 use crate::schema::ApiMessage;
+use crate::testing::{Random, seeds};
 
 /// Writes random messages according to their shapes. If a shape is wrong, the generated codec fails or reads something
 /// else.
 struct Author {
-    seed: u64,
+    random: Random,
     version: i16,
     flexible: bool,
     out: Vec<u8>,
@@ -19,21 +20,13 @@ struct Author {
 impl Author {
     fn write(shape: &Shape, version: i16, seed: u64) -> Vec<u8> {
         let mut author = Self {
-            seed,
+            random: Random(seed),
             version,
             flexible: version >= shape.flexible,
             out: Vec::new(),
         };
         author.structure(shape.fields);
         author.out
-    }
-
-    /// `xorshift64`.
-    fn below(&mut self, limit: u64) -> u64 {
-        self.seed ^= self.seed << 13;
-        self.seed ^= self.seed >> 7;
-        self.seed ^= self.seed << 17;
-        self.seed % limit
     }
 
     fn structure(&mut self, fields: &'static [Field]) {
@@ -73,7 +66,7 @@ impl Author {
                 Some(len) => self.fixed(len),
                 None => self.long_len(0),
             },
-            Nullable(Struct { fields, .. }) => match self.below(2) {
+            Nullable(Struct { fields, .. }) => match self.random.below(2) {
                 0 => self.out.push(0xff),
                 _ => {
                     self.out.push(1);
@@ -83,7 +76,7 @@ impl Author {
             Nullable(kind) => self.value(kind),
             Struct { fields, .. } => self.declared(fields),
             Array(element) => {
-                let count = self.below(4) as usize;
+                let count = self.random.below(4) as usize;
                 self.long_len(count);
                 (0..count).for_each(|_| self.value(element));
             }
@@ -92,7 +85,7 @@ impl Author {
 
     fn tags(&mut self, tagged: &[&'static Field]) {
         // Sometimes an unknown tag.
-        let unknown = self.below(4) == 0;
+        let unknown = self.random.below(4) == 0;
         varint::put_u32(&mut self.out, tagged.len() as u32 + u32::from(unknown));
         for field in tagged {
             let outer = std::mem::take(&mut self.out);
@@ -115,12 +108,12 @@ impl Author {
             Kind::Fixed(len) => self.fixed(*len),
             Kind::Text => self.text(),
             Kind::Blob => {
-                let len = self.below(40) as usize;
+                let len = self.random.below(40) as usize;
                 self.long_len(len);
                 self.out.extend(std::iter::repeat_n(0xab, len));
             }
             Kind::Structure(fields) => self.structure(fields),
-            Kind::Optional(fields) => match self.below(2) {
+            Kind::Optional(fields) => match self.random.below(2) {
                 0 => self.out.push(0xff),
                 _ => {
                     self.out.push(1);
@@ -128,7 +121,7 @@ impl Author {
                 }
             },
             Kind::Array { element, .. } => {
-                let count = self.below(4) as usize;
+                let count = self.random.below(4) as usize;
                 self.long_len(count);
                 for _ in 0..count {
                     match element {
@@ -146,7 +139,7 @@ impl Author {
     }
 
     fn text(&mut self) {
-        let len = 1 + self.below(20) as usize;
+        let len = 1 + self.random.below(20) as usize;
         if self.flexible {
             varint::put_u32(&mut self.out, len as u32 + 1);
         } else {
@@ -179,11 +172,7 @@ fn decodable() -> Vec<(&'static Shape, i16)> {
 
 fn any_request() -> impl Strategy<Value = (i16, i16, Vec<u8>)> {
     let author = |((shape, version), seed): ((&'static Shape, i16), u64)| {
-        (
-            shape.api_key,
-            version,
-            Author::write(shape, version, seed | 1),
-        )
+        (shape.api_key, version, Author::write(shape, version, seed))
     };
     (prop::sample::select(decodable()), any::<u64>()).prop_map(author)
 }
@@ -199,9 +188,9 @@ fn decode(api_key: i16, version: i16, body: &[u8]) -> Result<(RequestKind, usize
 #[test]
 fn shapes_match_the_generated_codec() {
     for (shape, version) in decodable() {
-        for seed in 1..=20u64 {
+        for seed in seeds(20) {
             let name = ApiKey::try_from(shape.api_key).unwrap();
-            let body = Author::write(shape, version, seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+            let body = Author::write(shape, version, seed);
             assert_eq!(
                 check(shape.api_key, version, &body),
                 Ok(()),
@@ -231,11 +220,9 @@ fn shapes_match_the_generated_codec() {
 /// Checks that guard and codec agree on a request with a table, and returns its API key.
 fn declared_matches_codec<R: ApiMessage + Request + PartialEq + std::fmt::Debug>() -> i16 {
     let schema = R::SCHEMA;
-    for (version, seed) in
-        (schema.low..=schema.high).flat_map(|v| (1..=20_u64).map(move |s| (v, s)))
-    {
+    for (version, seed) in (schema.low..=schema.high).flat_map(|v| seeds(20).map(move |s| (v, s))) {
         let mut author = Author {
-            seed: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15),
+            random: Random(seed),
             version,
             flexible: version >= schema.flexible_from,
             out: Vec::new(),
@@ -306,9 +293,9 @@ fn converted_requests_can_be_decoded() {
     let rewritten =
         rewritten.filter(|(shape, version)| legacy::find(shape.api_key, *version).is_some());
     for (shape, version) in rewritten {
-        for seed in 1..=20u64 {
+        for seed in seeds(20) {
             let name = ApiKey::try_from(shape.api_key).unwrap();
-            let body = Author::write(shape, version, seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+            let body = Author::write(shape, version, seed);
             assert_eq!(check(shape.api_key, version, &body), Ok(()), "{name:?}");
             // These bytes follow the message and are not part of it.
             let mut body = Bytes::from([body, vec![0xee]].concat());

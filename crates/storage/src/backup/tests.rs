@@ -14,6 +14,7 @@ use ottla_protocol::ids::{
     BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::skip;
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -272,14 +273,11 @@ fn a_truncation_does_not_change_backups() {
 #[test]
 fn a_repeat_on_another_file_system_copies_only_what_is_new() {
     let (_home, data, _) = home();
-    let Ok(backups) = tempfile::tempdir_in("/dev/shm") else {
-        return; // There is no second file system.
+    let device = |path: &Path| fs::metadata(path).unwrap().dev();
+    let is_elsewhere = |dir: &TempDir| device(dir.path()) != device(data.parent().unwrap());
+    let Some(backups) = tempfile::tempdir_in("/dev/shm").ok().filter(is_elsewhere) else {
+        return skip("/dev/shm on another file system than the temporary directory");
     };
-    if fs::metadata(backups.path()).unwrap().dev()
-        == fs::metadata(data.parent().unwrap()).unwrap().dev()
-    {
-        return;
-    }
     let logs = Logs::open(&data);
     logs.append(0, 30, 100_000);
     logs.append(1, 5, 1000);

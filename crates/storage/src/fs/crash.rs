@@ -12,6 +12,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_protocol::ids::Timestamp;
+use ottla_protocol::testing::Random;
 
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs};
 use crate::lock::lock;
@@ -93,15 +94,20 @@ impl CrashFs {
     /// The file system after a power failure. About `percent` percent of the unsynced changes are kept, selected by
     /// `seed`.
     pub fn crash(&self, seed: u64, percent: u64) -> Self {
-        let mut disk = self.disk().clone();
         let mut random = Random(seed);
+        self.crash_keeping(&mut || random.chance(percent))
+    }
+
+    /// The file system after a power failure. `keeps` is asked about each unsynced change, always in the same order.
+    pub fn crash_keeping(&self, keeps: &mut dyn FnMut() -> bool) -> Self {
+        let mut disk = self.disk().clone();
         for change in std::mem::take(&mut disk.changes) {
-            if random.keeps(percent) {
+            if keeps() {
                 disk.make_durable(&change);
             }
         }
         for node in &mut disk.nodes {
-            node.crash(&mut random, percent);
+            node.crash(keeps);
         }
         let crashed = Self::default();
         *crashed.disk() = disk;
@@ -382,12 +388,12 @@ impl Node {
         }
     }
 
-    fn crash(&mut self, random: &mut Random, percent: u64) {
+    fn crash(&mut self, keeps: &mut dyn FnMut() -> bool) {
         match self {
             Self::Link { .. } => {}
             Self::Dir { live, durable } => live.clone_from(durable),
             Self::File { live, durable } => {
-                let grown_or_cut = random.keeps(percent);
+                let grown_or_cut = keeps();
                 let len = if grown_or_cut {
                     live.len()
                 } else {
@@ -398,7 +404,7 @@ impl Node {
                 for (index, block) in found.chunks_mut(BLOCK).enumerate() {
                     let written = live.get(index * BLOCK..).unwrap_or_default();
                     let count = block.len().min(written.len());
-                    if block[..count] != written[..count] && random.keeps(percent) {
+                    if block[..count] != written[..count] && keeps() {
                         block[..count].copy_from_slice(&written[..count]);
                     }
                 }
@@ -468,19 +474,6 @@ impl File for CrashFile {
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None
-    }
-}
-
-/// Splitmix64 random number generator.
-struct Random(u64);
-
-impl Random {
-    fn keeps(&mut self, percent: u64) -> bool {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % 100 < percent
     }
 }
 

@@ -2,10 +2,11 @@
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::fs::Source;
 use ottla_storage::{AppendOrigin, AppendedUntil, Log, LogConfig};
 
-use crate::support::{Opening, Random, open, small_config};
+use crate::support::{Opening, open, small_config};
 
 /// A batch of the log.
 struct Batch {
@@ -67,8 +68,7 @@ fn expected(batches: &[Batch], at: Timestamp, from: Offset, below: Offset) -> Ap
 
 #[test]
 fn the_first_batch_that_was_appended_after_a_time() {
-    for seed in 0..6 {
-        println!("seed {seed}");
+    for seed in seeds(6) {
         let mut random = Random(seed);
         let dir = tempfile::tempdir().unwrap();
         let config = LogConfig {

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
+use ottla_protocol::testing::{Random, skip};
 use ottla_storage::error::ReadError;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
@@ -13,7 +14,7 @@ use ottla_storage::fs::{Fs, OpenMode, OsFs, Source};
 use ottla_storage::read::AbortedTransaction;
 use ottla_storage::{Log, LogConfig, LogReader};
 
-use crate::support::{Opening, Random, append, batch, end_txn, open, produce, small_config};
+use crate::support::{Opening, append, batch, end_txn, open, produce, small_config};
 
 /// More page cache reads than any operation needs.
 const ENOUGH: u64 = 100;
@@ -176,7 +177,7 @@ fn ranges_have_the_age_of_their_batches() {
 fn new_batches_are_read_from_the_page_cache() {
     let dir = tempfile::tempdir().unwrap();
     if !tells_cached(dir.path()) {
-        return;
+        return skip("a temporary directory whose file system tells what is in the page cache");
     }
     let mut log = open(dir.path(), config(), Opening::UNKNOWN);
     fill(&mut log);

@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use ottla_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::Fs;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{AppendOrigin, Disposition, LogDir, LogManager};
 
-use crate::support::{Random, batch, small_config};
+use crate::support::{batch, small_config};
 
 const DIR: &str = "/data";
 const LOGS: i32 = 40;

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, PartitionIndex, ProducerId, Timestamp, TopicPartition};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::cleaner::CleanerLimits;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{Fs, LogConfig};
 
-use crate::support::Random;
 use oracle::{Bench, LIMITS, config, view};
 
 mod crash;
@@ -107,7 +107,6 @@ fn rebuild_producers(bench: &mut Bench) {
 }
 
 fn run(seed: u64, steps: usize) -> usize {
-    println!("seed {seed}");
     let mut random = Random(seed);
     let mut bench = bench(config());
     let mut rounds = 0;
@@ -146,9 +145,9 @@ fn run(seed: u64, steps: usize) -> usize {
 
 #[test]
 fn compaction_keeps_exactly_the_expected_records() {
-    let rounds: usize = (0..40).map(|seed| run(seed, 300)).sum();
+    let rounds: usize = seeds(40).map(|seed| run(seed, 300)).sum();
     println!("{rounds} rounds");
-    assert!(rounds > 400, "{rounds}");
+    assert!(rounds > 400 || !is_default_run(), "{rounds}");
 }
 
 /// Locking each of thousands of logs would take longer than the compaction itself.

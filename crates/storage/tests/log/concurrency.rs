@@ -3,9 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::testing::Random;
 use ottla_storage::{LogConfig, LogReader, ReadError};
 
-use crate::support::{Opening, Random, append, batch, batches, bytes, open, small_config};
+use crate::support::{Opening, append, batch, batches, bytes, open, small_config};
 
 /// Reads until the writer has finished. Returns the number of batches.
 fn follow(reader: &LogReader, bound: &AtomicI64, done: &AtomicBool, seed: u64) -> usize {

@@ -15,13 +15,16 @@ use ottla_protocol::ids::{
     TopicPartition,
 };
 use ottla_protocol::record::{BatchBuilder, BatchHeader, ValidBatch};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::{Entry, LockError, LockGuard, OpenMode, Stat};
 use ottla_storage::{
     AppendOrigin, Disposition, File, Fs, LogConfig, LogDir, LogManager, PartitionLog, Retention,
 };
 
-use crate::support::{Random, read_on};
+use crate::support::read_on;
+
+mod scenarios;
 
 const DIR: &str = "/data";
 /// Flag in a seed: the workload has retention, and checkpoints the log start offset immediately or later.
@@ -41,6 +44,13 @@ struct Model {
 }
 
 impl Model {
+    fn empty() -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self {
+            histories: vec![Vec::new()],
+            ..Self::default()
+        }))
+    }
+
     fn history(&mut self) -> &mut Vec<Vec<u8>> {
         self.histories.last_mut().unwrap()
     }
@@ -95,9 +105,7 @@ fn next_batch(random: &mut Random, sequences: &mut BTreeMap<i64, i32>) -> ValidB
     let large = random.chance(12);
     let size = random.below(if large { 900 } else { 90 });
     for _ in 0..count {
-        let value: Vec<u8> = (0..size / count as u64)
-            .map(|_| random.next() as u8)
-            .collect();
+        let value = random.bytes((size / count as u64) as usize);
         builder.append(Timestamp(0), None, Some(&value));
     }
     builder.build().unwrap()
@@ -111,65 +119,113 @@ fn append(log: &PartitionLog, batch: ValidBatch) -> Result<Offset, ottla_storage
     Ok(info.last_offset.plus(1))
 }
 
-/// Runs the workload, and updates the model before and after each step.
+/// A log whose model is updated before and after each step.
+struct Workload<'a> {
+    fs: &'a Arc<dyn Fs>,
+    model: &'a Mutex<Model>,
+    log: Arc<PartitionLog>,
+    manager: LogManager,
+}
+
+impl<'a> Workload<'a> {
+    fn start(fs: &'a Arc<dyn Fs>, model: &'a Mutex<Model>) -> Self {
+        let manager = start(fs);
+        Self {
+            fs,
+            model,
+            log: log(&manager),
+            manager,
+        }
+    }
+
+    fn append(&self, batch: ValidBatch) {
+        let mut stored = batch.clone();
+        let end = self.log.reader().log_end_offset();
+        stored.header_mut().set_base_offset(end);
+        stored.header_mut().set_leader_epoch(LeaderEpoch(1));
+        let stored = stored.to_bytes().to_vec();
+        self.model.lock().unwrap().history().push(stored);
+        append(&self.log, batch).unwrap();
+    }
+
+    fn flush(&self) {
+        let upto = self.log.flush().unwrap();
+        self.model.lock().unwrap().flushed = upto;
+    }
+
+    fn checkpoint(&self) {
+        let upto = self.log.reader().log_end_offset();
+        self.manager.checkpoint().unwrap();
+        self.model.lock().unwrap().flushed = upto;
+    }
+
+    fn roll(&self) {
+        self.log.lock().roll(Timestamp(0)).unwrap();
+    }
+
+    /// Advances the log start offset without a checkpoint.
+    fn advance_start(&self, to: Offset) {
+        self.model.lock().unwrap().start = to;
+        self.log.lock().advance_start(to).unwrap();
+    }
+
+    /// Truncates the last `count` batches, or as many as there are.
+    fn cut(&self, count: usize) {
+        let start = self.log.reader().log_start_offset();
+        let mut to = self.log.reader().log_end_offset();
+        let mut model = self.model.lock().unwrap();
+        let mut kept = model.history().clone();
+        for _ in 0..count {
+            match kept.pop_if(|bytes| header(bytes).base_offset() >= start) {
+                Some(bytes) => to = header(&bytes).base_offset(),
+                None => break,
+            }
+        }
+        model.flushed = model.flushed.min(to);
+        model.histories.push(kept);
+        drop(model);
+        let truncated = self.manager.truncate_to(&self.log, to, Timestamp(0));
+        truncated.unwrap();
+        self.model.lock().unwrap().histories.remove(0);
+    }
+
+    fn restart(self) -> Self {
+        let (fs, model) = (self.fs, self.model);
+        let upto = self.log.reader().log_end_offset();
+        self.manager.close(7).unwrap();
+        model.lock().unwrap().flushed = upto;
+        drop(self);
+        Self::start(fs, model)
+    }
+}
+
+/// Runs random steps.
 fn workload(fs: &Arc<dyn Fs>, model: &Mutex<Model>, seed: u64, steps: usize) {
     let mut random = Random(seed);
     let mut sequences = BTreeMap::new();
-    let mut manager = start(fs);
-    let mut partition_log = log(&manager);
+    let mut work = Workload::start(fs, model);
     for _ in 0..steps {
         match random.below(100) {
-            0..60 => {
-                let batch = next_batch(&mut random, &mut sequences);
-                let mut stored = batch.clone();
-                stored
-                    .header_mut()
-                    .set_base_offset(partition_log.reader().log_end_offset());
-                stored.header_mut().set_leader_epoch(LeaderEpoch(1));
-                model
-                    .lock()
-                    .unwrap()
-                    .history()
-                    .push(stored.to_bytes().to_vec());
-                append(&partition_log, batch).unwrap();
-            }
-            60..72 => {
-                let upto = partition_log.flush().unwrap();
-                model.lock().unwrap().flushed = upto;
-            }
-            72..80 => {
-                let upto = partition_log.reader().log_end_offset();
-                manager.checkpoint().unwrap();
-                model.lock().unwrap().flushed = upto;
-            }
-            80..84 => partition_log.lock().roll(Timestamp(0)).unwrap(),
-            84..88 if seed & RETENTION != 0 => {
-                retain(&manager, &partition_log, model, &mut random);
-            }
+            0..60 => work.append(next_batch(&mut random, &mut sequences)),
+            60..72 => work.flush(),
+            72..80 => work.checkpoint(),
+            80..84 => work.roll(),
+            84..88 if seed & RETENTION != 0 => retain(&work.manager, &work.log, model, &mut random),
             84..88 => {
-                let from = partition_log.reader().log_start_offset();
-                let span = partition_log.reader().log_end_offset().0 - from.0;
-                let to = from.plus(random.below(span as u64 + 1) as i64 / 2);
-                model.lock().unwrap().start = to;
-                partition_log.lock().advance_start(to).unwrap();
+                let from = work.log.reader().log_start_offset();
+                let span = work.log.reader().log_end_offset().0 - from.0;
+                work.advance_start(from.plus(random.below_i64(span + 1) / 2));
             }
-            88..91 => manager.housekeeping(Timestamp(1)).unwrap(),
+            88..91 => work.manager.housekeeping(Timestamp(1)).unwrap(),
             91..95 => {
-                cut(&manager, &partition_log, model, &mut random);
+                work.cut(random.index(6));
                 // The producers continue with the state in the truncated log.
-                let state = partition_log.lock();
+                let state = work.log.lock();
                 sequences = (state.producers().producers())
                     .map(|(id, entry)| (id.0, entry.last_sequence().0 + 1))
                     .collect();
             }
-            _ => {
-                let upto = partition_log.reader().log_end_offset();
-                manager.close(7).unwrap();
-                model.lock().unwrap().flushed = upto;
-                drop((partition_log, manager));
-                manager = start(fs);
-                partition_log = log(&manager);
-            }
+            _ => work = work.restart(),
         }
     }
 }
@@ -196,30 +252,6 @@ fn retain(
         _ => manager.release(&logs).unwrap(),
     }
     model.lock().unwrap().noted = expiry.start;
-}
-
-/// Truncates the last few batches.
-fn cut(manager: &LogManager, log: &PartitionLog, model: &Mutex<Model>, random: &mut Random) {
-    let start = log.reader().log_start_offset();
-    let to = {
-        let mut model = model.lock().unwrap();
-        let mut kept = model.history().clone();
-        let count = random.below(6) as usize;
-        let mut to = log.reader().log_end_offset();
-        for _ in 0..count {
-            match kept.pop_if(|bytes| header(bytes).base_offset() >= start) {
-                Some(bytes) => to = header(&bytes).base_offset(),
-                None => break,
-            }
-        }
-        model.flushed = model.flushed.min(to);
-        model.histories.push(kept);
-        to
-    };
-    let log = manager.get(&partition()).unwrap();
-    manager.truncate_to(&log, to, Timestamp(0)).unwrap();
-    let mut model = model.lock().unwrap();
-    model.histories.remove(0);
 }
 
 /// Restarts after the power failure and checks the log.
@@ -315,10 +347,7 @@ fn check_producers(log: &PartitionLog, found: &[Vec<u8>]) {
 /// Simulates a power failure after each change of one workload. Returns the number of changes.
 fn walk(seed: u64, steps: usize, plant: Option<Plant>) -> usize {
     let disk = CrashFs::default();
-    let model = Arc::new(Mutex::new(Model {
-        histories: vec![Vec::new()],
-        ..Model::default()
-    }));
+    let model = Model::empty();
     let points = Arc::new(Mutex::new(0_usize));
     let (seen, count) = (Arc::clone(&model), Arc::clone(&points));
     disk.observe(Box::new(move |disk| {
@@ -343,54 +372,24 @@ fn walk(seed: u64, steps: usize, plant: Option<Plant>) -> usize {
     *points.lock().unwrap()
 }
 
-/// `OTTLA_CRASH_SEEDS=from..to` selects other seeds.
-fn seeds() -> std::ops::Range<u64> {
-    let given = std::env::var("OTTLA_CRASH_SEEDS").ok();
-    given.map_or(0..16, |given| {
-        let (from, to) = given.split_once("..").expect("from..to");
-        from.parse().unwrap()..to.parse().unwrap()
-    })
-}
-
 #[test]
 fn a_power_failure_loses_no_flushed_records() {
     let mut points = 0;
-    for seed in seeds() {
-        println!("seed {seed}");
+    for seed in seeds(16) {
         points += walk(seed, 60 + (seed / 16 % 60) as usize, None);
     }
     println!("{points} points");
-    assert!(points > 1000, "{points}");
+    assert!(points > 1000 || !is_default_run(), "{points}");
 }
 
 #[test]
 fn deleted_records_do_not_reappear_after_a_power_failure() {
     let mut points = 0;
-    for seed in 0..12 {
-        println!("seed {seed}");
+    for seed in seeds(12) {
         points += walk(RETENTION | seed, 80, None);
     }
     println!("{points} points");
-    assert!(points > 1000, "{points}");
-}
-
-/// Segments below the log start offset must be flushed until that offset is checkpointed. Otherwise recovery would
-/// truncate the log at the gap.
-#[test]
-fn a_flush_includes_segments_below_an_uncheckpointed_log_start_offset() {
-    walk(1202, 90, None);
-}
-
-/// Truncating the log to its start keeps these segments until the new segment is on disk.
-#[test]
-fn a_log_truncated_to_an_uncheckpointed_start_does_not_restart_at_zero() {
-    walk(650, 60, None);
-}
-
-/// Segments below a checkpointed log start offset are kept until the directory entry of the next one is on disk.
-#[test]
-fn a_log_does_not_start_with_a_gap() {
-    walk(627, 99, None);
+    assert!(points > 1000 || !is_default_run(), "{points}");
 }
 
 /// A simulated bug in the file system.

@@ -5,11 +5,12 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{AppendError, AppendOrigin, Fs, Log, LogConfig};
 
-use crate::support::{Opening, Random, batch, read_on, small_config};
+use crate::support::{Opening, batch, read_on, small_config};
 
 fn open(fs: &Arc<dyn Fs>) -> Log {
     let config = LogConfig {

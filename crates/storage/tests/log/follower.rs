@@ -3,12 +3,13 @@
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::error::AppendError;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{AppendOrigin, LeaderEpochs, Log, LogConfig, leader_epoch};
 
 use crate::manager::{id, start, tp};
-use crate::support::{Opening, Random, batch, bytes, open, read_on, small_config};
+use crate::support::{Opening, batch, bytes, open, read_on, small_config};
 
 const NOW: Timestamp = Timestamp(0);
 
@@ -102,7 +103,6 @@ fn end_txn(log: &mut Log, id: i64, committed: bool, epoch: LeaderEpoch) {
 /// Both logs are leaders in turn. The one that takes over has only part of the other's records, and the other one removes
 /// what differs.
 fn run(seed: u64) {
-    println!("seed {seed}");
     let mut random = Random(seed);
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let configs = [config(&mut random), config(&mut random)];
@@ -144,7 +144,7 @@ fn run(seed: u64) {
 
 #[test]
 fn a_follower_has_the_bytes_of_its_leader() {
-    (0..40).for_each(run);
+    seeds(40).for_each(run);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn each_truncation_saves_the_leader_epochs() {
 /// The broker can be killed between a truncation and the saving of its epochs, and again before the next flush.
 #[test]
 fn recovery_drops_leader_epochs_that_the_batches_contradict() {
-    for seed in 0..30 {
+    for seed in seeds(30) {
         let mut random = Random(seed);
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path(), small_config(), Opening::UNKNOWN);

@@ -4,9 +4,10 @@ use std::fs;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::Random;
 use ottla_storage::{AppendError, AppendOrigin, Log, LogConfig, OpenError};
 
-use crate::support::{Opening, Random, append, batch, open, os_fs, small_config};
+use crate::support::{Opening, append, batch, open, os_fs, small_config};
 
 fn plain(log: &mut Log, timestamp: i64, size: usize) -> Offset {
     let mut builder = BatchBuilder::new();

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicPartition};
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{AppendOrigin, Disposition, Log, LogDir, LogManager, Opening, Piece};
 
 use crate::manager::{fill, id, start, tp};
-use crate::support::{Random, batch, end_txn, os_fs, produce, read_on, small_config};
+use crate::support::{batch, end_txn, os_fs, produce, read_on, small_config};
 
 mod crash;
 

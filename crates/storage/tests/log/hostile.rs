@@ -4,9 +4,10 @@
 use std::fs;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::{AppendOrigin, Log};
 
-use crate::support::{Opening, Random, append, batch, open, os_fs, small_config};
+use crate::support::{Opening, append, batch, open, os_fs, small_config};
 
 /// Uses a log in every way and ignores errors.
 fn exercise(dir: &std::path::Path, opening: Opening, random: &mut Random) {
@@ -39,12 +40,12 @@ fn damage(bytes: &mut Vec<u8>, random: &mut Random) {
     };
     match random.below(5) {
         0 => bytes.truncate(at),
-        1 => (0..random.below(100)).for_each(|_| bytes.push(random.next() as u8)),
+        1 => (0..random.below(100)).for_each(|_| bytes.push(random.bits() as u8)),
         2 => bytes.resize(len as usize + random.below(5000) as usize, 0),
         3 => bytes[at..]
             .iter_mut()
             .take(16)
-            .for_each(|byte| *byte = random.next() as u8),
+            .for_each(|byte| *byte = random.bits() as u8),
         _ => bytes[at..]
             .iter_mut()
             .take(1)
@@ -66,7 +67,7 @@ fn corrupt_files_do_not_panic() {
         .unwrap()
         .map(|e| e.unwrap().path())
         .collect();
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut random = Random(seed);
         let dir = tempfile::tempdir().unwrap();
         for path in &files {
@@ -81,7 +82,6 @@ fn corrupt_files_do_not_panic() {
             recovery_point: Offset(random.below(200) as i64),
             log_start_offset: Offset(random.below(50) as i64),
         };
-        println!("seed {seed}");
         exercise(dir.path(), opening, &mut random);
     }
 }

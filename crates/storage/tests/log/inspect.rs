@@ -5,12 +5,13 @@ use std::path::Path;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::{BatchBuilder, EndTxnMarker};
+use ottla_protocol::testing::Random;
 use ottla_storage::inspect::repair::plan;
 use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::inspect::verify::{LogReport, Severity, verify_log};
 use ottla_storage::{AppendOrigin, Log, OsFs};
 
-use crate::support::{Opening, Random, open, read_on, small_config};
+use crate::support::{Opening, open, read_on, small_config};
 
 const CLEAN: Opening = Opening {
     clean: true,

@@ -11,6 +11,7 @@ use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::stored::split_stored;
 use ottla_protocol::record::{BatchBuilder, BatchHeader, LegacyBatch, ValidBatch};
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::fs::Source;
 use ottla_storage::inspect::verify::{Severity, verify_log};
 use ottla_storage::{
@@ -19,7 +20,7 @@ use ottla_storage::{
 };
 
 use crate::manager::{start_with, tp};
-use crate::support::{Opening, Random, append, batch, bytes, open, small_config};
+use crate::support::{Opening, append, batch, bytes, open, small_config};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 const END: Offset = Offset(i64::MAX);
@@ -171,7 +172,6 @@ fn write_log(dir: &Path, random: &mut Random, magics: &[u8]) -> Vec<Entry> {
 }
 
 fn mixed_log(dir: &Path, seed: u64) -> (Vec<Entry>, Random) {
-    println!("seed {seed}");
     let mut random = Random(seed);
     let magics: [&[u8]; 4] = [&[0, 1, 2], &[0], &[1], &[0, 1]];
     let entries = write_log(dir, &mut random, magics[seed as usize % 4]);
@@ -239,7 +239,7 @@ fn written(entries: &[Entry]) -> Vec<Written> {
 
 #[test]
 fn old_messages_are_recovered_and_served_whole() {
-    for seed in 0..12 {
+    for seed in seeds(12) {
         let dir = tempfile::tempdir().unwrap();
         let (entries, mut random) = mixed_log(dir.path(), seed);
         let mut log = open(dir.path(), config(), Opening::UNKNOWN);
@@ -311,7 +311,7 @@ fn indexes_of_old_releases_lead_to_the_right_messages() {
 
 #[test]
 fn old_messages_are_found_by_time() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let dir = tempfile::tempdir().unwrap();
         let (entries, mut random) = mixed_log(dir.path(), seed);
         let reader = open(dir.path(), config(), Opening::UNKNOWN).reader();
@@ -339,7 +339,7 @@ fn old_messages_are_found_by_time() {
 
 #[test]
 fn a_follower_copies_old_messages_and_truncates_them() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (entries, mut random) = mixed_log(one.path(), seed);
         let leader = open(one.path(), config(), Opening::UNKNOWN).reader();
@@ -443,7 +443,7 @@ fn set_modified(path: &Path, ms: u64) {
 
 #[test]
 fn compaction_converts_what_it_keeps() {
-    for seed in 0..8 {
+    for seed in seeds(8) {
         let dir = tempfile::tempdir().unwrap();
         let (entries, _) = mixed_log(&dir.path().join("t-0"), seed);
         let cleaned = clean(&manager(&[dir.path()]), NOW);
@@ -583,7 +583,7 @@ fn malformed_wrappers_are_errors() {
     for round in 0..3000 {
         let mut bytes = entry(&mut random, (round % 2) as u8, 100).bytes;
         let at = random.below(bytes.len() as u64) as usize;
-        bytes[at] = random.next() as u8;
+        bytes[at] = random.bits() as u8;
         if let Ok(message) = LegacyBatch::parse(&bytes) {
             let count = message.up_convert().unwrap().header().records_count();
             assert_eq!(count, message.header().records_count());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::Fs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::log_manager::Outcome;
@@ -13,7 +14,7 @@ use ottla_storage::{
     AppendOrigin, Disposition, LoadReport, LogConfig, LogDir, LogManager, OpenError,
 };
 
-use crate::support::{Random, batch, os_fs, read_on, small_config};
+use crate::support::{batch, os_fs, read_on, small_config};
 
 pub(crate) fn tp(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition {

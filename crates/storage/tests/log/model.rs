@@ -5,9 +5,10 @@ use std::path::Path;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::{Log, LogConfig};
 
-use crate::support::{self, Opening, Random, batch, batches, bytes, open, read_on, small_config};
+use crate::support::{self, Opening, batch, batches, bytes, open, read_on, small_config};
 
 struct Model {
     batches: Vec<(BatchHeader, Vec<u8>)>,
@@ -87,7 +88,6 @@ fn reopen(dir: &Path, config: &LogConfig, mut log: Log, clean: bool, start: Offs
 }
 
 fn run(seed: u64, steps: usize) {
-    println!("seed {seed}");
     let mut random = Random(seed);
     let dir = tempfile::tempdir().unwrap();
     let config = LogConfig {
@@ -141,7 +141,7 @@ fn run(seed: u64, steps: usize) {
 
 #[test]
 fn every_record_is_found_after_random_changes() {
-    for seed in 0..30 {
+    for seed in seeds(30) {
         run(seed, 150);
     }
 }

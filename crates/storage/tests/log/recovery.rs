@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::Random;
 use ottla_storage::{Fs, Log, LogConfig};
 
 use crate::support::{
-    Opening, Random, append, batch, bytes, end_txn, open, produce, read_on, small_config,
+    Opening, append, batch, bytes, end_txn, open, produce, read_on, small_config,
 };
 
 fn copy_dir(from: &Path, to: &Path) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::fs::{OpenMode, read_small, write_all_at};
@@ -16,7 +17,7 @@ use ottla_storage::inspect::verify::verify_log;
 use ottla_storage::{Fs, Log, OpenError};
 
 use crate::manager::{start, tp};
-use crate::support::{Opening, Random, batch, small_config};
+use crate::support::{Opening, batch, small_config};
 
 const DIR: &str = "/t-0";
 

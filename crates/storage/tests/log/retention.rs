@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
 use ottla_protocol::record::{BatchBuilder, BatchHeader, ValidBatch};
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{
     AppendOrigin, Disposition, Expiry, Fs, LogConfig, LogDir, LogManager, PartitionLog, ReadError,
     Retention,
 };
 
-use crate::support::{Random, batches, bytes, read_on};
+use crate::support::{batches, bytes, read_on};
 
 const DIR: &str = "/data";
 const UNLIMITED: Retention = Retention { ms: -1, bytes: -1 };
@@ -104,7 +105,7 @@ fn records(random: &mut Random, at: i64) -> ValidBatch {
     let large = random.chance(10);
     let size = random.below(if large { 400 } else { 70 });
     for _ in 0..=random.below(3) {
-        let value: Vec<u8> = (0..size).map(|_| random.next() as u8).collect();
+        let value: Vec<u8> = (0..size).map(|_| random.bits() as u8).collect();
         builder.append(Timestamp(at), None, Some(&value));
     }
     builder.build().unwrap()
@@ -161,7 +162,6 @@ impl Model {
 }
 
 fn run(seed: u64, steps: usize) {
-    println!("seed {seed}");
     let mut random = Random(seed);
     let mut config = config();
     let fs: Arc<dyn Fs> = Arc::new(CrashFs::default());
@@ -263,7 +263,7 @@ fn check_files(node: &Node, model: &Model, policy: &Retention, now: i64, below: 
 
 #[test]
 fn retention_deletes_exactly_the_expired_batches() {
-    for seed in 0..60 {
+    for seed in seeds(60) {
         run(seed, 250);
     }
 }

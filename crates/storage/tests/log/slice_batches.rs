@@ -1,9 +1,10 @@
 //! Parts of a slice: the batches below an offset, and the file ranges of some of them.
 
 use ottla_protocol::ids::Offset;
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::Source;
 
-use crate::support::{Opening, Random, append, batch, batches, bytes, open, small_config};
+use crate::support::{Opening, append, batch, batches, bytes, open, small_config};
 
 #[test]
 fn the_ranges_of_some_batches_contain_exactly_these() {

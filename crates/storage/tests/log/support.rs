@@ -1,4 +1,4 @@
-//! Shared test code: seeded random numbers, batches, and a reader that copies slices into memory.
+//! Shared test code: batches, and a reader that copies slices into memory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,33 +6,12 @@ use std::sync::Arc;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::{BatchBuilder, BatchHeader, EndTxnMarker, ValidBatch};
+use ottla_protocol::testing::Random;
 use ottla_storage::error::AppendError;
 use ottla_storage::{AppendInfo, AppendOrigin};
 use ottla_storage::{Fs, Log, LogConfig, LogReader, LogSlice, OsFs};
 
 pub(crate) use ottla_storage::Opening;
-
-/// A small random number generator (splitmix64) with a reproducible sequence.
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// A number below `limit`, which must not be 0.
-    pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    pub(crate) fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-}
 
 pub(crate) fn os_fs() -> Arc<dyn Fs> {
     Arc::new(OsFs)
@@ -66,7 +45,7 @@ pub(crate) fn batch(random: &mut Random, count: usize, size: usize, at: i64) -> 
     let codec = codecs[random.below(codecs.len() as u64) as usize];
     let mut builder = BatchBuilder::new().codec(codec);
     for index in 0..count {
-        let value: Vec<u8> = (0..size).map(|_| random.next() as u8).collect();
+        let value: Vec<u8> = (0..size).map(|_| random.bits() as u8).collect();
         builder.append(Timestamp(at + index as i64), None, Some(&value));
     }
     builder.build().unwrap()

@@ -6,9 +6,10 @@ use std::path::Path;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::{AppendOrigin, Log, LogConfig};
 
-use crate::support::{Opening, Random, open, read_on, small_config};
+use crate::support::{Opening, open, read_on, small_config};
 
 /// The timestamp of every record, by offset.
 fn fill(log: &mut Log, random: &mut Random, batches: usize) -> Vec<i64> {
@@ -67,8 +68,7 @@ fn check(log: &Log, all: &[i64], start: i64, segment: i64) {
 
 #[test]
 fn the_first_record_at_or_after_a_timestamp() {
-    for seed in 0..6 {
-        println!("seed {seed}");
+    for seed in seeds(6) {
         let mut random = Random(seed);
         let dir = tempfile::tempdir().unwrap();
         let config = LogConfig {

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use ottla_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::Fs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::log_manager::{Outcome, PartitionLog};
 use ottla_storage::{AppendOrigin, Disposition, LogDir, LogManager, OpenError};
 
-use crate::support::{Random, batch, os_fs, small_config};
+use crate::support::{batch, os_fs, small_config};
 
 const NOW: Timestamp = Timestamp(0);
 

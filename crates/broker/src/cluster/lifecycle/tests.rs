@@ -1,5 +1,7 @@
 //! The life of a broker beside a model of the controller, with lost messages, pauses and a second process with its id.
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::*;
 
 const INTERVAL: Duration = Duration::from_millis(2000);
@@ -133,14 +135,9 @@ fn a_broker_is_unfenced_once_it_is_ready_and_leaves_in_order() {
 
 #[test]
 fn a_broker_always_comes_back() {
-    for seed in 1..2000_u64 {
-        let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut pick = |below: u64| {
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
-            random % below
-        };
+    for seed in seeds(2000) {
+        let mut random = Random(seed);
+        let mut pick = |limit| random.below(limit);
         let (mut broker, mut controller) =
             (Lifecycle::new(INTERVAL, SESSION), Controller::default());
         broker.set_ready(Duration::ZERO);

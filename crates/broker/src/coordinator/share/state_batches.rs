@@ -73,6 +73,8 @@ fn continues(last: &StateBatch, next: &StateBatch) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
     use super::*;
 
     fn batches(of: &[(i64, i64, i8, i16)]) -> Vec<StateBatch> {
@@ -126,14 +128,9 @@ mod tests {
 
     #[test]
     fn each_offset_has_the_state_with_the_highest_count() {
-        let mut random = 7_u64;
-        let mut next = |bound: u64| {
-            random = random
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
-            (random >> 33) % bound
-        };
-        for _ in 0..500 {
+        for seed in seeds(500) {
+            let mut random = Random(seed);
+            let mut next = |limit| random.below(limit);
             let mut some = || {
                 let count = next(6);
                 let batch = |_| {

@@ -119,6 +119,7 @@ fn leader_epoch(old: LeaderEpoch, now: Timestamp) -> LeaderEpoch {
 #[cfg(test)]
 mod tests {
     use ottla_protocol::ids::{PartitionIndex, TopicId};
+    use ottla_protocol::testing::{Random, seeds};
     use uuid::Uuid;
 
     use super::*;
@@ -162,20 +163,16 @@ mod tests {
 
     #[test]
     fn no_sequence_of_backups_restarts_and_restores_repeats_an_id_or_an_epoch() {
-        for seed in 1..200_u64 {
-            let mut bits = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            let mut random = |below: usize| {
-                bits = bits.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                (bits >> 33) as usize % below
-            };
+        for seed in seeds(200) {
+            let mut random = Random(seed);
             let (mut image, mut now) = (new_cluster(), NOW);
             let mut backups = vec![image.clone()];
             for _ in 0..30 {
                 let seen = state(&image);
-                now += 2 + [0, 0, 300, 1500][random(4)];
-                let is_restore = random(2) == 0;
+                now += 2 + random.one_of(&[0, 0, 300, 1500]);
+                let is_restore = random.chance(50);
                 if is_restore {
-                    image = backups[random(backups.len())].clone();
+                    image = backups[random.index(backups.len())].clone();
                 }
                 // Each start takes two epochs.
                 let epoch = state(&image).1 + 2;

@@ -10,6 +10,7 @@ use ottla_protocol::ids::{
     LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
+use ottla_protocol::testing::{is_default_run, seeds};
 use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
@@ -135,14 +136,13 @@ fn simulate_power_failures(seed: u64, early: bool) -> (usize, Vec<String>) {
 #[test]
 fn a_power_failure_loses_no_acknowledged_or_visible_record() {
     let mut points = 0;
-    for seed in 1..6 {
-        println!("seed {seed}");
+    for seed in seeds(5) {
         let (tried, missing) = simulate_power_failures(seed, false);
         assert!(missing.is_empty(), "{missing:?}");
         points += tried;
     }
     println!("{points} power failures");
-    assert!(points > 500, "{points}");
+    assert!(points > 500 || !is_default_run(), "{points}");
 }
 
 #[test]

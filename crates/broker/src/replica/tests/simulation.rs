@@ -8,6 +8,7 @@ use ottla_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse,
 };
 use ottla_protocol::record::{BatchBuilder, ValidBatch};
+use ottla_protocol::testing::Random;
 use ottla_storage::fs::crash::CrashFs;
 
 use super::checker::{Checker, check_epochs, content};
@@ -269,7 +270,7 @@ impl Simulation {
     }
 
     fn produce(&mut self, at: BrokerId) {
-        let value = self.random.next().to_be_bytes().to_vec();
+        let value = self.random.bits().to_be_bytes().to_vec();
         // A power failure may take any other record, even if consumers have seen it.
         let acks_all = self.is_durable || self.random.chance(70);
         let Some(partition) = self.node(at).and_then(|node| node.led()) else {
@@ -636,26 +637,5 @@ impl Simulation {
             contents.push(content(&partition, partition.reader().log_end_offset()));
         }
         assert!(contents.iter().all(|content| *content == contents[0]));
-    }
-}
-
-/// A small random number generator (splitmix64) with a reproducible sequence.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
     }
 }

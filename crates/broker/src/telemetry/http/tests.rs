@@ -207,8 +207,27 @@ async fn connections_beyond_the_limit_wait() {
     for _ in 0..MAX_CONNECTIONS {
         idle.push(TcpStream::connect(server.address).await.unwrap());
     }
-    let close = async { drop(idle) };
-    let (response, ()) = tokio::join!(server.get("/livez"), close);
-    assert_eq!(response.0, "200");
+    {
+        let mut request = std::pin::pin!(server.get("/livez"));
+        // The last connection within the limit is served while the one beyond it is not.
+        let last = idle.last_mut().unwrap();
+        let within_limit = async {
+            for _ in 0..20 {
+                let head = b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n";
+                last.write_all(head).await.unwrap();
+                let mut response = Vec::new();
+                while !response.ends_with(b"ok\n") {
+                    response.push(last.read_u8().await.unwrap());
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            response = &mut request => panic!("served beyond the limit: {response:?}"),
+            () = within_limit => {}
+        }
+        idle.pop();
+        assert_eq!(request.await.0, "200");
+    }
     server.stop().await;
 }

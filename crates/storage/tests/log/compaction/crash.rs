@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{ProducerId, Timestamp};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::cleaner::CleanerLimits;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{Fs, LogCleaner, PartitionLog};
@@ -15,7 +16,6 @@ use ottla_storage::{Fs, LogCleaner, PartitionLog};
 use super::DIR;
 use super::oracle::{Bench, LIMITS, Oracle, config, partition, start, view};
 use crate::crash::{Plant, Planted};
-use crate::support::Random;
 
 /// Data that must be on disk.
 #[derive(Clone, Copy, Default)]
@@ -203,12 +203,11 @@ fn walk(seed: u64, steps: usize, plant: Option<Plant>) -> usize {
 #[test]
 fn a_power_failure_loses_no_last_value() {
     let mut points = 0;
-    for seed in 0..10 {
-        println!("seed {seed}");
+    for seed in seeds(10) {
         points += walk(seed, 80, None);
     }
     println!("{points} points");
-    assert!(points > 2000, "{points}");
+    assert!(points > 2000 || !is_default_run(), "{points}");
 }
 
 #[test]

@@ -12,13 +12,14 @@ use ottla_protocol::ids::{
 };
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::{BatchBuilder, BatchHeader, EndTxnMarker, RecordReader, ValidBatch};
+use ottla_protocol::testing::Random;
 use ottla_storage::cleaner::{Cleaned, CleanerLimits};
 use ottla_storage::{
     AppendError, AppendOrigin, CleanError, Disposition, Fs, LogCleaner, LogConfig, LogDir,
     LogManager, PartitionLog,
 };
 
-use crate::support::{Random, batches, bytes};
+use crate::support::{batches, bytes};
 
 pub(crate) const DELETE_RETENTION: i64 = 1000;
 
@@ -240,7 +241,7 @@ impl Bench {
             let key = format!("key {}", random.below(12)).into_bytes();
             let large = if random.chance(5) { 500 } else { 30 };
             let size = random.below(large) as usize;
-            let value = (!random.chance(25)).then(|| vec![random.next() as u8; size]);
+            let value = (!random.chance(25)).then(|| vec![random.bits() as u8; size]);
             let at = self.now - random.below(5) as i64;
             builder.append(Timestamp(at), Some(&key), value.as_deref());
             contents.push((key, value, at));

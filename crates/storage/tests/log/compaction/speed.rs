@@ -7,11 +7,12 @@ use std::time::Instant;
 use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{LeaderEpoch, Timestamp};
 use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::Random;
 use ottla_storage::cleaner::CleanerLimits;
 use ottla_storage::{AppendOrigin, LogConfig};
 
 use super::oracle::{Bench, config};
-use crate::support::{Random, os_fs};
+use crate::support::os_fs;
 
 /// Bytes appended.
 const VOLUME: u64 = 512 << 20;
@@ -51,7 +52,7 @@ fn round(name: &str, keys: u64, codec: Compression) {
         for _ in 0..RECORDS {
             let key = format!("some key {:016}", random.below(keys));
             let value: Vec<u8> = (0..VALUE / 8)
-                .flat_map(|_| (random.next() & 0x0f0f_0f0f_0f0f_0f0f).to_le_bytes())
+                .flat_map(|_| (random.bits() & 0x0f0f_0f0f_0f0f_0f0f).to_le_bytes())
                 .collect();
             builder.append(Timestamp(1), Some(key.as_bytes()), Some(&value));
         }

@@ -9,13 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicPartition};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::{
     AppendOrigin, Disposition, Fs, Log, LogConfig, LogDir, LogManager, Opening, PartitionLog,
 };
 
 use crate::manager::{id, tp};
-use crate::support::{Random, batch, read_on};
+use crate::support::{batch, read_on};
 
 const DIRS: [&str; 2] = ["/one", "/two"];
 
@@ -279,10 +280,9 @@ fn walk(seed: u64, steps: usize) -> u64 {
 #[test]
 fn a_crash_during_a_move_leaves_one_log_with_all_records() {
     let mut points = 0;
-    for seed in 0..12 {
-        println!("seed {seed}");
+    for seed in seeds(12) {
         points += walk(seed, 50);
     }
     println!("{points} points");
-    assert!(points > 2000, "{points}");
+    assert!(points > 2000 || !is_default_run(), "{points}");
 }

@@ -1,4 +1,5 @@
 use super::*;
+use ottla_protocol::testing::{Random, seeds};
 use uuid::Uuid;
 
 fn topic(number: u128) -> TopicId {
@@ -85,12 +86,9 @@ fn uniform_keeps_existing_assignments_when_a_member_joins() {
 /// two partitions more than another subscriber of one of its topics; and assigning again changes nothing.
 #[test]
 fn uniform_is_complete_balanced_and_stable() {
-    let mut seed = 7_u64;
-    let mut next = move |limit: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (seed >> 33) % limit
-    };
-    for _ in 0..200 {
+    for seed in seeds(200) {
+        let mut random = Random(seed);
+        let mut next = |limit| random.below(limit);
         let sizes: BTreeMap<TopicId, i32> = (1..=4)
             .map(|number| (topic(number), next(9) as i32))
             .collect();

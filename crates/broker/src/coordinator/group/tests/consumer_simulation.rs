@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::consumer_client::*;
 use super::delayed_requests::DelayedRequests;
 use super::harness::*;
-use super::simulation::{Random, seeds};
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::GroupRequest;
 use crate::coordinator::group::topics::Topics;
@@ -16,7 +17,6 @@ use crate::coordinator::group::topics::Topics;
 fn consumers_converge_despite_random_failures() {
     let mut rejected = 0;
     for seed in seeds(40) {
-        println!("seed {seed}");
         let mut simulation = Simulation::new(seed);
         simulation.run();
         rejected += simulation.delayed.rejected;

@@ -8,9 +8,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::testing::Random;
+
 use super::bad_input::code;
 use super::harness::*;
-use super::simulation::Random;
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 

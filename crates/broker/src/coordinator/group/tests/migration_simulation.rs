@@ -2,11 +2,12 @@
 //! and requests that are delivered again much later. Each seed is one run on virtual time. The group changes its
 //! protocol along with its members, any number of times.
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::consumer_client::*;
 use super::delayed_requests::DelayedRequests;
 use super::harness::*;
 use super::mixed_client::*;
-use super::simulation::{Random, seeds};
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::GroupRequest;
 
@@ -25,7 +26,6 @@ fn group_with_cooperative_members_converges_despite_random_failures() {
 fn run(is_cooperative: bool) {
     let (mut migrations, mut rejected) = (0, 0);
     for seed in seeds(40) {
-        println!("seed {seed}");
         let mut simulation = Simulation::new(seed, is_cooperative);
         simulation.run();
         migrations += simulation.migrations;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ids::TopicId;
+use ottla_protocol::testing::{Random, seeds};
 
 use super::harness::*;
 use super::share::{assigned, heartbeat, report, request};
-use super::simulation::{Random, seeds};
 use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::share::{InitializeState, StateChange};
 use crate::coordinator::shard::AppendFailure;
@@ -19,7 +19,6 @@ type Partition = (TopicId, i32);
 #[test]
 fn members_converge_despite_random_failures() {
     for seed in seeds(60) {
-        println!("seed {seed}");
         Simulation::new(seed).run();
     }
 }

@@ -14,32 +14,12 @@ use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use ottla_protocol::messages::JoinGroupResponse;
+use ottla_protocol::testing::{Random, seeds};
 
 /// Partitions of topic `t`; the assignment holds one byte for each.
 const PARTITIONS: u8 = 6;
-/// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
+/// Number of seeds by default.
 const SEEDS: u64 = 100;
-
-/// A small random number generator (splitmix64), so that a seed always reproduces the same run.
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub(super) fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    pub(super) fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-}
 
 /// State of a consumer.
 #[derive(Debug, PartialEq)]
@@ -442,19 +422,9 @@ impl Consumer {
     }
 }
 
-/// The seeds to run: `count` of them, unless overridden by the environment.
-pub(super) fn seeds(count: u64) -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    match number("OTTLA_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("OTTLA_SEEDS").unwrap_or(count),
-    }
-}
-
 #[test]
 fn consumers_converge_despite_random_failures() {
     for seed in seeds(SEEDS) {
-        println!("seed {seed}");
         Simulation::new(seed).run();
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::delayed_requests::DelayedRequests;
 use super::harness::*;
-use super::simulation::{Random, seeds};
 use super::streams_client::*;
 use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::kind::Group;
@@ -19,7 +20,6 @@ use crate::coordinator::shard::AppendFailure;
 fn streams_threads_converge_despite_random_failures() {
     let mut rejected = 0;
     for seed in seeds(40) {
-        println!("seed {seed}");
         let mut simulation = Simulation::new(seed);
         simulation.run();
         rejected += simulation.delayed.rejected;

@@ -10,6 +10,7 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::{GroupId, JoinGroupRequest, OffsetCommitRequest};
+use ottla_protocol::testing::{Random, seeds};
 use tokio::task::JoinHandle;
 
 use super::*;
@@ -25,7 +26,7 @@ use crate::response_budget::ResponseBudget;
 
 /// Partitions of each topic in the simulation.
 const PARTITIONS: i32 = 2;
-/// Number of seeds by default. `OTTLA_SEED` runs a single seed.
+/// Number of seeds by default.
 const SEEDS: u64 = 20;
 const STEPS: usize = 30;
 /// Far above the time that anything here takes.
@@ -310,19 +311,6 @@ fn shard(group: &str) -> i32 {
     partition_for(group, PARTITIONS as usize) as i32
 }
 
-/// A small random number generator (splitmix64), so that a seed always reproduces the same run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % limit
-    }
-}
-
 /// Random role changes, one or several at a time, between writes to partitions and groups. After each step, exactly the
 /// partitions and groups that the metadata assigns to this broker are served, with everything they contained.
 async fn simulate(seed: u64) {
@@ -417,9 +405,7 @@ async fn simulate(seed: u64) {
 
 #[tokio::test]
 async fn exactly_the_assigned_partitions_and_groups_are_served_in_any_sequence_of_role_changes() {
-    let one = std::env::var("OTTLA_SEED").ok();
-    let one = one.map(|seed| seed.parse().unwrap());
-    for seed in one.map_or(0..SEEDS, |seed: u64| seed..seed + 1) {
+    for seed in seeds(SEEDS) {
         simulate(seed).await;
     }
 }

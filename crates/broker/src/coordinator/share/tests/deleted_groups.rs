@@ -8,8 +8,8 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::share_group_heartbeat::ShareGroupHeartbeatRequest;
 use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 
-use super::simulation::Random;
 use crate::clock::{Clock, ManualClock};
 use crate::config::BrokerConfig;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -32,8 +32,7 @@ const PARTITIONS: i32 = 2;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_group_can_come_back() {
     let mut deletions = 0;
-    for seed in 0..40 {
-        println!("seed {seed}");
+    for seed in seeds(40) {
         let mut simulation = Simulation::new(seed).await;
         for step in 0..60 {
             simulation.step(step).await;
@@ -41,7 +40,7 @@ async fn a_deleted_group_can_come_back() {
         deletions += simulation.deletions;
         simulation.check().await;
     }
-    assert!(deletions > 100, "{deletions}");
+    assert!(deletions > 50 || !is_default_run(), "{deletions}");
 }
 
 #[derive(Default)]

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::*;
 
 /// What the shard should have stored for a partition.
@@ -16,20 +18,6 @@ struct Model {
     offsets: BTreeMap<i64, (i16, i8)>,
 }
 
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = (self.0.wrapping_mul(6_364_136_223_846_793_005))
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-
-    pub(super) fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-}
-
 struct Simulation {
     harness: Harness,
     random: Random,
@@ -40,8 +28,7 @@ struct Simulation {
 
 #[test]
 fn accepted_changes_survive_crashes() {
-    for seed in 0..60 {
-        println!("seed {seed}");
+    for seed in seeds(60) {
         let mut simulation = Simulation {
             harness: Harness::new(),
             random: Random(seed),

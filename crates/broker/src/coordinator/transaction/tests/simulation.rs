@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
+use ottla_protocol::testing::{Random, is_default_run, seeds};
 
 use self::clients::Client;
 use self::coordinator::Coordinator;
@@ -34,7 +35,7 @@ use super::world::World;
 use crate::coordinator::shard::{AppendFailure, Shard};
 use crate::coordinator::transaction::metadata::TransactionMetadata;
 
-/// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
+/// Number of seeds by default.
 const SEEDS: u64 = 100;
 /// The partition that stands for `__consumer_offsets`. Those before it take records.
 const OFFSETS: usize = 3;
@@ -44,31 +45,6 @@ const IDS: usize = 3;
 const TROUBLE_MS: u64 = 40_000;
 /// The time after that in which all producers have to finish.
 const CALM_MS: u64 = 120_000;
-
-/// A small random number generator (splitmix64), so that a seed always reproduces the same run.
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    fn below(&mut self, limit: u64) -> u64 {
-        self.next() % limit
-    }
-
-    fn index(&mut self, len: usize) -> usize {
-        self.below(len as u64) as usize
-    }
-
-    fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
-    }
-}
 
 /// An injected bug, to prove that the checks detect it.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -292,29 +268,19 @@ fn transaction_of(value: &str) -> usize {
     value.split('.').next().unwrap().parse().unwrap()
 }
 
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name| -> Option<u64> { std::env::var(name).ok()?.parse().ok() };
-    match number("OTTLA_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("OTTLA_SEEDS").unwrap_or(SEEDS),
-    }
-}
-
 #[test]
 fn transactions_are_atomic_and_producers_survive_random_failures() {
     let mut outcomes = BTreeMap::<_, u32>::new();
-    for seed in seeds() {
-        let run = catch_unwind(AssertUnwindSafe(|| {
-            let mut simulation = Simulation::new(seed, Fault::None);
-            simulation.run();
-            simulation.transactions
-        }));
-        for transaction in run.unwrap_or_else(|_| panic!("OTTLA_SEED={seed}")) {
+    for seed in seeds(SEEDS) {
+        let mut simulation = Simulation::new(seed, Fault::None);
+        simulation.run();
+        for transaction in simulation.transactions {
             *outcomes.entry(transaction.outcome).or_default() += 1;
         }
     }
     println!("{outcomes:?}");
-    assert!(outcomes.contains_key(&Outcome::Committed) && outcomes.contains_key(&Outcome::Aborted));
+    let has = |outcome| outcomes.contains_key(&outcome);
+    assert!(has(Outcome::Committed) && has(Outcome::Aborted) || !is_default_run());
 }
 
 #[test]

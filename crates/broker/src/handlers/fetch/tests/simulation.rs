@@ -3,11 +3,12 @@
 
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence};
 use ottla_protocol::record::EndTxnMarker;
+use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
 use crate::metadata::record::ConfigRecord;
 
-/// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
+/// Number of seeds by default.
 const SEEDS: u64 = 60;
 const STEPS: u64 = 150;
 const PARTITIONS: i32 = 3;
@@ -18,26 +19,9 @@ const CONSUMERS: usize = 3;
 
 type Key = (String, Uuid, i32);
 
-/// A small random number generator (splitmix64), so that a seed always reproduces the same run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % limit) as usize
-    }
-
-    fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
-    }
-
-    fn partition(&mut self) -> (&'static str, i32) {
-        let topic = TOPICS[self.below(TOPICS.len() as u64)];
-        (topic, self.below(PARTITIONS as u64) as i32)
-    }
+fn random_partition(random: &mut Random) -> (&'static str, i32) {
+    let topic = random.one_of(&TOPICS);
+    (topic, random.below(PARTITIONS as u64) as i32)
 }
 
 /// A client that keeps its session as Apache Kafka's does (`FetchSessionHandler`).
@@ -200,8 +184,8 @@ impl Simulation {
         let mut random = Random(seed);
         let cluster = Cluster::new(&[]);
         let consumers = (0..CONSUMERS).map(|_| {
-            let version = [IDS, NAMES][random.below(2)];
-            Consumer::new(version, random.below(2) as i8)
+            let version = [IDS, NAMES][random.index(2)];
+            Consumer::new(version, random.index(2) as i8)
         });
         let consumers = consumers.collect();
         let mut simulation = Self {
@@ -226,10 +210,10 @@ impl Simulation {
 
     async fn run(&mut self) {
         for _ in 0..STEPS {
-            for _ in 0..self.random.below(4) {
+            for _ in 0..self.random.index(4) {
                 self.change();
             }
-            let at = self.random.below(CONSUMERS as u64);
+            let at = self.random.index(CONSUMERS);
             self.move_on(at);
             let is_limited = self.random.chance(30);
             self.consumers[at].poll(&self.cluster, is_limited).await;
@@ -239,9 +223,9 @@ impl Simulation {
 
     /// Something happens at the broker.
     fn change(&mut self) {
-        let (topic, index) = self.random.partition();
+        let (topic, index) = random_partition(&mut self.random);
         let cluster = &mut self.cluster;
-        match self.random.below(20) {
+        match self.random.index(20) {
             0 => {
                 cluster.delete(topic);
                 self.open.retain(|(open, _), _| *open != topic);
@@ -250,20 +234,20 @@ impl Simulation {
             1 => cluster.elect(topic, index, 2),
             2 | 3 => cluster.elect(topic, index, 1),
             4 => {
-                let at = self.random.below(CONSUMERS as u64);
+                let at = self.random.index(CONSUMERS);
                 (cluster.broker.fetch_sessions()).remove(self.consumers[at].session);
             }
             5 | 6 => {
                 if let Some(partition) = cluster.partition(topic, index) {
                     let end = partition.offsets().last_stable.0;
-                    let to = Offset(self.random.below(end as u64 + 1) as i64);
+                    let to = Offset(self.random.below_i64(end + 1));
                     cluster
                         .broker
                         .partitions()
                         .delete_records(&[(partition, to)]);
                 }
             }
-            7 | 8 => (cluster.clock).advance(Duration::from_millis(self.random.below(60) as u64)),
+            7 | 8 => (cluster.clock).advance(Duration::from_millis(self.random.below(60))),
             9..=11 => self.write_transaction(topic, index),
             _ => cluster.append_batch(topic, index, stamped(topic, cluster.clock.now())),
         }
@@ -306,14 +290,14 @@ impl Simulation {
             let exists = |id: Uuid| id.is_nil() || image.topics.get(TopicId(id)).is_some();
             consumer.wanted.retain(|(_, id, _), _| exists(*id));
         }
-        for _ in 0..self.random.below(4) {
-            let (topic, index) = self.random.partition();
+        for _ in 0..self.random.index(4) {
+            let (topic, index) = random_partition(&mut self.random);
             let id = image.topics.by_name(topic).unwrap().id().0;
             let key = match consumer.version {
                 IDS => (String::new(), id, index),
                 _ => (topic.to_owned(), Uuid::nil(), index),
             };
-            match self.random.below(4) {
+            match self.random.index(4) {
                 0 => _ = consumer.wanted.remove(&key),
                 _ => {
                     let partition = self.cluster.partition(topic, index);
@@ -321,10 +305,10 @@ impl Simulation {
                     let (start, end) = offsets.map_or((0, 0), |offsets| {
                         (offsets.log_start.0, offsets.high_watermark.0)
                     });
-                    let offset = match self.random.below(3) {
+                    let offset = match self.random.index(3) {
                         0 => start,
                         1 => end,
-                        _ => start + self.random.below((end - start) as u64 + 1) as i64,
+                        _ => start + self.random.below_i64(end - start + 1),
                     };
                     consumer.wanted.insert(key, offset);
                 }
@@ -370,18 +354,9 @@ fn stamped(topic: &str, now: ottla_protocol::ids::Timestamp) -> BatchBuilder {
     }
 }
 
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    match number("OTTLA_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("OTTLA_SEEDS").unwrap_or(SEEDS),
-    }
-}
-
 #[tokio::test]
 async fn sessions_return_what_full_requests_return() {
-    for seed in seeds() {
-        println!("seed {seed}");
+    for seed in seeds(SEEDS) {
         Simulation::new(seed).run().await;
     }
 }

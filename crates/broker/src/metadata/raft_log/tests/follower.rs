@@ -1,6 +1,7 @@
 //! The log of an observer beside a model of the quorum's leader, with elections, lost tails, restarts and snapshots.
 
 use bytes::Bytes;
+use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
 
@@ -164,14 +165,9 @@ impl Follower {
 
 #[test]
 fn an_observer_reads_exactly_what_is_committed() {
-    for seed in 1..=60_u64 {
-        let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-        let mut pick = |below: u64| {
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
-            usize::try_from(random % below).unwrap()
-        };
+    for seed in seeds(60) {
+        let mut random = Random(seed);
+        let mut pick = |limit| random.index(limit);
         let mut leader = Leader {
             dir: tempfile::tempdir().unwrap(),
             epoch: 1,
@@ -185,7 +181,7 @@ fn an_observer_reads_exactly_what_is_committed() {
             match pick(12) {
                 0..3 => leader.append(pick(12)),
                 3..5 => {
-                    let uncommitted = (leader.records.len() - leader.committed) as u64;
+                    let uncommitted = leader.records.len() - leader.committed;
                     leader.committed += pick(uncommitted + 1);
                 }
                 5 => leader.elect(pick(4)),

@@ -109,7 +109,7 @@ impl Simulation {
     /// What a power failure leaves of a disk: often nothing that was not synced, otherwise any part of it.
     fn without_power(&mut self, disk: &CrashFs) -> CrashFs {
         let percent = self.random.below(150).saturating_sub(50);
-        disk.crash(self.random.next(), percent)
+        disk.crash(self.random.bits(), percent)
     }
 
     fn take_down(&mut self, id: BrokerId, disk: CrashFs, clean: Option<i64>) {

@@ -6,28 +6,13 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::testing::{Random, seeds};
+
 use super::*;
 
-/// Number of seeds by default. `OTTLA_SEED` runs a single seed, `OTTLA_SEEDS` another number of them.
+/// Number of seeds by default.
 const SEEDS: u64 = 300;
 const STEPS: usize = 400;
-
-/// A small random number generator (splitmix64), so that a seed always reproduces the same run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: i64) -> i64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)).cast_signed().rem_euclid(limit)
-    }
-
-    fn chance(&mut self, percent: i64) -> bool {
-        self.below(100) < percent
-    }
-}
 
 /// A record in the model.
 #[derive(Clone, Debug, Default)]
@@ -64,8 +49,8 @@ impl Simulation {
     fn new(seed: u64) -> Self {
         let mut random = Random(seed);
         let limits = ShareLimits {
-            deliveries: 2 + random.below(5) as i16,
-            record_locks: 5 + random.below(60),
+            deliveries: 2 + random.below_i64(5) as i16,
+            record_locks: 5 + random.below_i64(60),
             lock_duration: seconds(10),
             may_renew: true,
             has_dead_letters: random.chance(50),
@@ -85,7 +70,7 @@ impl Simulation {
     }
 
     fn append(&mut self) {
-        let size = 1 + self.random.below(12);
+        let size = 1 + self.random.below_i64(12);
         self.log.push(FetchedBatch {
             first: self.log_end,
             last: self.log_end + size - 1,
@@ -103,7 +88,7 @@ impl Simulation {
     }
 
     fn member(&mut self) -> String {
-        format!("m{}", self.random.below(3))
+        format!("m{}", self.random.below_i64(3))
     }
 
     fn acquire(&mut self, member: &str, mode: AcquireMode, max_records: i64) -> i64 {
@@ -113,13 +98,13 @@ impl Simulation {
             return 0;
         };
         let log = self.log.iter().filter(|batch| range.from <= batch.last);
-        let log = log.copied().take(1 + self.random.below(5) as usize);
+        let log = log.copied().take(1 + self.random.index(5));
         let log: Vec<_> = log.collect();
         let request = Acquire {
             member: member.into(),
             mode,
             max_records,
-            batch_size: 1 + self.random.below(20),
+            batch_size: 1 + self.random.below_i64(20),
         };
         let acquired = (self.group).acquire(&request, range.from, &log, &self.limits, self.now);
         if mode == AcquireMode::RecordLimit {
@@ -165,10 +150,10 @@ impl Simulation {
         let others = self.records.range(first..);
         let len = others.take_while(|(_, record)| owned(record)).count() as i64;
         let extra = i64::from(may_fail && self.random.chance(10));
-        let last = first + self.random.below(len) + extra;
+        let last = first + self.random.below_i64(len) + extra;
         let kinds = [Accept, Accept, Accept, Release, Reject, Renew];
         let mut kind = || match may_fail {
-            true => kinds[self.random.below(6) as usize],
+            true => kinds[self.random.index(6)],
             false => Accept,
         };
         let types: Vec<_> = (first..=last).map(|_| kind()).collect();
@@ -264,7 +249,7 @@ impl Simulation {
     fn archive(&mut self) {
         self.dead_letters.extend(self.group.take_dead_letters());
         let count = self.dead_letters.len() as i64;
-        let written = self.random.below(1 + count) as usize;
+        let written = self.random.below_i64(1 + count) as usize;
         let written: Vec<_> = self.dead_letters.drain(..written).collect();
         self.group.dead_letters_written(&written);
         for letters in written {
@@ -299,7 +284,9 @@ impl Simulation {
     }
 
     fn delete(&mut self) {
-        self.log_start += self.random.below(1 + (self.log_end - self.log_start) / 4);
+        self.log_start += self
+            .random
+            .below_i64(1 + (self.log_end - self.log_start) / 4);
         let log_start = self.log_start;
         self.log.retain(|batch| log_start <= batch.last);
         self.records.retain(|offset, _| log_start <= *offset);
@@ -308,7 +295,7 @@ impl Simulation {
 
     fn compact(&mut self) {
         if self.log.len() > 2 {
-            let index = self.random.below(self.log.len() as i64 - 1);
+            let index = self.random.below_i64(self.log.len() as i64 - 1);
             self.log.remove(index as usize);
         }
     }
@@ -354,11 +341,11 @@ impl Simulation {
 
     fn step(&mut self) {
         let member = self.member();
-        match self.random.below(20) {
+        match self.random.below_i64(20) {
             0..=3 => self.append(),
             4..=8 => {
-                let mode = [BatchOptimized, RecordLimit][self.random.below(2) as usize];
-                let max_records = 1 + self.random.below(20);
+                let mode = [BatchOptimized, RecordLimit][self.random.index(2)];
+                let max_records = 1 + self.random.below_i64(20);
                 self.acquire(&member, mode, max_records);
             }
             9..=13 => self.acknowledge(&member, true),
@@ -367,7 +354,7 @@ impl Simulation {
                 self.write(is_ok);
                 self.archive();
             }
-            16 => self.now += seconds(self.random.below(8) as u64),
+            16 => self.now += seconds(self.random.below(8)),
             17 => self.leave(&member),
             18 if self.random.chance(30) => self.restart(),
             19 if self.random.chance(30) => self.delete(),
@@ -412,18 +399,9 @@ fn merged(stored: &StoredState) -> Vec<StateBatch> {
     states.into_values().collect()
 }
 
-fn seeds() -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    match number("OTTLA_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("OTTLA_SEEDS").unwrap_or(SEEDS),
-    }
-}
-
 #[test]
 fn every_record_is_delivered_and_no_accepted_one_comes_again() {
-    for seed in seeds() {
-        println!("seed {seed}");
+    for seed in seeds(SEEDS) {
         let mut simulation = Simulation::new(seed);
         (0..STEPS).for_each(|_| simulation.step());
         simulation.drain();

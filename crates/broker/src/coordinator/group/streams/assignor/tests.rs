@@ -1,17 +1,7 @@
+use ottla_protocol::testing::{Random, seeds};
+
 use super::*;
 use crate::coordinator::group::streams::tasks::each;
-
-/// Pseudo-random numbers (SplitMix64).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ (mixed >> 31)) % limit as u64).unwrap()
-    }
-}
 
 type Members = BTreeMap<Arc<str>, AssignorMember>;
 type Subtopologies = BTreeMap<Arc<str>, AssignorSubtopology>;
@@ -87,17 +77,17 @@ fn check(
 
 #[test]
 fn random_groups_are_assigned_completely_and_evenly() {
-    for seed in 0..400 {
+    for seed in seeds(400) {
         let mut random = Random(seed);
         let ids = ["a", "b", "c", "d"];
-        let of: Vec<_> = ids[..1 + random.below(4)]
+        let of: Vec<_> = ids[..1 + random.index(4)]
             .iter()
-            .map(|id| (*id, 1 + random.below(12) as i32, random.below(2) == 0))
+            .map(|id| (*id, 1 + random.index(12) as i32, random.index(2) == 0))
             .collect();
         let subtopologies = subtopologies(&of);
-        let replicas = random.below(3);
+        let replicas = random.index(3);
         // All processes have the same number of threads, so that all members can have the same number of tasks.
-        let (processes, threads) = (1 + random.below(5), 1 + random.below(3));
+        let (processes, threads) = (1 + random.index(5), 1 + random.index(3));
         let mut members = Members::new();
         for process in 0..processes {
             for thread in 0..threads {
@@ -123,13 +113,13 @@ fn random_groups_are_assigned_completely_and_evenly() {
             let fourth = assign(&members, &subtopologies, replicas);
             assert_eq!(active_only(&fourth), active_only(&third), "seed {seed}");
             // A process leaves, or a new one joins.
-            match random.below(2) {
+            match random.index(2) {
                 0 if members.len() > threads => {
                     let process = members.values().next().unwrap().process.clone();
                     members.retain(|_, member| member.process != process);
                 }
                 _ => {
-                    let process = format!("q{}", random.below(1_000_000));
+                    let process = format!("q{}", random.index(1_000_000));
                     for thread in 0..threads {
                         members.insert(format!("{process}-{thread}").into(), member(&process));
                     }

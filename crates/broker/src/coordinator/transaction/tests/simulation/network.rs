@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ResponseError as Error;
+use ottla_protocol::testing::Random;
 
 use super::clients::{Call, Response};
 use super::coordinator::MarkerAttempt;
 use super::leaders::Verification;
-use super::{Random, Simulation, TROUBLE_MS};
+use super::{Simulation, TROUBLE_MS};
 
 #[derive(Clone, Debug)]
 pub(super) enum Event {
