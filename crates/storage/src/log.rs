@@ -12,6 +12,7 @@ mod append_origin;
 pub(crate) mod dir_name;
 pub(crate) mod flush;
 mod follower_append;
+mod invariants;
 pub mod leader_epoch;
 pub mod log_config;
 pub(crate) mod log_copy;
@@ -279,6 +280,11 @@ impl Log {
 
     /// Make the epochs visible to readers. The next flush writes them to disk.
     pub(crate) fn publish_epochs(&mut self) {
+        debug_assert!(
+            (self.epochs.entries())
+                .is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset),
+            "invariant: leader epochs and their start offsets rise"
+        );
         self.epochs_version += 1;
         self.changed = true;
         self.reader.epochs.store(Arc::new(self.epochs.clone()));

@@ -37,6 +37,8 @@ use super::size_limit::SizeLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 
+mod invariants;
+
 /// Maximum number of calls in a round.
 const MAX_CALLS_PER_ROUND: usize = 256;
 
@@ -361,6 +363,7 @@ impl<L: RecordLog> EmbeddedController<L> {
                 last_contained_epoch: self.log.epoch(),
                 last_contained_log_time: now,
             };
+            invariants::assert_follows(self.loader.latest(), record);
             self.loader
                 .replay(record, at)
                 .map_err(|reason| MetadataError::Replay { offset, reason })?;

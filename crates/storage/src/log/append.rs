@@ -163,6 +163,11 @@ impl Log {
         position: u32,
         size: u32,
     ) -> io::Result<()> {
+        debug_assert_eq!(
+            position,
+            self.active.size(),
+            "invariant: a batch follows the last one"
+        );
         let last_offset = header.last_offset();
         self.active.observe_timestamp(TimestampOffset {
             timestamp: header.max_timestamp(),
@@ -195,6 +200,7 @@ impl Log {
             .newest
             .remember(boundary(header.base_offset(), position), generation);
         self.active.publish(position + size, self.end);
+        self.assert_invariants();
         Ok(())
     }
 

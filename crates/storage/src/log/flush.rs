@@ -116,6 +116,7 @@ impl Log {
             !synced
         });
         self.unflushed_since = None;
+        self.assert_invariants();
         Ok(())
     }
 

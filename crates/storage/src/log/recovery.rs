@@ -209,6 +209,7 @@ impl Log {
             dir_failure: Arc::default(),
         };
         log.publish_first_unstable();
+        log.assert_invariants();
         // There may be ten thousand logs, most of them idle. Files are reopened when needed.
         let set = log.reader.segments.load();
         set.all().iter().for_each(|segment| segment.close_files());

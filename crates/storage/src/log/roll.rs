@@ -100,6 +100,7 @@ impl Log {
         self.reserved = 0;
         self.roll = self.fresh_roll_state(now);
         self.preallocate();
+        self.assert_invariants();
         Ok(())
     }
 

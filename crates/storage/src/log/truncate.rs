@@ -86,6 +86,7 @@ impl Log {
             }
         }
         self.hide_below(self.log_start_offset());
+        self.assert_invariants();
     }
 
     fn hide_below(&mut self, start: Offset) {
@@ -180,6 +181,7 @@ impl Log {
         self.unshare(active)?;
         cut_segment(active, position, to)?;
         self.after_cut(Arc::clone(active), to, now)?;
+        self.assert_invariants();
         self.rebuild_producers(kept, to, now)
     }
 
@@ -240,6 +242,7 @@ impl Log {
             remove_segment(&*self.fs, &dir, segment.base())?;
             self.fs.sync_dir(&dir)?;
         }
+        self.assert_invariants();
         Ok(())
     }
 
