@@ -1,10 +1,11 @@
 """The project's own tests that compare with Apache Kafka's jars: config keys, schemas of metadata records, metadata logs.
 
-`cargo test` alone passes them over, as it has no jars.
+`cargo test` alone ignores them, as it has no jars.
 """
 
 import json
 import os
+import re
 import subprocess
 
 from harness import schema, session, tools, wire
@@ -14,15 +15,10 @@ from harness.suite import Suite
 SUITE = Suite("jar-tests", "Apache Kafka 4.4.0")
 SUITES = [SUITE]
 LIMIT_S = 900
-TESTS = {
-    "config_schema": ["config_keys_match_apache_kafka"],
-    "metadata_schema": ["metadata_records_match_apache_kafka", "control_records_match_apache_kafka",
-                        "coordinator_records_match_apache_kafka"],
-    "standard_authorizer": ["decisions_are_those_of_standard_authorizer"],
-    "trust_manager": ["certificates_are_judged_as_by_java"],
-    "kafka_metadata_log": ["kafka_reads_ottla_log_and_snapshots", "ottla_reads_directories_formatted_by_kafka",
-                           "ottla_reads_the_metadata_log_of_a_kafka_node"],
-}
+SOURCES = tools.ROOT.parent / "crates/broker/tests/integration"
+# Read from the sources, so that no such test can be left out here and then run nowhere.
+TESTS = {file.stem: re.findall(r'#\[ignore = "needs (?:OTTLA_KAFKA_LIBS|Java).*\nfn (\w+)', file.read_text())
+         for file in sorted(SOURCES.glob("*.rs"))}
 STATE = {}
 
 
