@@ -2,16 +2,19 @@
 
 use std::fmt::Write;
 
+use super::client_metrics::CLIENT_METRICS_KEYS;
 use super::key::{Class, Key};
-use super::{BrokerConfig, KEYS, SUBJECTS, TOPIC_KEYS, sasl, security, ssl};
+use super::{BrokerConfig, GROUP_KEYS, KEYS, SUBJECTS, TOPIC_KEYS, sasl, security, ssl};
 
-/// All broker keys by subject, followed by all topic configs.
+/// All broker keys by subject, followed by the configs of topics, groups and subscriptions to client metrics.
 pub fn markdown() -> String {
     let mut text = String::from("# Configuration\n");
     for (subject, keys) in SUBJECTS {
         section(&mut text, subject, keys);
     }
     section(&mut text, "Topic configs", &TOPIC_KEYS);
+    section(&mut text, "Group configs", &GROUP_KEYS);
+    section(&mut text, "Client metrics configs", CLIENT_METRICS_KEYS);
     text
 }
 
@@ -42,7 +45,7 @@ fn section(text: &mut String, title: &str, keys: &[Key]) {
             text,
             "| `{name}` | {kind} | {default} | {} | {update} | {}{note} |",
             key.check,
-            key.doc()
+            key.doc().replace('|', "\\|")
         );
     }
 }

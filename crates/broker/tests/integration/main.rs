@@ -14,6 +14,7 @@ mod log_verify;
 mod metadata_schema;
 mod metrics;
 mod oauthbearer;
+mod reference;
 mod secrets;
 mod serve;
 mod standard_authorizer;
