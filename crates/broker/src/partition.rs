@@ -50,6 +50,7 @@ mod offline;
 pub mod pending_commits;
 mod producers;
 pub mod replica;
+mod replica_context;
 pub mod replica_selector;
 pub mod replication;
 pub mod retention;

@@ -10,45 +10,19 @@ use ottla_storage::fs::{Fs, OsFs};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::banner::local_address;
 use crate::broker::Broker;
-use crate::broker::producer_limit::ProducerLimit;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::Membership;
 use crate::config::{BrokerConfig, SecurityProtocol};
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::share;
-use crate::coordinator::share::coordinator::ShareCoordinator;
-use crate::coordinator::transaction::coordinator::{
-    Dependencies, TransactionCoordinator, transaction_config,
-};
 use crate::housekeeping;
 use crate::metadata::controller_client::ControllerClient;
-use crate::metadata::publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
-use crate::network::cold_read::ColdReads;
-use crate::network::connection_slots::ConnectionSlots;
-use crate::network::handshakes::Handshakes;
-use crate::network::{NetworkLimits, NetworkResources};
-use crate::partition::decompressed_limit::DecompressedLimit;
-use crate::partition::fetch_session::cache::FetchSessionCache;
-use crate::partition::manager::PartitionManager;
-use crate::quota::ClientQuotas;
-use crate::replica::fetcher_manager;
-use crate::security::Authorizer;
-use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
-use crate::share::share_partition_manager::{self, SharePartitionManager};
 use crate::shutdown::Shutdown;
-use crate::status_page::Pages;
 use crate::telemetry::{BrokerState, Telemetry};
-use elections::UncleanElections;
-use group_samples::GroupSamples;
-use ignored_configs::IgnoredConfigs;
-use listeners::bind_listeners;
+use listeners::{bind_listeners, bound_addresses};
 use metadata_source::Opening;
-use restore::Restore;
-use samples::BrokerSamples;
+use startup::Recovered;
 
 mod backup;
 mod data_dirs;
@@ -65,6 +39,7 @@ mod restore;
 mod samples;
 mod scram_users;
 mod start_error;
+mod startup;
 mod warnings;
 
 pub use data_dirs::{DataDirError, NewCluster, format_data_dirs};
@@ -137,14 +112,7 @@ impl RunningBroker {
     ) -> Result<Self, StartError> {
         telemetry.set_state(BrokerState::Starting);
         let listeners = bind_listeners(&config).await?;
-        let mut addresses = Vec::new();
-        for (listener, protocol) in &listeners {
-            addresses.push((
-                Arc::clone(listener.name()),
-                listener.local_addr()?,
-                *protocol,
-            ));
-        }
+        let addresses = bound_addresses(&listeners)?;
         let bound = addresses.iter();
         exposure::warn(
             &config,
@@ -157,199 +125,41 @@ impl RunningBroker {
             telemetry: &telemetry,
             shutdown: &shutdown,
         };
-        let dirs = opening.data_dirs().await?;
-        let restore = Restore::recognize(&opening, &dirs)?;
-        let (cluster_id, is_new) = (dirs.cluster_id().to_owned(), dirs.is_new());
-        let registration = embedded_controller::registration(&config, &dirs, &addresses);
-        let mut controller = opening.metadata(&dirs, &registration).await?;
-        for warning in scram_users::warnings(&config, controller.image()) {
-            tracing::warn!("{warning}");
-        }
-        let certificates = SslContexts::open(&config, controller.image(), &clock);
-        let certificates =
-            Arc::new(certificates.map_err(|(name, error)| StartError::Ssl { name, error })?);
-        let signing_keys = SigningKeys::open(&config)
-            .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
-        let broker_epoch = controller.register(&registration, &cluster_id)?;
-        restore.continue_metadata(&mut controller).await?;
-        let (metadata_log, membership) = (controller.files(), controller.membership());
-
-        telemetry.set_state(BrokerState::Recovery);
-        let (log_dirs, lost_dirs) = dirs.into_log_dirs();
-        let partitions = Arc::new(PartitionManager::open(
-            Arc::clone(&config),
-            Arc::clone(&clock),
-            Arc::clone(&telemetry),
-            Arc::clone(&fs),
-            log_dirs,
-            lost_dirs,
-            controller.image(),
-        )?);
-        restore.complete(&mut controller, &partitions)?;
-        let max_content = DecompressedLimit::new(&config.ottla).of_stored();
-        let groups = Arc::new(GroupCoordinator::new(
-            &config,
-            max_content,
-            controller.image(),
-            Arc::clone(&partitions),
-            Arc::clone(&clock),
-            shutdown.clone(),
-        ));
-        groups.start();
-        let quotas = Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(&clock)));
-        let slots = Arc::new(ConnectionSlots::new(&config));
-        let elections = Arc::new(UncleanElections::default());
+        let recovered = startup::recover(&opening, &addresses).await?;
         let (client, calls) = ControllerClient::new();
-        let metadata = MetadataService::new(
-            cluster_id.into(),
-            Arc::clone(&config),
-            controller.cache(),
-            client,
-            broker_epoch,
-        );
-        let others = opening.other_brokers(&metadata.cache, &controller, &certificates)?;
-        let brokers = others.as_ref().map(|others| Arc::clone(&others.brokers));
-        let transactions = TransactionCoordinator::with_memory(
-            Dependencies {
-                config: Arc::new(transaction_config(&config.transactions)),
-                max_content,
-                write_timeout: Duration::from_millis(
-                    u64::try_from(config.network.request_timeout_ms).unwrap_or(0),
-                ),
-                metadata: Arc::clone(&metadata.cache),
-                producer_ids: Arc::clone(&metadata.producer_ids),
-                partitions: Arc::clone(&partitions),
-                groups: Arc::clone(&groups),
-                clock: Arc::clone(&clock),
-                shutdown: shutdown.clone(),
-                others,
-            },
-            config.transactions.ottla_transactions_memory_bytes,
-        );
-        let shares = ShareCoordinator::new(share::coordinator::Dependencies {
-            max_content,
-            metadata: metadata.clone(),
-            partitions: Arc::clone(&partitions),
-            clock: Arc::clone(&clock),
-            shutdown: shutdown.clone(),
-            brokers: brokers.clone(),
-        });
-        shares.start();
-        let share_partitions = Arc::new(SharePartitionManager::new(
-            &config,
-            share_partition_manager::Dependencies {
-                coordinator: Arc::clone(&shares),
-                metadata: metadata.clone(),
-                partitions: Arc::clone(&partitions),
-                clock: Arc::clone(&clock),
-                shutdown: shutdown.clone(),
-                telemetry: Arc::clone(&telemetry),
-                brokers: brokers.clone(),
-            },
-        ));
-        let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
-        // The partitions change their roles first, then the coordinators follow.
-        let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
-            partitions.clone(),
-            groups.clone(),
-            Arc::new(Arc::downgrade(&transactions)),
-            Arc::new(Arc::downgrade(&shares)),
-            quotas.clone(),
-            elections.clone(),
-            slots.clone(),
-            certificates.clone(),
-            Arc::new(IgnoredConfigs(config.node_id())),
-        ];
-        let fatal = shutdown.clone();
-        let thread = controller.run(calls, publishers, move |error| {
-            tracing::error!(%error, "the metadata log has failed, stopping the broker");
-            fatal.request();
-        })?;
-        if config.joins_cluster() {
-            // Clients may have found this coordinator at another broker.
-            transactions.start();
-        }
-        let connections = Arc::clone(&slots);
-        let network = Arc::new(NetworkResources {
-            limits: NetworkLimits::new(&config),
-            cold_reads: ColdReads::new(
-                usize::try_from(config.ottla.ottla_io_threads).unwrap_or(1),
-                Arc::clone(&telemetry),
-            )?,
-            slots,
-            handshakes: Handshakes::new(&config),
+        let (broker, other_brokers) = startup::assemble(&opening, &recovered, client)?;
+        let Recovered {
+            source,
+            metadata_log,
+            certificates,
             signing_keys,
-        });
-        let broker = Arc::new(Broker {
-            producer_limit: ProducerLimit::new(&config.transactions),
-            fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
-            config,
-            clock,
-            telemetry,
-            shutdown,
-            metadata,
-            partitions,
-            groups,
-            shares,
-            share_partitions,
-            transactions,
-            quotas,
-            authorizer: Arc::new(authorizer),
-        });
-        let samples = BrokerSamples::new(&broker, elections);
-        broker.telemetry.add(Arc::new(samples));
-        broker.telemetry.add(Arc::new(GroupSamples::new(&broker)));
-        broker.telemetry.add(Arc::clone(&broker.quotas) as _);
-        broker
-            .telemetry
-            .add(Arc::clone(&broker.fetch_sessions) as _);
-        broker
-            .telemetry
-            .add(Arc::new(Arc::downgrade(&broker.share_partitions)));
-        broker.telemetry.add(Arc::clone(&certificates) as _);
-        let bound = addresses.iter();
-        Pages::start(
-            &broker,
-            connections,
-            Arc::clone(&certificates),
-            local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
-        );
+            is_new,
+            ..
+        } = recovered;
+        let membership = source.membership();
+        let network = startup::network_resources(&broker, signing_keys)?;
+        let controller =
+            startup::publish_metadata(&broker, source, calls, &network, &certificates)?;
+        startup::start_monitoring(&broker, &network, &certificates, &addresses);
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
         housekeeping::start(&broker);
-        if let Some(brokers) = brokers {
-            fetcher_manager::start(fetcher_manager::Dependencies {
-                partitions: Arc::clone(&broker.partitions),
-                metadata: broker.metadata.clone(),
-                brokers,
-                clock: Arc::clone(&broker.clock),
-                shutdown: broker.shutdown.clone(),
-            });
+        if let Some(other_brokers) = other_brokers {
+            startup::start_replication(&broker, other_brokers);
         }
         let (loading, mut loaded) = load(&broker, membership);
         backup::serve(&broker, fs, metadata_log, loaded.clone());
         let all_open = loaded.wait_for(|loaded| *loaded);
         drop(tokio::time::timeout(OPEN_LIMIT, all_open).await);
-        for (listener, _) in listeners {
-            let (busy, broker, network) = (
-                broker.shutdown.busy(),
-                Arc::clone(&broker),
-                Arc::clone(&network),
-            );
-            let ssl = certificates.of_listener(listener.name());
-            tokio::spawn(async move {
-                listener.run(broker, network, ssl).await;
-                drop(busy);
-            });
-        }
+        startup::accept_clients(&broker, listeners, &network, &certificates);
         Ok(Self {
             broker,
             certificates,
             loading,
             loaded,
             addresses,
-            controller: thread,
+            controller,
             is_new,
         })
     }

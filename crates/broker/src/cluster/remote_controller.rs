@@ -107,7 +107,7 @@ async fn send_all(
     cache: Arc<MetadataCache>,
     clock: Arc<dyn Clock>,
 ) {
-    let mut courier = Courier {
+    let mut sender = RequestSender {
         channel,
         requester: None,
     };
@@ -115,19 +115,19 @@ async fn send_all(
         if call.reply.is_closed() {
             continue;
         }
-        courier.requester = call.requester;
+        sender.requester = call.requester;
         let creates =
             matches!(&call.request, ControllerRequest::CreateTopics(one) if !one.validate_only);
         let mut reply = call.reply;
         let delivered = tokio::select! {
-            delivered = courier.deliver(call.request) => delivered,
+            delivered = sender.deliver(call.request) => delivered,
             () = reply.closed() => continue,
         };
         match delivered {
             Ok(ControllerResponse::CreateTopics(created)) if creates => {
                 let cache = Arc::clone(&cache);
                 tokio::spawn(async move {
-                    let _ = timeout(TOPIC_LIMIT, known(&cache, &created)).await;
+                    let _ = timeout(TOPIC_LIMIT, wait_for_topics(&cache, &created)).await;
                     let _ = reply.send(ControllerResponse::CreateTopics(created));
                 });
             }
@@ -147,7 +147,7 @@ async fn send_all(
 }
 
 /// Resolves when the metadata of this broker has all topics that were created.
-async fn known(cache: &MetadataCache, created: &CreateTopicsResponse) {
+async fn wait_for_topics(cache: &MetadataCache, created: &CreateTopicsResponse) {
     let mut published = cache.subscribe();
     let is_known = || {
         let image = cache.load();
@@ -159,13 +159,13 @@ async fn known(cache: &MetadataCache, created: &CreateTopicsResponse) {
     while !is_known() && published.changed().await.is_ok() {}
 }
 
-/// Sends a request in the way that its sender requires.
-struct Courier {
+/// Sends requests to the controller: those of a client in an envelope, the broker's own directly.
+struct RequestSender {
     channel: ControllerChannel,
     requester: Option<Arc<Requester>>,
 }
 
-impl Courier {
+impl RequestSender {
     async fn deliver(
         &mut self,
         request: ControllerRequest,

@@ -2,10 +2,10 @@
 //! that hash to that partition (`TransactionCoordinator`).
 //!
 //! This file dispatches requests by transactional id and writes the resulting state changes. The transitions are in
-//! `metadata`, the handling of InitProducerId in `initialize`, and the validation of EndTxn in `end_txn`. Shards
-//! neither write transaction markers nor allocate producer ids, but delegate both as a [`Task`]. The response to EndTxn
-//! is sent once the markers are written, or after a second; Kafka responds earlier. Either way the producer can begin its
-//! next transaction before the last one is complete. Whatever it then asks gets CONCURRENT_TRANSACTIONS, and it retries.
+//! `metadata`, and the rules of each request and each timer in a file of its name. Shards neither write transaction
+//! markers nor allocate producer ids, but delegate both as a [`Task`]. The response to EndTxn is sent once the markers
+//! are written, or after a second; Kafka responds earlier. Either way the producer can begin its next transaction
+//! before the last one is complete. Whatever it then asks gets CONCURRENT_TRANSACTIONS, and it retries.
 
 pub mod coordinator;
 pub mod markers;
@@ -15,12 +15,16 @@ pub mod records;
 pub mod state;
 pub mod verification;
 
+mod add_partitions;
 mod end_txn;
-mod initialize;
+mod fencing;
+mod init_producer_id;
 mod memory;
 pub mod metadata;
+mod timeout;
+mod transactional_id_expiration;
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
@@ -34,8 +38,8 @@ use self::message::{
     TransactionResponse, append_error,
 };
 use self::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata};
-use self::records::{TransactionLogKey, TransactionRecord};
-use self::state::{Partitions, TransactionState};
+use self::records::TransactionRecord;
+use self::state::TransactionState;
 use super::shard::{
     AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard, TimerTable,
 };
@@ -45,10 +49,6 @@ use crate::telemetry::log::Repeats;
 const MARKER_WAIT_MS: i64 = 1_000;
 /// Delay before a failed write is retried, ms.
 const RETRY_BACKOFF_MS: i64 = 500;
-/// Maximum number of transactional ids that expire at a time.
-const EXPIRED_AT_ONCE: usize = 500;
-/// Maximum size of the ids in one batch of tombstones, to stay below `max.message.bytes`.
-const EXPIRATION_BATCH_BYTES: usize = 64 * 1024;
 
 /// Rate-limits the log line about records that are too large.
 static TOO_LARGE: Repeats = Repeats::new(10_000);
@@ -148,70 +148,6 @@ impl TransactionShard {
         });
     }
 
-    fn add_partitions(
-        &mut self,
-        producer: &Producer,
-        partitions: &Partitions,
-        client_version: i16,
-        reply_to: ReplyTo,
-    ) {
-        let now = self.now.wall;
-        let id = &producer.transactional_id;
-        let updated = self.check_producer(producer).and_then(|metadata| {
-            let is_included =
-                metadata.state == TransactionState::Ongoing && metadata.contains(partitions);
-            if is_included {
-                return Ok(None);
-            }
-            let updated = metadata.add_partitions(partitions, client_version, now);
-            (self.memory).admit_partitions(id, &metadata.partitions, &updated.partitions)?;
-            Ok(Some(updated))
-        });
-        match updated {
-            Ok(Some(updated)) => {
-                self.append(id, &updated, |change| AfterAppend::Added(change, reply_to));
-            }
-            Ok(None) => self.reply(reply_to, TransactionResponse::Done(Ok(()))),
-            Err(error) => self.reply(reply_to, TransactionResponse::Done(Err(error))),
-        }
-    }
-
-    /// The partitions that are not part of the producer's transaction.
-    fn verify_partitions(
-        &self,
-        producer: &Producer,
-        partitions: &Partitions,
-    ) -> Result<BTreeSet<(Arc<str>, i32)>, ResponseError> {
-        let metadata = self.check_producer(producer)?;
-        let missing = partitions.iter().flat_map(|(topic, indexes)| {
-            let of_topic = metadata.partitions.get(topic);
-            let is_missing = move |index: &&i32| of_topic.is_none_or(|of| !of.contains(*index));
-            let missing = indexes.iter().filter(is_missing);
-            missing.map(|index| (Arc::clone(topic), *index))
-        });
-        Ok(missing.collect())
-    }
-
-    /// The metadata of a producer that may currently write.
-    fn check_producer(&self, producer: &Producer) -> Result<&TransactionMetadata, ResponseError> {
-        let metadata = self.transactions.get(&producer.transactional_id);
-        let metadata = metadata.ok_or(ResponseError::InvalidProducerIdMapping)?;
-        if metadata.state.is_prepared() && metadata.next_producer() == (producer.id, producer.epoch)
-        {
-            return Err(ResponseError::ConcurrentTransactions);
-        }
-        if metadata.producer_id != producer.id {
-            return Err(ResponseError::InvalidProducerIdMapping);
-        }
-        if metadata.producer_epoch != producer.epoch {
-            return Err(ResponseError::ProducerFenced);
-        }
-        match metadata.state.is_prepared() {
-            true => Err(ResponseError::ConcurrentTransactions),
-            false => Ok(metadata),
-        }
-    }
-
     fn end_transaction(
         &mut self,
         producer: &Producer,
@@ -257,39 +193,6 @@ impl TransactionShard {
                 let error = ResponseError::UnknownServerError;
                 self.reply(reply_to, TransactionResponse::Producer(Err(error)));
             }
-        }
-    }
-
-    /// The transaction timeout of a transactional id has expired.
-    fn time_out(&mut self, id: &Arc<str>) {
-        let Some(metadata) = self.transactions.get(id).cloned() else {
-            return;
-        };
-        let Some(at) = metadata.timeout_at() else {
-            return;
-        };
-        if at > self.now.wall {
-            // The wall clock was set back in the meantime.
-            return self.set_abort_timer(id);
-        }
-        // Retry if the write fails or no producer id is available.
-        self.set_timer(TimerKey::Abort(Arc::clone(id)), RETRY_BACKOFF_MS);
-        if self.fencing_needs_id(&metadata) {
-            let task = Task::NewProducerId(current_producer(id, &metadata));
-            self.effects.push_back(Effect::Spawn(task));
-        } else {
-            self.abort_and_fence(id, &metadata, None, None);
-        }
-    }
-
-    fn abort_timed_out(&mut self, producer: &Producer, new_id: ProducerId) {
-        let id = &producer.transactional_id;
-        let metadata = self.transactions.get(id).filter(|metadata| {
-            metadata.timeout_at().is_some_and(|at| at <= self.now.wall)
-                && current_producer(id, metadata) == *producer
-        });
-        if let Some(metadata) = metadata.cloned() {
-            self.abort_and_fence(id, &metadata, Some(new_id), None);
         }
     }
 
@@ -345,55 +248,8 @@ impl TransactionShard {
         self.reply(reply_to, response);
     }
 
-    fn set_abort_timer(&mut self, id: &Arc<str>) {
-        let metadata = self.transactions.get(id);
-        let Some(at) = metadata.and_then(TransactionMetadata::timeout_at) else {
-            return;
-        };
-        let remaining_ms = at.0.saturating_sub(self.now.wall.0);
-        self.set_timer(TimerKey::Abort(Arc::clone(id)), remaining_ms);
-    }
-
     fn set_timer(&mut self, key: TimerKey, delay_ms: i64) {
         self.timers.set(key, self.now.monotonic.after_ms(delay_ms));
-    }
-
-    /// Delete transactional ids that have not been used for long, some at a time.
-    fn expire(&mut self) {
-        let limit = self.now.wall.0.saturating_sub(self.config.id_expiration_ms);
-        let expired = self.transactions.iter().filter(|(_, metadata)| {
-            let may_expire =
-                metadata.state != TransactionState::Ongoing && !metadata.state.is_prepared();
-            may_expire && metadata.updated_at.0 <= limit
-        });
-        let records: Vec<_> = expired
-            .take(EXPIRED_AT_ONCE)
-            .map(|(id, _)| TransactionRecord {
-                key: TransactionLogKey {
-                    transactional_id: id.to_string(),
-                },
-                value: None,
-                version: 0,
-            })
-            .collect();
-        let interval_ms = match records.len() < EXPIRED_AT_ONCE {
-            true => self.config.expiration_check_interval_ms,
-            false => RETRY_BACKOFF_MS,
-        };
-        self.set_timer(TimerKey::Expire, interval_ms);
-        let mut expired = records.into_iter().peekable();
-        while let Some(first) = expired.next() {
-            let mut bytes = first.key.transactional_id.len();
-            let mut records = vec![first];
-            while let Some(next) = expired.next_if(|next| {
-                bytes += next.key.transactional_id.len();
-                bytes <= EXPIRATION_BATCH_BYTES
-            }) {
-                records.push(next);
-            }
-            let then = AfterAppend::Expired;
-            self.effects.push_back(Effect::Append { records, then });
-        }
     }
 
     fn describe(&self, id: &str) -> Option<Description> {

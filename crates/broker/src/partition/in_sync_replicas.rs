@@ -30,7 +30,7 @@ pub enum IsrChange {
     Shrink(Vec<BrokerId>),
 }
 
-/// Identifies a proposed change, so that a late answer is not taken for that to another one.
+/// Identifies a proposed change, so that a late answer is not matched to a newer proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProposalId {
     /// The partition epoch at which this broker began to lead. Numbers begin again each time.

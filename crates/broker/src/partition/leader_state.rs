@@ -1,9 +1,8 @@
 //! What the leader of a partition decides about its replicas: who is in sync, and up to where records are committed
-//! (`Partition.scala`). Pure: everything else that a decision depends on is in a [`Situation`].
+//! (`Partition.scala`). Pure: everything else that a decision depends on is in [`DecisionInputs`].
 //!
-//! A record is committed once every in-sync replica has it. The high watermark is therefore the lowest log end offset of
-//! the maximal ISR, and of the replicas that are about to join it. It does not advance while the ISR is smaller than
-//! `min.insync.replicas`: a replica that was in the ISR at that size stays eligible as leader (KIP-966).
+//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `expand_isr`, `shrink_isr` and
+//! `min_insync_replicas`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +15,11 @@ use crate::partition::in_sync_replicas::{
     InSyncReplicas, IsrAnswer, IsrChange, ProposalId, Refusal,
 };
 use crate::partition::replica::{Replica, ReplicaFetch};
-use crate::partition::write_health::is_lost;
+
+mod expand_isr;
+mod high_watermark;
+mod min_insync_replicas;
+mod shrink_isr;
 
 /// The leader's view of a replicated partition: its ISR and the progress of each follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,15 +33,15 @@ pub struct LeaderState {
     /// Followers that have reported that they cannot write.
     unwritable: Vec<BrokerId>,
     isr: InSyncReplicas,
-    /// Below this offset, the leader has done its part for the records: they are on its disk, if they have to be.
-    own_end: Offset,
+    /// The records below this offset are in the leader's log, and on its disk if they have to be.
+    locally_durable_end: Offset,
     /// It is decided here, together with the ISR: a replica must not join while the high watermark passes its end.
     high_watermark: Offset,
 }
 
 /// What decisions depend on, besides the state of the leader.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation<'a> {
+pub struct DecisionInputs<'a> {
     /// The brokers of the cluster.
     pub cluster: &'a ClusterImage,
     /// The leader's log end offset.
@@ -51,13 +54,16 @@ pub struct Situation<'a> {
     pub min_isr: usize,
 }
 
+/// The former name of [`DecisionInputs`].
+pub type Situation<'a> = DecisionInputs<'a>;
+
 /// Where a leader's log stands when it begins to lead, or gets its first follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaderOffsets {
     /// Start of the leader epoch.
     pub(super) epoch_start: Offset,
-    /// End of what the leader has done its part for.
-    pub(super) own_end: Offset,
+    /// End of the records that are as durable on the leader as they have to be.
+    pub(super) locally_durable_end: Offset,
     /// The high watermark so far.
     pub(super) high_watermark: Offset,
 }
@@ -102,7 +108,7 @@ impl LeaderState {
             followers: BTreeMap::new(),
             unwritable: Vec::new(),
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
-            own_end: offsets.own_end,
+            locally_durable_end: offsets.locally_durable_end,
             high_watermark: offsets.high_watermark,
         };
         state.set_followers(registration, now);
@@ -126,7 +132,7 @@ impl LeaderState {
             // Another broker may have led the partition in between, and the followers may have truncated their logs.
             let offsets = LeaderOffsets {
                 epoch_start,
-                own_end: self.own_end,
+                locally_durable_end: self.locally_durable_end,
                 high_watermark: self.high_watermark,
             };
             *self = Self::new(self.leader, registration, offsets, now);
@@ -154,7 +160,8 @@ impl LeaderState {
             self.followers.entry(broker).or_insert_with(new);
         }
         let followers = self.followers.keys().copied();
-        self.unwritable = (followers.filter(|broker| is_lost(registration, *broker))).collect();
+        self.unwritable =
+            (followers.filter(|broker| registration.is_directory_lost(*broker))).collect();
     }
 
     /// The ISR.
@@ -172,30 +179,6 @@ impl LeaderState {
         self.followers.get(&broker)
     }
 
-    /// `min.insync.replicas`, but not more than there are replicas (`Partition.effectiveMinIsr`).
-    fn effective_min_isr(&self, min_isr: usize) -> usize {
-        min_isr.min(self.followers.len() + 1)
-    }
-
-    /// Whether the committed ISR has `min.insync.replicas` members, so that records with acks=all can be appended.
-    pub fn has_min_isr(&self, min_isr: usize) -> bool {
-        self.isr.committed().len() >= self.effective_min_isr(min_isr)
-    }
-
-    /// Check that everything below `upto` is committed and can be acknowledged.
-    ///
-    /// # Errors
-    /// REQUEST_TIMED_OUT if a replica is missing records, NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small.
-    pub fn check_committed(&self, upto: Offset, min_isr: usize) -> Result<(), ResponseError> {
-        if self.high_watermark < upto {
-            return Err(ResponseError::RequestTimedOut);
-        }
-        match self.isr.maximal() >= self.effective_min_isr(min_isr) {
-            true => Ok(()),
-            false => Err(ResponseError::NotEnoughReplicasAfterAppend),
-        }
-    }
-
     /// The leader appends to its log, which ended at `end` until `now`. Followers in the ISR that had everything were caught
     /// up for as long, although they may not have asked for this partition: a fetch session leaves out what has not changed.
     pub(super) fn appended(&mut self, end: Offset, now: Duration) {
@@ -204,11 +187,6 @@ impl LeaderState {
         let waiting =
             followers.filter(|(broker, known)| known.end >= end && isr.is_in_maximal(**broker));
         waiting.for_each(|(_, follower)| follower.was_caught_up(now));
-    }
-
-    /// The leader has done its part for all records below `end`.
-    pub(super) fn raise_own_end(&mut self, end: Offset) {
-        self.own_end = self.own_end.max(end);
     }
 
     /// Record a follower's fetch (`Partition.updateFollowerFetchState`).
@@ -231,72 +209,6 @@ impl LeaderState {
         let replica = self.followers.get_mut(&follower).ok_or(error)?;
         replica.fetched(fetch);
         Ok(())
-    }
-
-    /// Whether [`Self::advance`] would raise the high watermark.
-    pub(super) fn can_advance(&self, at: &Situation<'_>) -> bool {
-        self.committed_end(at) > self.high_watermark
-    }
-
-    /// Raise the high watermark to the offset below which all records are committed, and return it.
-    pub(super) fn advance(&mut self, at: &Situation<'_>) -> Offset {
-        self.high_watermark = self.high_watermark.max(self.committed_end(at));
-        self.high_watermark
-    }
-
-    fn committed_end(&self, at: &Situation<'_>) -> Offset {
-        if !self.has_min_isr(at.min_isr) {
-            return self.high_watermark;
-        }
-        let counts = |broker: BrokerId, follower: &Replica| {
-            self.isr.is_in_maximal(broker)
-                || follower.is_caught_up(at.leader_end, at.now, at.max_lag)
-                    && is_eligible(follower, at.cluster, broker)
-                    && !self.unwritable.contains(&broker)
-        };
-        let mut end = self.own_end.min(at.leader_end);
-        for (broker, follower) in &self.followers {
-            if follower.end < end && counts(*broker, follower) {
-                end = follower.end;
-            }
-        }
-        end
-    }
-
-    /// Propose that a follower joins the ISR, if it has all committed records and everything from before the leader epoch.
-    /// Records between the high watermark and the start of the epoch may be committed, too: only the previous leader knew.
-    /// A follower that cannot write needs all records, because it would hold up the commit of the next one.
-    pub(super) fn expand(
-        &mut self,
-        follower: BrokerId,
-        cluster: &ClusterImage,
-    ) -> Option<IsrProposal> {
-        let replica = self.followers.get(&follower)?;
-        let is_in_sync = replica.end >= self.high_watermark
-            && replica.end >= self.epoch_start
-            && (replica.end >= self.own_end || !self.unwritable.contains(&follower));
-        let may_join = !self.isr.is_changing()
-            && !self.isr.committed().contains(&follower)
-            && is_in_sync
-            && is_eligible(replica, cluster, follower);
-        may_join.then(|| self.propose(IsrChange::Expand(follower), cluster))
-    }
-
-    /// Propose that the followers that are not caught up leave the ISR.
-    pub(super) fn shrink(&mut self, at: &Situation<'_>) -> Option<IsrProposal> {
-        if self.isr.is_changing() {
-            return None;
-        }
-        let is_behind = |broker: &BrokerId| {
-            let follower = self.followers.get(broker);
-            *broker != self.leader
-                && !follower.is_some_and(|follower| {
-                    follower.is_caught_up(at.leader_end, at.now, at.max_lag)
-                })
-        };
-        let members = self.isr.committed().iter().copied();
-        let behind: Vec<BrokerId> = members.filter(is_behind).collect();
-        (!behind.is_empty()).then(|| self.propose(IsrChange::Shrink(behind), at.cluster))
     }
 
     fn propose(&mut self, change: IsrChange, cluster: &ClusterImage) -> IsrProposal {
@@ -359,15 +271,6 @@ impl LeaderState {
 fn alive(cluster: &ClusterImage, broker: BrokerId) -> Option<&BrokerRegistration> {
     let broker = cluster.broker(broker);
     broker.filter(|broker| !broker.record().fenced)
-}
-
-/// Whether a follower may be in the ISR: it is neither fenced nor shutting down, and has fetched since it was registered
-/// (`Partition.isReplicaIsrEligible`).
-fn is_eligible(follower: &Replica, cluster: &ClusterImage, broker: BrokerId) -> bool {
-    let known = cluster.broker(broker).filter(|known| known.is_active());
-    known
-        .zip(follower.broker_epoch)
-        .is_some_and(|(known, epoch)| epoch == -1 || epoch == known.epoch())
 }
 
 #[cfg(test)]

@@ -3,32 +3,27 @@
 //!
 //! A partition with a single replica has no [`LeaderState`], and none of this costs it time.
 
-use std::cmp::Ordering::{Equal, Greater, Less};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use arc_swap::ArcSwap;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_storage::Log;
-use tokio::sync::mpsc;
 
-use crate::clock::{Clock, SystemClock};
-use crate::config::QuotaSettings;
 use crate::lock::lock;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::partition::flushed_offset::CommitWait;
 use crate::partition::in_sync_replicas::{IsrAnswer, ProposalId};
 use crate::partition::leader_state::{
-    Answered, IsrProposal, LeaderOffsets, LeaderState, Situation,
+    Answered, DecisionInputs, IsrProposal, LeaderOffsets, LeaderState,
 };
 use crate::partition::replica::ReplicaFetch;
+use crate::partition::replica_context::ALONE;
 use crate::partition::role::Assignment;
-use crate::partition::throttling::ReplicationQuotas;
-use crate::partition::write_health::{RefusedWrite, is_lost};
+use crate::partition::write_health::RefusedWrite;
 use crate::partition::{NotAppended, Partition, Uncommitted};
-use crate::telemetry::sample::ReplicationSample;
+
+pub use crate::partition::replica_context::{ReplicaContext, ReplicaEvent};
 
 /// The replicas of a partition, apart from its own log.
 #[derive(Default)]
@@ -48,117 +43,6 @@ pub(super) struct Replication {
     /// Set while the log may be unable to take records. No other lock is taken while this one is held.
     pub(super) refused_write: Mutex<Option<RefusedWrite>>,
     context: Option<Arc<ReplicaContext>>,
-}
-
-/// What all partitions with several replicas need.
-#[derive(Debug)]
-pub struct ReplicaContext {
-    broker: BrokerId,
-    max_lag: Duration,
-    clock: Arc<dyn Clock>,
-    cluster: ArcSwap<ClusterImage>,
-    events: mpsc::UnboundedSender<ReplicaEvent>,
-    /// Limits on the bandwidth of replication.
-    pub quotas: ReplicationQuotas,
-    isr_shrinks: AtomicU64,
-    isr_expands: AtomicU64,
-    failed_isr_updates: AtomicU64,
-}
-
-/// What the partitions want from other brokers.
-#[derive(Debug)]
-pub enum ReplicaEvent {
-    /// This broker follows a leader from now on, in a new leader epoch. There may be no leader.
-    Follow {
-        /// The partition.
-        partition: Arc<Partition>,
-        /// The leader, if any.
-        leader: Option<BrokerId>,
-        /// The leader epoch.
-        leader_epoch: LeaderEpoch,
-    },
-    /// This broker is no longer a follower.
-    StopFollowing(Arc<Partition>),
-    /// The controller shall change the ISR.
-    AlterPartition(Arc<Partition>, IsrProposal),
-}
-
-/// For partitions without other replicas.
-static ALONE: LazyLock<ReplicaContext> = LazyLock::new(|| {
-    let clock = Arc::new(SystemClock);
-    let quotas = QuotaSettings::default();
-    ReplicaContext::new(BrokerId(-1), Duration::ZERO, &quotas, clock).0
-});
-
-impl ReplicaContext {
-    /// The context of `broker`, and the events of its partitions. `max_lag` is `replica.lag.time.max.ms`.
-    pub fn new(
-        broker: BrokerId,
-        max_lag: Duration,
-        quotas: &QuotaSettings,
-        clock: Arc<dyn Clock>,
-    ) -> (Self, mpsc::UnboundedReceiver<ReplicaEvent>) {
-        let (events, received) = mpsc::unbounded_channel();
-        let context = Self {
-            broker,
-            max_lag,
-            clock,
-            cluster: ArcSwap::default(),
-            events,
-            quotas: ReplicationQuotas::new(quotas),
-            isr_shrinks: AtomicU64::new(0),
-            isr_expands: AtomicU64::new(0),
-            failed_isr_updates: AtomicU64::new(0),
-        };
-        (context, received)
-    }
-
-    /// The brokers of the cluster have changed.
-    pub(super) fn set_cluster(&self, cluster: &ClusterImage) {
-        self.cluster.store(Arc::new(cluster.clone()));
-    }
-
-    /// This broker.
-    pub(super) fn broker(&self) -> BrokerId {
-        self.broker
-    }
-
-    /// The brokers of the cluster.
-    pub(super) fn cluster(&self) -> arc_swap::Guard<Arc<ClusterImage>> {
-        self.cluster.load()
-    }
-
-    pub(super) fn now(&self) -> Duration {
-        self.clock.monotonic()
-    }
-
-    /// The number of changes of ISRs so far.
-    pub(super) fn isr_updates(&self) -> ReplicationSample {
-        ReplicationSample {
-            isr_shrinks: self.isr_shrinks.load(Ordering::Relaxed),
-            isr_expands: self.isr_expands.load(Ordering::Relaxed),
-            failed_isr_updates: self.failed_isr_updates.load(Ordering::Relaxed),
-            max_lag: 0,
-            leader_byte_rate: self.quotas.leader.byte_rate(self.now()),
-            follower_byte_rate: self.quotas.follower.byte_rate(self.now()),
-        }
-    }
-
-    /// Count what became of a proposed change of an ISR.
-    fn count_isr_update(&self, before: usize, after: usize, is_refused: bool) {
-        let counter = match after.cmp(&before) {
-            Less => &self.isr_shrinks,
-            Greater => &self.isr_expands,
-            Equal if is_refused => &self.failed_isr_updates,
-            Equal => return,
-        };
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn send(&self, event: ReplicaEvent) {
-        // Nobody listens when the broker stops.
-        let _ = self.events.send(event);
-    }
 }
 
 impl Partition {
@@ -208,9 +92,9 @@ impl Partition {
         usize::try_from(self.rules().min_in_sync_replicas).unwrap_or(usize::MAX)
     }
 
-    fn situation<'a>(&self, cluster: &'a ClusterImage) -> Situation<'a> {
+    fn decision_inputs<'a>(&self, cluster: &'a ClusterImage) -> DecisionInputs<'a> {
         let context = self.context();
-        Situation {
+        DecisionInputs {
             cluster,
             leader_end: self.reader().log_end_offset(),
             now: context.now(),
@@ -244,21 +128,22 @@ impl Partition {
             Some(leader) => {
                 let isr = leader.isr();
                 let (before, was_changing) = (isr.committed().len(), isr.is_changing());
-                let has_left =
-                    |id: &BrokerId| is_lost(registration, *id) && !registration.isr.contains(id);
+                let has_left = |id: &BrokerId| {
+                    registration.is_directory_lost(*id) && !registration.isr.contains(id)
+                };
                 // A follower that cannot write leaves before it is found to lag.
-                let has_given_way = isr.committed().iter().any(has_left);
+                let has_lost_follower = isr.committed().iter().any(has_left);
                 leader.apply(registration, epoch_start, now);
                 // The metadata with a proposed change often arrives before the controller's answer.
-                if was_changing || has_given_way {
+                if was_changing || has_lost_follower {
                     let after = leader.isr().committed().len();
                     self.context().count_isr_update(before, after, false);
                 }
             }
             None => {
                 let high_watermark = self.offsets().high_watermark;
-                let own_end = if old.is_leader() {
-                    // As the only replica, this broker has done its part for the committed records.
+                let locally_durable_end = if old.is_leader() {
+                    // As the only replica, this broker has committed only what was durable on it.
                     high_watermark
                 } else if self.rules().flush_on_acks_all {
                     // A producer may wait for any of the others, so `apply` requests a flush.
@@ -268,10 +153,10 @@ impl Partition {
                 };
                 let offsets = LeaderOffsets {
                     epoch_start,
-                    own_end,
+                    locally_durable_end,
                     high_watermark,
                 };
-                let state = LeaderState::new(self.context().broker, registration, offsets, now);
+                let state = LeaderState::new(self.context().broker(), registration, offsets, now);
                 *leader = Some(Box::new(state));
             }
         }
@@ -288,23 +173,23 @@ impl Partition {
         }
     }
 
-    /// This broker has done its part for all records below `upto`. The caller holds the log's lock. True if consumers may see
-    /// more than before.
+    /// All records below `upto` are as durable on this broker as they have to be. The caller holds the log's lock. True if
+    /// consumers may see more than before.
     pub(super) fn commit(&self, log: &mut Log, upto: Offset) -> bool {
         if !self.has_followers() {
             return self.raise_high_watermark(log, upto);
         }
         if let Some(leader) = self.lock_leader().as_mut() {
-            leader.raise_own_end(upto);
+            leader.raise_locally_durable_end(upto);
         }
         self.advance_high_watermark(log)
     }
 
     /// Raise the high watermark to what all in-sync replicas have.
     fn advance_high_watermark(&self, log: &mut Log) -> bool {
-        let cluster = self.context().cluster.load();
-        let situation = self.situation(&cluster);
-        let committed = (self.lock_leader().as_mut()).map(|leader| leader.advance(&situation));
+        let cluster = self.context().cluster();
+        let inputs = self.decision_inputs(&cluster);
+        let committed = (self.lock_leader().as_mut()).map(|leader| leader.advance(&inputs));
         let Some(committed) = committed.filter(|to| *to > self.offsets().high_watermark) else {
             return false;
         };
@@ -315,11 +200,9 @@ impl Partition {
 
     /// Check that there are enough in-sync replicas for records with acks=all.
     pub(super) fn check_min_isr(&self) -> Result<(), NotAppended> {
-        let has_enough = |leader: &LeaderState| leader.has_min_isr(self.min_isr());
-        match self.lock_leader().as_deref().is_none_or(has_enough) {
-            true => Ok(()),
-            false => Err(NotAppended::NotEnoughReplicas),
-        }
+        let leader = self.lock_leader();
+        let check = |leader: &LeaderState| leader.check_min_isr(self.min_isr());
+        leader.as_deref().map_or(Ok(()), check)
     }
 
     /// Check that everything below `upto` is committed, with enough in-sync replicas.
@@ -384,14 +267,17 @@ impl Partition {
         follower: BrokerId,
         fetch: &ReplicaFetch,
     ) -> Result<(), ResponseError> {
-        let cluster = self.context().cluster.load();
+        let cluster = self.context().cluster();
         let (proposal, can_advance) = {
             let mut leader = self.lock_leader();
             let leader = leader.as_mut();
             let leader = leader.ok_or(ResponseError::NotLeaderOrFollower)?;
             leader.fetched(follower, fetch, &cluster)?;
             let proposal = leader.expand(follower, &cluster);
-            (proposal, leader.can_advance(&self.situation(&cluster)))
+            (
+                proposal,
+                leader.can_advance(&self.decision_inputs(&cluster)),
+            )
         };
         if can_advance {
             let is_raised = {
@@ -411,9 +297,9 @@ impl Partition {
         if !self.has_followers() {
             return;
         }
-        let cluster = self.context().cluster.load();
-        let situation = self.situation(&cluster);
-        let proposal = (self.lock_leader().as_mut()).and_then(|leader| leader.shrink(&situation));
+        let cluster = self.context().cluster();
+        let inputs = self.decision_inputs(&cluster);
+        let proposal = (self.lock_leader().as_mut()).and_then(|leader| leader.shrink(&inputs));
         if let Some(proposal) = &proposal {
             tracing::info!(partition = %self.id, isr = ?proposal.isr, "removing replicas from the ISR that are not caught up");
         }
@@ -449,7 +335,7 @@ impl Partition {
     /// The lowest log start offset of all live replicas.
     pub fn low_watermark(&self) -> Offset {
         let own_start = self.reader().log_start_offset();
-        let cluster = self.context().cluster.load();
+        let cluster = self.context().cluster();
         let leader = self.lock_leader();
         (leader.as_ref()).map_or(own_start, |leader| {
             leader.low_watermark(own_start, &cluster)

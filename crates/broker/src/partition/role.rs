@@ -12,7 +12,7 @@ use ottla_storage::Log;
 
 use crate::lock::lock;
 use crate::metadata::image::PartitionRegistration;
-use crate::partition::replication::ReplicaEvent;
+use crate::partition::replica_context::ReplicaEvent;
 use crate::partition::{NotAppended, Partition, Uncommitted};
 
 /// What this broker does for a partition.

@@ -1,12 +1,12 @@
-//! Whether this broker can write a replica, and how one that it cannot write gives way to the others.
+//! Whether this broker can write a replica, and how one that it cannot write hands over to the others.
 //!
 //! The controllers refuse an ISR without its leader, so a leader cannot step down by AlterPartition. But they treat a
 //! replica in the directory `DirectoryId.LOST` (KIP-858) like one on a failed disk: when a broker reports it there, they
 //! take it out of the ISR and elect another leader, and they do not elect it until the broker names its real directory
 //! again. Meanwhile it may follow, and be in the ISR while it has everything.
 //!
-//! The mark also tells other brokers that the replica cannot take over. So when all disks are full, the leadership comes
-//! to rest with the last replica, which serves consumers and DeleteRecords.
+//! The mark also tells other brokers that the replica cannot take over. So when all disks are full, the leadership
+//! stays with the last replica, which serves consumers and DeleteRecords.
 
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use ottla_storage::error::AppendError;
 
 use crate::lock::lock;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
-use crate::metadata::record::DIRECTORY_LOST;
 use crate::partition::Partition;
 use crate::partition::role::Role;
 
@@ -45,7 +44,7 @@ pub(super) enum WriteHealth {
 
 /// What the controller should record as the directory of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum DirectoryReport {
     /// The real one.
     Own,
     /// `DirectoryId.LOST`, even if it has that already: each report takes the replica out of the ISR.
@@ -56,27 +55,27 @@ pub(super) enum Wanted {
 
 impl WriteHealth {
     /// What `broker` reports for its replica of a partition.
-    pub(super) fn wanted(
+    pub(super) fn directory_report(
         self,
         broker: BrokerId,
         partition: &PartitionRegistration,
         cluster: &ClusterImage,
-    ) -> Wanted {
-        let is_marked = is_lost(partition, broker);
+    ) -> DirectoryReport {
+        let is_marked = partition.is_directory_lost(broker);
         let is_in_sync = partition.isr.contains(&broker);
         let is_successor = |other: &BrokerId| {
-            *other != broker && cluster.is_active(*other) && !is_lost(partition, *other)
+            *other != broker && cluster.is_active(*other) && !partition.is_directory_lost(*other)
         };
         let leads = partition.leader == broker;
         if !partition.has_leader() || leads && !partition.isr.iter().any(is_successor) {
             // A leader that serves consumers is better than none.
             return match self {
-                Self::Closed => Wanted::Unchanged,
-                _ => Wanted::Own,
+                Self::Closed => DirectoryReport::Unchanged,
+                _ => DirectoryReport::Own,
             };
         }
         let must_report = match self {
-            Self::Writable => return Wanted::Own,
+            Self::Writable => return DirectoryReport::Own,
             Self::Refusing { is_ahead, .. } if leads => !is_ahead,
             Self::Refusing { is_stuck, .. } => !is_marked || is_in_sync && is_stuck,
             Self::Failed => !is_marked || is_in_sync,
@@ -85,15 +84,10 @@ impl WriteHealth {
             }
         };
         match must_report {
-            true => Wanted::Lost,
-            false => Wanted::Unchanged,
+            true => DirectoryReport::Lost,
+            false => DirectoryReport::Unchanged,
         }
     }
-}
-
-/// Whether `broker` has reported that it cannot write its replica.
-pub(super) fn is_lost(partition: &PartitionRegistration, broker: BrokerId) -> bool {
-    partition.directory(broker) == Some(DIRECTORY_LOST)
 }
 
 /// Whether a partition has no leader although `broker` can be elected. The controllers leave it so when the broker names
@@ -219,7 +213,7 @@ mod tests {
 
     use super::*;
     use crate::metadata::image::MetadataImage;
-    use crate::metadata::record::{NO_LEADER, RegisterBrokerRecord};
+    use crate::metadata::record::{DIRECTORY_LOST, NO_LEADER, RegisterBrokerRecord};
 
     const OWN: BrokerId = BrokerId(1);
 
@@ -252,11 +246,11 @@ mod tests {
 
     #[test]
     fn a_replica_gives_way_only_to_one_that_can_take_over() {
-        use Wanted::{Lost, Own, Unchanged};
+        use DirectoryReport::{Lost, Own, Unchanged};
         use WriteHealth::{Closed, Failed, Writable};
         let refusing = |is_ahead, is_stuck| WriteHealth::Refusing { is_ahead, is_stuck };
         let full = refusing(false, false);
-        let table: [(WriteHealth, &[i32], &[i32], Wanted); 20] = [
+        let table: [(WriteHealth, &[i32], &[i32], DirectoryReport); 20] = [
             // It leads.
             (Writable, &[1, 2], &[], Own),
             (full, &[1, 2], &[], Lost),
@@ -282,7 +276,7 @@ mod tests {
             (Closed, &[], &[1], Unchanged),
         ];
         for (health, isr, lost, expected) in table {
-            let found = health.wanted(OWN, &partition(isr, lost), &cluster());
+            let found = health.directory_report(OWN, &partition(isr, lost), &cluster());
             assert_eq!(found, expected, "{health:?}, ISR {isr:?}, lost {lost:?}");
         }
     }

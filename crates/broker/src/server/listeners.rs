@@ -1,6 +1,8 @@
 //! Binds the listeners for clients.
 
 use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use tokio::net::lookup_host;
 
@@ -8,6 +10,9 @@ use super::start_error::StartError;
 use crate::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use crate::network::listener::Listener;
 use crate::network::transport::tls::support::KernelTls;
+
+/// A listener's name, the address that was bound, and its protocol.
+pub(super) type BoundAddress = (Arc<str>, SocketAddr, SecurityProtocol);
 
 /// Binds every listener for clients, in the order of `listeners`.
 pub(super) async fn bind_listeners(
@@ -32,6 +37,18 @@ pub(super) async fn bind_listeners(
         KernelTls::of_this_machine().log();
     }
     Ok(listeners)
+}
+
+/// The addresses of `listeners`, with the ports that the system has chosen for port 0.
+pub(super) fn bound_addresses(
+    listeners: &[(Listener, SecurityProtocol)],
+) -> io::Result<Vec<BoundAddress>> {
+    let mut addresses = Vec::new();
+    for (listener, protocol) in listeners {
+        let name = Arc::clone(listener.name());
+        addresses.push((name, listener.local_addr()?, *protocol));
+    }
+    Ok(addresses)
 }
 
 /// Binds the first address of the host that can be bound.

@@ -36,12 +36,12 @@ pub(super) enum MetadataSource {
     Cluster(Box<ClusterMember>),
 }
 
-/// What the source is opened with.
+/// What the steps of a start have in common.
 pub(super) struct Opening<'a> {
     pub(super) fs: &'a Arc<dyn Fs>,
     pub(super) config: &'a Arc<BrokerConfig>,
     pub(super) clock: &'a Arc<dyn Clock>,
-    pub(super) telemetry: &'a Telemetry,
+    pub(super) telemetry: &'a Arc<Telemetry>,
     pub(super) shutdown: &'a Shutdown,
 }
 

@@ -1,12 +1,12 @@
 //! A group of any protocol, and what they have in common.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::Timestamp;
 
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol;
 use super::footprint::Footprint;
+use super::offset_expiration::OffsetExpiration;
 use super::records::{GroupMetadataKey, GroupRecord};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
@@ -85,10 +85,10 @@ impl Group {
         }
     }
 
-    pub(super) fn offset_expiry_base(&self) -> Option<Option<Timestamp>> {
+    pub(super) fn offset_expiration(&self) -> OffsetExpiration {
         match self {
-            Self::Classic(group) => group.offset_expiry_base(),
-            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => Some(None),
+            Self::Classic(group) => group.offset_expiration(),
+            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => OffsetExpiration::AfterCommit,
         }
     }
 

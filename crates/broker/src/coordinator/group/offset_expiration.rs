@@ -18,6 +18,24 @@ use ottla_protocol::ids::Timestamp;
 /// Maximum size of a batch of offsets, to stay below `max.message.bytes`.
 const BATCH_BYTES: usize = 256 * 1024;
 
+/// From when the retention time of a group's offsets counts (`OffsetExpirationCondition`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OffsetExpiration {
+    /// Its offsets do not expire in its current state.
+    Never,
+    /// From the commit of each offset.
+    AfterCommit,
+    /// From this time, at which the group became empty.
+    AfterEmpty(Timestamp),
+}
+
+/// The offsets of a group that have expired.
+struct ExpiredOffsets {
+    tombstones: Vec<GroupRecord>,
+    /// The group has no other offsets, not even in an open transaction.
+    leaves_none: bool,
+}
+
 impl GroupShard {
     /// Delete expired offsets, and schedule the next check.
     pub(super) fn expire_offsets(&mut self) {
@@ -28,8 +46,12 @@ impl GroupShard {
         ids.sort();
         for id in ids {
             let group = &self.groups[id];
-            if group.expires() && self.expired_offsets(id, group, &mut records) && group.is_empty()
-            {
+            if !group.expires() {
+                continue;
+            }
+            let expired = self.expired_offsets(id, group);
+            records.extend(expired.tombstones);
+            if expired.leaves_none && group.is_empty() {
                 records.extend(group.tombstones(id));
             }
         }
@@ -39,36 +61,43 @@ impl GroupShard {
         self.append_in_batches(records, AfterAppend::Nothing);
     }
 
-    /// Collect the tombstones of a group's expired offsets; returns whether the group has no offsets left.
-    fn expired_offsets(&self, id: &str, group: &Group, records: &mut Vec<GroupRecord>) -> bool {
+    fn expired_offsets(&self, id: &str, group: &Group) -> ExpiredOffsets {
+        let mut expired = ExpiredOffsets {
+            tombstones: Vec::new(),
+            leaves_none: !self.offsets.has_open_transaction(id),
+        };
         let Some(topics) = self.offsets.of(id) else {
-            return !self.offsets.has_open_transaction(id);
+            return expired;
         };
-        let Some(base) = group.offset_expiry_base() else {
-            return false;
+        let empty_since = match group.offset_expiration() {
+            OffsetExpiration::Never => {
+                expired.leaves_none = false;
+                return expired;
+            }
+            OffsetExpiration::AfterCommit => None,
+            OffsetExpiration::AfterEmpty(since) => Some(since),
         };
-        let mut all = true;
         for (topic, partitions) in topics {
             let subscribed = group.is_subscribed(topic);
             for (partition, committed) in partitions {
-                let expired = !subscribed
-                    && self.is_expired(base, committed)
+                let is_expired = !subscribed
+                    && self.is_expired(empty_since, committed)
                     && !self.offsets.is_pending(id, topic, *partition);
-                if expired {
-                    records.push(tombstone(id, topic, *partition));
+                if is_expired {
+                    expired.tombstones.push(tombstone(id, topic, *partition));
                 }
-                all &= expired;
+                expired.leaves_none &= is_expired;
             }
         }
-        all && !self.offsets.has_open_transaction(id)
+        expired
     }
 
-    fn is_expired(&self, base: Option<Timestamp>, committed: &CommittedOffset) -> bool {
+    fn is_expired(&self, empty_since: Option<Timestamp>, committed: &CommittedOffset) -> bool {
         let now = self.shard.now.wall;
         match committed.expires_at {
             Some(at) => now >= at,
             None => {
-                let since = base.unwrap_or(committed.committed_at);
+                let since = empty_since.unwrap_or(committed.committed_at);
                 now.0.saturating_sub(since.0) >= self.shard.config.offsets_retention_ms
             }
         }

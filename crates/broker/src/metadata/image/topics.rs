@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use super::ReplayError;
 use crate::metadata::record::{
-    ClearElrRecord, DIRECTORY_MIGRATING, MetadataRecord, NO_LEADER, NO_LEADER_CHANGE,
-    NO_RECOVERY_STATE_CHANGE, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
-    TopicRecord,
+    ClearElrRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING, MetadataRecord, NO_LEADER,
+    NO_LEADER_CHANGE, NO_RECOVERY_STATE_CHANGE, PartitionChangeRecord, PartitionRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 
 /// Whether a partition still has to recover from an unclean leader election (`LeaderRecoveryState`).
@@ -111,6 +111,11 @@ impl PartitionRegistration {
             .iter()
             .position(|replica| *replica == broker)?;
         self.directories.get(index).copied()
+    }
+
+    /// Whether `broker` has reported that it cannot write its replica (`DirectoryId.LOST`).
+    pub(crate) fn is_directory_lost(&self, broker: BrokerId) -> bool {
+        self.directory(broker) == Some(DIRECTORY_LOST)
     }
 
     /// The registration as a record.

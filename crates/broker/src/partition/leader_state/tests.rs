@@ -35,7 +35,7 @@ impl World {
         let registration = PartitionRegistration::new(replicas, Vec::new(), isr.to_vec());
         let offsets = LeaderOffsets {
             epoch_start: Offset(10),
-            own_end: Offset(10),
+            locally_durable_end: Offset(10),
             high_watermark: Offset(5),
         };
         Self {
@@ -48,8 +48,8 @@ impl World {
         }
     }
 
-    fn situation(&self) -> Situation<'_> {
-        Situation {
+    fn inputs(&self) -> DecisionInputs<'_> {
+        DecisionInputs {
             cluster: &self.cluster,
             leader_end: self.end,
             now: self.now,
@@ -61,7 +61,7 @@ impl World {
     fn append(&mut self, count: i64) {
         self.state.appended(self.end, self.now);
         self.end = self.end.plus(count);
-        self.state.raise_own_end(self.end);
+        self.state.raise_locally_durable_end(self.end);
     }
 
     /// Whether the fetch is recorded.
@@ -79,13 +79,13 @@ impl World {
 
     fn advance(&mut self) -> i64 {
         let cluster = self.cluster.clone();
-        let situation = Situation {
+        let inputs = DecisionInputs {
             cluster: &cluster,
-            ..self.situation()
+            ..self.inputs()
         };
-        let can_advance = self.state.can_advance(&situation);
+        let can_advance = self.state.can_advance(&inputs);
         let before = self.state.high_watermark;
-        let after = self.state.advance(&situation);
+        let after = self.state.advance(&inputs);
         assert_eq!(can_advance, after > before);
         after.0
     }
@@ -96,11 +96,11 @@ impl World {
 
     fn shrink(&mut self) -> Option<IsrProposal> {
         let cluster = self.cluster.clone();
-        let situation = Situation {
+        let inputs = DecisionInputs {
             cluster: &cluster,
-            ..self.situation()
+            ..self.inputs()
         };
-        self.state.shrink(&situation)
+        self.state.shrink(&inputs)
     }
 
     fn accept(&mut self, proposal: &IsrProposal) -> Answered {
@@ -151,7 +151,7 @@ fn a_leader_that_has_not_flushed_its_records_holds_the_high_watermark_back() {
     world.end = Offset(20);
     world.fetch(TWO, 20);
     assert_eq!(world.advance(), 10);
-    world.state.raise_own_end(Offset(20));
+    world.state.raise_locally_durable_end(Offset(20));
     assert_eq!(world.advance(), 20);
 }
 

@@ -17,7 +17,7 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::record::{DIRECTORY_LOST, MetadataVersion};
 use crate::partition::topic::Topic;
-use crate::partition::write_health::{Wanted, WriteHealth, awaits_election, is_lost};
+use crate::partition::write_health::{DirectoryReport, WriteHealth, awaits_election};
 use crate::telemetry::log::Repeats;
 
 /// On a full disk, partitions give way one after the other.
@@ -93,7 +93,7 @@ impl PartitionManager {
     /// A replica is about to be reported as lost.
     fn give_way(&self, topic: &Topic, registered: &TopicImage, index: PartitionIndex) {
         let registration = registered.partition(index);
-        if registration.is_some_and(|known| is_lost(known, self.config.node_id())) {
+        if registration.is_some_and(|known| known.is_directory_lost(self.config.node_id())) {
             if let Ok(partition) = topic.replica(index) {
                 partition.note_leaving();
             }
@@ -146,10 +146,10 @@ impl PartitionManager {
                 // The log is being opened, or its directory has failed, which the heartbeats report.
                 None => return None,
             };
-            let directory = match health.wanted(broker, registration, cluster) {
-                Wanted::Unchanged => return None,
-                Wanted::Lost => DIRECTORY_LOST,
-                Wanted::Own => {
+            let directory = match health.directory_report(broker, registration, cluster) {
+                DirectoryReport::Unchanged => return None,
+                DirectoryReport::Lost => DIRECTORY_LOST,
+                DirectoryReport::Own => {
                     // A move reports the new directory before the log is there.
                     let log = Some(partition?.log()).filter(|log| !log.is_moving())?;
                     let is_due =

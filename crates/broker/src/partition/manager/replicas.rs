@@ -13,7 +13,6 @@ use crate::partition::replication::ReplicaEvent;
 use crate::partition::role::{Assignment, Role};
 use crate::partition::throttling::ReplicationQuotas;
 use crate::partition::topic::Slot;
-use crate::partition::write_health::is_lost;
 use crate::telemetry::sample::ReplicationSample;
 
 impl PartitionManager {
@@ -87,7 +86,7 @@ impl PartitionManager {
         // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
         let has_given_way = |known: &Arc<PartitionRegistration>| {
             known.has_leader()
-                && is_lost(known, broker)
+                && known.is_directory_lost(broker)
                 && !known.isr.contains(&broker)
                 && !known.eligible_leader_replicas.contains(&broker)
         };

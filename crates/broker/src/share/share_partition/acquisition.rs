@@ -172,7 +172,7 @@ impl SharePartition {
             }
         }
         if !acquired.records.is_empty() {
-            self.times_out(until);
+            self.schedule_timeout(until);
         }
         self.records.trim();
         acquired

@@ -67,7 +67,8 @@ impl SharePartition {
         expired
     }
 
-    pub(super) fn times_out(&mut self, at: Duration) {
+    /// Look for expired locks at `at`, or earlier.
+    pub(super) fn schedule_timeout(&mut self, at: Duration) {
         self.next_timeout = self.next_timeout.into_iter().chain([at]).min();
     }
 }

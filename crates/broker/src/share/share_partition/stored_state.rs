@@ -113,7 +113,7 @@ impl SharePartition {
         if let Some(next) = next
             && !is_ok
         {
-            self.times_out(next);
+            self.schedule_timeout(next);
         }
         self.records.trim();
     }

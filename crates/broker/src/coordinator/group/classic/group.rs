@@ -12,6 +12,7 @@ use super::member::{Member, Protocol};
 use super::state::State;
 use super::topic_names::TopicNames;
 use crate::coordinator::group::consumer_protocol;
+use crate::coordinator::group::offset_expiration::OffsetExpiration;
 use crate::coordinator::group::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord};
 use crate::coordinator::group::shard_state::{ShardState, text};
 use crate::coordinator::group::timer::TimerKey;
@@ -195,18 +196,18 @@ impl ClassicGroup {
         }
     }
 
-    /// The base for the retention time of committed offsets: `Some(None)` is the time of the commit, `Some(Some(t))` is
-    /// `t`, and `None` means that offsets do not expire (KIP-211).
-    pub(in crate::coordinator::group) fn offset_expiry_base(&self) -> Option<Option<Timestamp>> {
+    /// When the committed offsets of the group expire (KIP-211).
+    pub(in crate::coordinator::group) fn offset_expiration(&self) -> OffsetExpiration {
         if self.protocol_type.is_none() {
-            return Some(None);
+            return OffsetExpiration::AfterCommit;
         }
         match self.state {
-            State::Empty => Some(self.state_since),
+            State::Empty => (self.state_since)
+                .map_or(OffsetExpiration::AfterCommit, OffsetExpiration::AfterEmpty),
             State::Stable if self.is_consumer_group() && self.subscribed_topics.is_some() => {
-                Some(None)
+                OffsetExpiration::AfterCommit
             }
-            _ => None,
+            _ => OffsetExpiration::Never,
         }
     }
 

@@ -1,5 +1,6 @@
-//! InitProducerId, which also fences the previous producer with the same transactional id: it gets a higher epoch, and
-//! logs reject batches of a lower one (`ottla_storage::log::producer_append`).
+//! Fencing of zombie producers: a new producer with the same transactional id gets a higher epoch, and the open
+//! transaction of the previous one is aborted. The coordinator then refuses requests with the lower epoch, and logs
+//! reject its batches (`ottla_storage::log::producer_append`).
 
 use std::sync::Arc;
 
@@ -7,57 +8,35 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
 use super::TransactionShard;
-use super::message::{AfterAppend, TransactionResponse};
+use super::message::{AfterAppend, Producer, TransactionResponse};
 use super::metadata::{EPOCH_BUMP_LEVEL, TransactionMetadata, is_exhausted};
-use super::state::TransactionState;
 use crate::coordinator::shard::ReplyTo;
 
 impl TransactionShard {
-    pub(super) fn initialize(
-        &mut self,
-        id: &Arc<str>,
-        timeout_ms: i32,
-        expected: Option<(ProducerId, ProducerEpoch)>,
-        new_id: Option<ProducerId>,
-        reply_to: ReplyTo,
-    ) {
-        if timeout_ms <= 0 || timeout_ms > self.config.max_timeout_ms {
-            let error = ResponseError::InvalidTransactionTimeout;
-            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
-        }
-        if !self.transactions.contains_key(id)
-            && let Err(error) = self.memory.admit_id(id)
+    /// The metadata of a producer that may currently write.
+    pub(super) fn check_producer(
+        &self,
+        producer: &Producer,
+    ) -> Result<&TransactionMetadata, ResponseError> {
+        let metadata = self.transactions.get(&producer.transactional_id);
+        let metadata = metadata.ok_or(ResponseError::InvalidProducerIdMapping)?;
+        if metadata.state.is_prepared() && metadata.next_producer() == (producer.id, producer.epoch)
         {
-            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
+            return Err(ResponseError::ConcurrentTransactions);
         }
-        let metadata = match (self.transactions.get(id), new_id) {
-            (Some(metadata), _) => metadata.clone(),
-            (None, Some(new_id)) => TransactionMetadata::new(new_id, timeout_ms),
-            (None, None) => return self.reply(reply_to, TransactionResponse::NeedsProducerId),
-        };
-        if metadata.state.is_prepared() {
-            let error = ResponseError::ConcurrentTransactions;
-            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
+        if metadata.producer_id != producer.id {
+            return Err(ResponseError::InvalidProducerIdMapping);
         }
-        if expected.is_some_and(|expected| !may_initialize(&metadata, expected)) {
-            let error = ResponseError::ProducerFenced;
-            return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
+        if metadata.producer_epoch != producer.epoch {
+            return Err(ResponseError::ProducerFenced);
         }
-        match metadata.state {
-            // The producer retries until the transaction of its predecessor is aborted; its epoch is then bumped a
-            // second time.
-            TransactionState::Ongoing => {
-                if self.fencing_needs_id(&metadata) && new_id.is_none() {
-                    return self.reply(reply_to, TransactionResponse::NeedsProducerId);
-                }
-                let response = Err(ResponseError::ConcurrentTransactions);
-                self.abort_and_fence(id, &metadata, new_id, Some((reply_to, response)));
-            }
-            _ => self.bump_epoch(id, &metadata, timeout_ms, expected, new_id, reply_to),
+        match metadata.state.is_prepared() {
+            true => Err(ResponseError::ConcurrentTransactions),
+            false => Ok(metadata),
         }
     }
 
-    fn bump_epoch(
+    pub(super) fn bump_epoch(
         &mut self,
         id: &Arc<str>,
         metadata: &TransactionMetadata,
@@ -114,7 +93,10 @@ impl TransactionShard {
 
 /// Whether a producer that sends its previous id and epoch may continue. The id may be an old one whose epochs were
 /// exhausted, if the producer has not received its new id.
-fn may_initialize(metadata: &TransactionMetadata, expected: (ProducerId, ProducerEpoch)) -> bool {
+pub(super) fn may_initialize(
+    metadata: &TransactionMetadata,
+    expected: (ProducerId, ProducerEpoch),
+) -> bool {
     let (id, epoch) = expected;
     metadata.producer_epoch == ProducerEpoch::NONE
         || id == metadata.producer_id

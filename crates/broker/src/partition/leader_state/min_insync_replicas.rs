@@ -1,0 +1,44 @@
+//! `min.insync.replicas`: records with acks=all are refused while the ISR is smaller.
+//!
+//! Before the append the error is NOT_ENOUGH_REPLICAS, and nothing is written. If the ISR shrinks while the producer
+//! waits, it is NOT_ENOUGH_REPLICAS_AFTER_APPEND. Records with acks=0 and acks=1 are appended in any case.
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Offset;
+
+use super::LeaderState;
+use crate::partition::NotAppended;
+
+impl LeaderState {
+    /// `min.insync.replicas`, but not more than there are replicas (`Partition.effectiveMinIsr`).
+    fn effective_min_isr(&self, min_isr: usize) -> usize {
+        min_isr.min(self.followers.len() + 1)
+    }
+
+    /// Whether the committed ISR has `min.insync.replicas` members, so that records with acks=all can be appended.
+    pub fn has_min_isr(&self, min_isr: usize) -> bool {
+        self.isr.committed().len() >= self.effective_min_isr(min_isr)
+    }
+
+    /// Check that records with acks=all can be appended.
+    pub(in crate::partition) fn check_min_isr(&self, min_isr: usize) -> Result<(), NotAppended> {
+        match self.has_min_isr(min_isr) {
+            true => Ok(()),
+            false => Err(NotAppended::NotEnoughReplicas),
+        }
+    }
+
+    /// Check that everything below `upto` is committed and can be acknowledged.
+    ///
+    /// # Errors
+    /// REQUEST_TIMED_OUT if a replica is missing records, NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR is too small.
+    pub fn check_committed(&self, upto: Offset, min_isr: usize) -> Result<(), ResponseError> {
+        if self.high_watermark < upto {
+            return Err(ResponseError::RequestTimedOut);
+        }
+        match self.isr.maximal() >= self.effective_min_isr(min_isr) {
+            true => Ok(()),
+            false => Err(ResponseError::NotEnoughReplicasAfterAppend),
+        }
+    }
+}

@@ -1,0 +1,328 @@
+//! The steps of a broker's start (`BrokerServer.startup`), in the order in which `RunningBroker::start_on` takes them.
+
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use ottla_storage::backup::MetadataLogFiles;
+use tokio::sync::mpsc::Receiver;
+
+use super::elections::UncleanElections;
+use super::group_samples::GroupSamples;
+use super::ignored_configs::IgnoredConfigs;
+use super::listeners::BoundAddress;
+use super::metadata_source::{MetadataSource, Opening};
+use super::restore::Restore;
+use super::samples::BrokerSamples;
+use super::{StartError, embedded_controller, scram_users};
+use crate::banner::local_address;
+use crate::broker::Broker;
+use crate::broker::producer_limit::ProducerLimit;
+use crate::client::Brokers;
+use crate::config::SecurityProtocol;
+use crate::coordinator::group::coordinator::GroupCoordinator;
+use crate::coordinator::share;
+use crate::coordinator::share::coordinator::ShareCoordinator;
+use crate::coordinator::transaction::coordinator::{
+    Dependencies, TransactionCoordinator, transaction_config,
+};
+use crate::coordinator::transaction::other_brokers::OtherBrokers;
+use crate::metadata::broker_epoch::BrokerEpoch;
+use crate::metadata::controller_client::{ControllerCall, ControllerClient};
+use crate::metadata::publisher::MetadataPublisher;
+use crate::metadata::service::MetadataService;
+use crate::network::cold_read::ColdReads;
+use crate::network::connection_slots::ConnectionSlots;
+use crate::network::handshakes::Handshakes;
+use crate::network::listener::Listener;
+use crate::network::{NetworkLimits, NetworkResources};
+use crate::partition::decompressed_limit::DecompressedLimit;
+use crate::partition::fetch_session::cache::FetchSessionCache;
+use crate::partition::manager::PartitionManager;
+use crate::quota::ClientQuotas;
+use crate::replica::fetcher_manager;
+use crate::security::Authorizer;
+use crate::security::sasl::oauthbearer::SigningKeys;
+use crate::security::tls::SslContexts;
+use crate::share::share_partition_manager::{self, SharePartitionManager};
+use crate::status_page::Pages;
+use crate::telemetry::BrokerState;
+
+const LOG_TARGET: &str = "ottla_broker::server";
+
+/// What a start has read from the disk and from the controllers. None of it runs yet.
+pub(super) struct Recovered {
+    pub(super) source: MetadataSource,
+    pub(super) metadata_log: MetadataLogFiles,
+    pub(super) certificates: Arc<SslContexts>,
+    pub(super) signing_keys: SigningKeys,
+    /// The data directories were formatted by this start.
+    pub(super) is_new: bool,
+    cluster_id: Arc<str>,
+    broker_epoch: BrokerEpoch,
+    partitions: Arc<PartitionManager>,
+}
+
+/// Open the data directories and the metadata, register with the controller, and open the logs of the coordinators.
+pub(super) async fn recover(
+    opening: &Opening<'_>,
+    addresses: &[BoundAddress],
+) -> Result<Recovered, StartError> {
+    let Opening {
+        fs,
+        config,
+        clock,
+        telemetry,
+        ..
+    } = *opening;
+    let dirs = opening.data_dirs().await?;
+    let restore = Restore::recognize(opening, &dirs)?;
+    let (cluster_id, is_new) = (Arc::<str>::from(dirs.cluster_id()), dirs.is_new());
+    let registration = embedded_controller::registration(config, &dirs, addresses);
+    let mut source = opening.metadata(&dirs, &registration).await?;
+    for warning in scram_users::warnings(config, source.image()) {
+        tracing::warn!(target: LOG_TARGET, "{warning}");
+    }
+    let certificates = SslContexts::open(config, source.image(), clock)
+        .map_err(|(name, error)| StartError::Ssl { name, error })?;
+    let signing_keys = SigningKeys::open(config)
+        .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
+    let broker_epoch = source.register(&registration, &cluster_id)?;
+    restore.continue_metadata(&mut source).await?;
+    let metadata_log = source.files();
+
+    telemetry.set_state(BrokerState::Recovery);
+    let (log_dirs, lost_dirs) = dirs.into_log_dirs();
+    let partitions = Arc::new(PartitionManager::open(
+        Arc::clone(config),
+        Arc::clone(clock),
+        Arc::clone(telemetry),
+        Arc::clone(fs),
+        log_dirs,
+        lost_dirs,
+        source.image(),
+    )?);
+    restore.complete(&mut source, &partitions)?;
+    Ok(Recovered {
+        source,
+        metadata_log,
+        certificates: Arc::new(certificates),
+        signing_keys,
+        is_new,
+        cluster_id,
+        broker_epoch,
+        partitions,
+    })
+}
+
+/// Create the coordinators and everything else that the handlers share. In a cluster, the second result reaches the
+/// other brokers.
+pub(super) fn assemble(
+    opening: &Opening<'_>,
+    recovered: &Recovered,
+    controller: ControllerClient,
+) -> Result<(Arc<Broker>, Option<Arc<Brokers>>), StartError> {
+    let Opening { config, clock, .. } = *opening;
+    let Recovered {
+        source, partitions, ..
+    } = recovered;
+    let groups = Arc::new(GroupCoordinator::new(
+        config,
+        DecompressedLimit::new(&config.ottla).of_stored(),
+        source.image(),
+        Arc::clone(partitions),
+        Arc::clone(clock),
+        opening.shutdown.clone(),
+    ));
+    groups.start();
+    let metadata = MetadataService::new(
+        Arc::clone(&recovered.cluster_id),
+        Arc::clone(config),
+        source.cache(),
+        controller,
+        recovered.broker_epoch.clone(),
+    );
+    let others = opening.other_brokers(&metadata.cache, source, &recovered.certificates)?;
+    let brokers = others.as_ref().map(|others| Arc::clone(&others.brokers));
+    let transactions = transaction_coordinator(opening, &metadata, partitions, &groups, others);
+    let (shares, share_partitions) = share_groups(opening, &metadata, partitions, brokers.clone());
+    let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
+    let broker = Broker {
+        producer_limit: ProducerLimit::new(&config.transactions),
+        fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
+        config: Arc::clone(config),
+        clock: Arc::clone(clock),
+        telemetry: Arc::clone(opening.telemetry),
+        shutdown: opening.shutdown.clone(),
+        metadata,
+        partitions: Arc::clone(partitions),
+        groups,
+        shares,
+        share_partitions,
+        transactions,
+        quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock))),
+        authorizer: Arc::new(authorizer),
+    };
+    Ok((Arc::new(broker), brokers))
+}
+
+fn transaction_coordinator(
+    opening: &Opening<'_>,
+    metadata: &MetadataService,
+    partitions: &Arc<PartitionManager>,
+    groups: &Arc<GroupCoordinator>,
+    others: Option<OtherBrokers>,
+) -> Arc<TransactionCoordinator> {
+    let config = opening.config;
+    let write_timeout_ms = u64::try_from(config.network.request_timeout_ms).unwrap_or(0);
+    TransactionCoordinator::with_memory(
+        Dependencies {
+            config: Arc::new(transaction_config(&config.transactions)),
+            max_content: DecompressedLimit::new(&config.ottla).of_stored(),
+            write_timeout: Duration::from_millis(write_timeout_ms),
+            metadata: Arc::clone(&metadata.cache),
+            producer_ids: Arc::clone(&metadata.producer_ids),
+            partitions: Arc::clone(partitions),
+            groups: Arc::clone(groups),
+            clock: Arc::clone(opening.clock),
+            shutdown: opening.shutdown.clone(),
+            others,
+        },
+        config.transactions.ottla_transactions_memory_bytes,
+    )
+}
+
+/// Start the share coordinator, and create the manager of the share partitions, whose state it stores.
+fn share_groups(
+    opening: &Opening<'_>,
+    metadata: &MetadataService,
+    partitions: &Arc<PartitionManager>,
+    brokers: Option<Arc<Brokers>>,
+) -> (Arc<ShareCoordinator>, Arc<SharePartitionManager>) {
+    let coordinator = ShareCoordinator::new(share::coordinator::Dependencies {
+        max_content: DecompressedLimit::new(&opening.config.ottla).of_stored(),
+        metadata: metadata.clone(),
+        partitions: Arc::clone(partitions),
+        clock: Arc::clone(opening.clock),
+        shutdown: opening.shutdown.clone(),
+        brokers: brokers.clone(),
+    });
+    coordinator.start();
+    let manager = SharePartitionManager::new(
+        opening.config,
+        share_partition_manager::Dependencies {
+            coordinator: Arc::clone(&coordinator),
+            metadata: metadata.clone(),
+            partitions: Arc::clone(partitions),
+            clock: Arc::clone(opening.clock),
+            shutdown: opening.shutdown.clone(),
+            telemetry: Arc::clone(opening.telemetry),
+            brokers,
+        },
+    );
+    (coordinator, Arc::new(manager))
+}
+
+/// Create what the connections of all listeners share.
+pub(super) fn network_resources(
+    broker: &Broker,
+    signing_keys: SigningKeys,
+) -> io::Result<Arc<NetworkResources>> {
+    let config = &broker.config;
+    let io_threads = usize::try_from(config.ottla.ottla_io_threads).unwrap_or(1);
+    Ok(Arc::new(NetworkResources {
+        limits: NetworkLimits::new(config),
+        cold_reads: ColdReads::new(io_threads, Arc::clone(&broker.telemetry))?,
+        slots: Arc::new(ConnectionSlots::new(config)),
+        handshakes: Handshakes::new(config),
+        signing_keys,
+    }))
+}
+
+/// Give the parts of the broker the first image, and start the thread that publishes changes and serves `calls`. The
+/// broker's gauges, which are read from the published state, are reported from then on.
+pub(super) fn publish_metadata(
+    broker: &Arc<Broker>,
+    source: MetadataSource,
+    calls: Receiver<ControllerCall>,
+    network: &NetworkResources,
+    certificates: &Arc<SslContexts>,
+) -> Result<JoinHandle<()>, StartError> {
+    let elections = Arc::new(UncleanElections::default());
+    // The partitions change their roles first, then the coordinators follow.
+    let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
+        broker.partitions.clone(),
+        broker.groups.clone(),
+        Arc::new(Arc::downgrade(&broker.transactions)),
+        Arc::new(Arc::downgrade(&broker.shares)),
+        broker.quotas.clone(),
+        elections.clone(),
+        network.slots.clone(),
+        certificates.clone(),
+        Arc::new(IgnoredConfigs(broker.config.node_id())),
+    ];
+    let shutdown = broker.shutdown.clone();
+    let thread = source.run(calls, publishers, move |error| {
+        tracing::error!(target: LOG_TARGET, %error, "the metadata log has failed, stopping the broker");
+        shutdown.request();
+    })?;
+    if broker.config.joins_cluster() {
+        // Clients may have found this coordinator at another broker.
+        broker.transactions.start();
+    }
+    let samples = BrokerSamples::new(broker, elections);
+    broker.telemetry.add(Arc::new(samples));
+    Ok(thread)
+}
+
+/// Register the collectors of the other metrics, and start the status pages.
+pub(super) fn start_monitoring(
+    broker: &Arc<Broker>,
+    network: &NetworkResources,
+    certificates: &Arc<SslContexts>,
+    addresses: &[BoundAddress],
+) {
+    let telemetry = &broker.telemetry;
+    telemetry.add(Arc::new(GroupSamples::new(broker)));
+    telemetry.add(Arc::clone(&broker.quotas) as _);
+    telemetry.add(Arc::clone(&broker.fetch_sessions) as _);
+    telemetry.add(Arc::new(Arc::downgrade(&broker.share_partitions)));
+    telemetry.add(Arc::clone(certificates) as _);
+    let bound = addresses.iter();
+    Pages::start(
+        broker,
+        Arc::clone(&network.slots),
+        Arc::clone(certificates),
+        local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
+    );
+}
+
+/// Start to fetch the partitions that `brokers` lead, and to send changes of the ISR to the controller.
+pub(super) fn start_replication(broker: &Broker, brokers: Arc<Brokers>) {
+    fetcher_manager::start(fetcher_manager::Dependencies {
+        partitions: Arc::clone(&broker.partitions),
+        metadata: broker.metadata.clone(),
+        brokers,
+        clock: Arc::clone(&broker.clock),
+        shutdown: broker.shutdown.clone(),
+    });
+}
+
+/// Accept connections on `listeners` until the broker stops.
+pub(super) fn accept_clients(
+    broker: &Arc<Broker>,
+    listeners: Vec<(Listener, SecurityProtocol)>,
+    network: &Arc<NetworkResources>,
+    certificates: &SslContexts,
+) {
+    for (listener, _) in listeners {
+        let busy = broker.shutdown.busy();
+        let (broker, network) = (Arc::clone(broker), Arc::clone(network));
+        let ssl = certificates.of_listener(listener.name());
+        tokio::spawn(async move {
+            listener.run(broker, network, ssl).await;
+            drop(busy);
+        });
+    }
+}
