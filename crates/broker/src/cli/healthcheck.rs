@@ -1,17 +1,19 @@
 //! `ottla healthcheck`: requests `/readyz` from the broker that the configuration describes. For containers without a
 //! shell.
 
-use std::io::{Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::io;
 use std::time::Duration;
+
+use hyper::StatusCode;
+use tokio::runtime::Builder;
+use tokio::time::timeout;
 
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load, print};
 use crate::config::Endpoint;
+use crate::security::http_get;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Upper bound for the size of a `/readyz` response, bytes.
-const MAX_RESPONSE: u64 = 64 * 1024;
 
 pub(super) fn run(args: &ConfigArgs) -> Exit {
     let config = match load::from_args(args)
@@ -37,29 +39,19 @@ pub(super) fn run(args: &ConfigArgs) -> Exit {
 }
 
 /// Whether the broker is ready, and the body of the response.
-fn request(endpoint: &Endpoint) -> std::io::Result<(bool, String)> {
-    let host = if endpoint.is_wildcard() {
-        "localhost"
-    } else {
-        &endpoint.host
+fn request(endpoint: &Endpoint) -> io::Result<(bool, String)> {
+    let host = match endpoint.is_wildcard() {
+        true => "localhost",
+        false => &endpoint.host,
     };
-    let mut last = std::io::Error::from(std::io::ErrorKind::NotFound);
-    for address in (host, endpoint.port).to_socket_addrs()? {
-        let mut stream = match TcpStream::connect_timeout(&address, TIMEOUT) {
-            Ok(stream) => stream,
-            Err(error) => {
-                last = error;
-                continue;
-            }
-        };
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.write_all(
-            b"GET /readyz?verbose HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
-        )?;
-        let mut response = String::new();
-        stream.take(MAX_RESPONSE).read_to_string(&mut response)?;
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
-        return Ok((head.starts_with("HTTP/1.1 200 "), body.to_owned()));
-    }
-    Err(last)
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let get = http_get::get_local(host, endpoint.port, "/readyz?verbose");
+    let response = runtime.block_on(async { timeout(TIMEOUT, get).await });
+    // A thread may still wait for the name of the host.
+    runtime.shutdown_background();
+    let response = response
+        .map_err(|_| io::ErrorKind::TimedOut)?
+        .map_err(io::Error::other)?;
+    let body = String::from_utf8_lossy(response.body()).into_owned();
+    Ok((response.status() == StatusCode::OK, body))
 }

@@ -3,8 +3,8 @@
 //!
 //! This file is the shard itself: request dispatch, timeouts and replay. `membership` handles the requests of group
 //! members and moves groups between the classic and the consumer protocol; the protocols are in `classic`, `consumer` and
-//! `streams`, committed offsets in `offsets` and `offset_expiration`, and admin requests in `describe`. `memory`
-//! keeps all of them within the broker's limits.
+//! `streams`, what they share with share groups in `modern_group`, committed offsets in `offsets`, `offset_commit` and
+//! `offset_expiration`, and admin requests in `describe`. `memory` keeps all of them within the broker's limits.
 
 pub mod assignor;
 pub mod config;
@@ -31,7 +31,10 @@ mod kind;
 mod member_state;
 mod membership;
 mod memory;
+mod modern_group;
+mod offset_commit;
 mod offset_expiration;
+mod partition_for;
 mod shard_state;
 mod streams;
 mod streams_membership;
@@ -42,22 +45,20 @@ use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::ids::ProducerId;
 use ottla_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use ottla_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use ottla_protocol::messages::{HeartbeatResponse, OffsetCommitRequest, OffsetDeleteResponse};
+use ottla_protocol::messages::{HeartbeatResponse, OffsetDeleteResponse};
 
 use self::assignor::Assignor;
 use self::classic::ClassicGroup;
 use self::config::{DynamicConfigs, GroupConfig};
-use self::consumer::ConsumerGroup;
-use self::draft::Replay as _;
-use self::kind::Group;
+use self::kind::{Group, ModernType};
 use self::membership::check_group_id;
 use self::memory::{GroupLimits, GroupMemory};
-use self::message::{AfterAppend, GroupRequest, GroupResponse, Origin, append_error};
+use self::message::{AfterAppend, GroupRequest, GroupResponse, append_error};
 use self::offsets::Offsets;
+pub use self::partition_for::partition_for;
 use self::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord, OffsetCommitValue};
 use self::shard_state::ShardState;
 pub use self::shard_state::{GroupEffect, NewId};
@@ -66,9 +67,6 @@ use self::topics::Topics;
 use super::shard::{AppendFailure, Deadline, Now, RecordOrigin, ReplyTo, Shard, TimerTable};
 use crate::computation;
 use crate::response_budget::ResponseBudget;
-
-/// First version of OffsetCommit whose clients know member epochs.
-const MEMBER_EPOCHS_FROM: i16 = 9;
 
 /// One shard of the group coordinator.
 #[derive(Debug)]
@@ -164,71 +162,34 @@ impl GroupShard {
         })
     }
 
-    /// Apply a record of a consumer group. A tombstone for a group that does not exist is ignored.
-    fn replay_consumer(&mut self, group_id: &str, is_tombstone: bool, record: GroupRecord) {
-        if let GroupRecord::ConsumerGroupMetadata(_, None) = record {
-            self.groups.remove(group_id);
+    /// Apply a record of a group of the type `kind`. A tombstone for a group that does not exist is ignored.
+    fn replay_modern(
+        &mut self,
+        kind: ModernType,
+        id: &str,
+        is_tombstone: bool,
+        record: GroupRecord,
+    ) {
+        let exists = self.groups.get(id).and_then(Group::modern_type) == Some(kind);
+        let deletes_group = match record {
+            GroupRecord::ConsumerGroupMetadata(_, None)
+            | GroupRecord::ShareGroupMetadata(_, None) => true,
+            GroupRecord::StreamsGroupMetadata(_, None) => exists,
+            _ => false,
+        };
+        if deletes_group {
+            self.groups.remove(id);
             return;
         }
-        if !matches!(self.groups.get(group_id), Some(Group::Consumer(_))) {
+        if !exists {
             if is_tombstone {
                 return;
             }
-            let id: Arc<str> = group_id.into();
-            let group = Box::new(ConsumerGroup::new(id.clone()));
-            self.groups.insert(id, Group::Consumer(group));
+            let id: Arc<str> = id.into();
+            self.groups.insert(id.clone(), Group::new(kind, id));
         }
-        if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) {
-            group.replay(record);
-        }
-    }
-
-    fn commit(&mut self, origin: &Origin, request: &OffsetCommitRequest, reply_to: ReplyTo) {
-        if let Err(error) = self.check_commit(origin, request) {
-            let response = offsets::commit_error_response(request, error);
-            self.shard.reply(reply_to, response);
-            return;
-        }
-        if let Some((group, shard)) = self.classic(&request.group_id) {
-            group.reschedule_heartbeat_on_commit(&request.member_id, shard);
-        }
-        let (records, response) = self.admitted_commit(request);
-        let then = AfterAppend::Reply(reply_to, Box::new(response.into()));
-        self.shard.append(records, then);
-    }
-
-    /// Validate an offset commit. A commit without a generation is valid for a group that does not exist: it creates a
-    /// group that only stores offsets.
-    fn check_commit(
-        &self,
-        origin: &Origin,
-        request: &OffsetCommitRequest,
-    ) -> Result<(), ResponseError> {
-        let generation = request.generation_id_or_member_epoch;
-        match self.groups.get(&**request.group_id) {
-            Some(Group::Classic(group)) => {
-                let instance_id = request.group_instance_id.as_deref();
-                group.check_offset_commit(&request.member_id, instance_id, generation, false)
-            }
-            Some(Group::Consumer(group)) => group.check_offset_commit(
-                &request.member_id,
-                generation,
-                origin.version,
-                offsets::partitions(request),
-                &*self.shard.topics,
-            ),
-            Some(Group::Streams(group)) => {
-                let partitions = offsets::partitions(request);
-                group.check_offset_commit(&request.member_id, generation, partitions)?;
-                match generation >= 0 && origin.version < MEMBER_EPOCHS_FROM {
-                    true => Err(ResponseError::UnsupportedVersion),
-                    false => Ok(()),
-                }
-            }
-            Some(Group::Share(_)) => Err(ResponseError::GroupIdNotFound),
-            None if generation < 0 => Ok(()),
-            None if origin.version >= 9 => Err(ResponseError::GroupIdNotFound),
-            None => Err(ResponseError::IllegalGeneration),
+        if let Some(group) = self.groups.get_mut(id) {
+            group.replay_modern(record, self.shard.now.wall);
         }
     }
 
@@ -404,14 +365,12 @@ impl GroupShard {
 
     /// Apply a record of a consumer, streams or share group.
     fn replay_assigned(&mut self, record: GroupRecord) {
-        type Replay = fn(&mut GroupShard, &str, bool, GroupRecord);
-        let (replay, (group, is_tombstone)): (Replay, _) = if let Some(of) = record.consumer_group()
-        {
-            (Self::replay_consumer, of)
+        let (kind, (group, is_tombstone)) = if let Some(of) = record.consumer_group() {
+            (ModernType::Consumer, of)
         } else if let Some(of) = record.streams_group() {
-            (Self::replay_streams, of)
+            (ModernType::Streams, of)
         } else if let Some(of) = record.share_group() {
-            (Self::replay_share, of)
+            (ModernType::Share, of)
         } else {
             return;
         };
@@ -428,7 +387,9 @@ impl GroupShard {
             _ => {}
         }
         let is_long = memory.is_large(&group);
-        computation::run(is_long, || replay(self, &group, is_tombstone, record));
+        computation::run(is_long, || {
+            self.replay_modern(kind, &group, is_tombstone, record)
+        });
     }
 }
 
@@ -570,16 +531,6 @@ impl Shard for GroupShard {
         }
         effect
     }
-}
-
-/// The partition of `__consumer_offsets`, out of `count`, that stores a group: Java's `String.hashCode` and
-/// `Utils.abs`.
-pub fn partition_for(group: &str, count: usize) -> usize {
-    let hash = (group.encode_utf16()).fold(0_i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    });
-    let positive = hash.checked_abs().unwrap_or(0);
-    usize::try_from(positive).unwrap_or(0) % count.max(1)
 }
 
 #[cfg(test)]

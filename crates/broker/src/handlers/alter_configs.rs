@@ -5,17 +5,17 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::messages::alter_configs_request::AlterConfigsResource;
-use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use ottla_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
-use crate::metadata::controller::{ApiError, RequestedConfig};
+use crate::metadata::controller::RequestedConfig;
 use crate::request::RequestContext;
+use forwarding::Forwarding;
 use preprocess::Preprocess;
 
+pub(super) mod forwarding;
 pub(super) mod preprocess;
 
 /// The AlterConfigs API.
@@ -36,46 +36,17 @@ impl Handler for AlterConfigs {
         _: i16,
         mut request: AlterConfigsRequest,
     ) -> AlterConfigsResponse {
-        let result = |(resource_type, name), result: Result<(), ApiError>| {
-            let error = result.err();
-            AlterConfigsResourceResponse::default()
-                .with_resource_type(resource_type)
-                .with_resource_name(name)
-                .with_error_code(error.as_ref().map_or(0, |error| error.error.code()))
-                .with_error_message(error.and_then(|error| error.text()))
-        };
         let key = |resource: &AlterConfigsResource| {
             (resource.resource_type, resource.resource_name.clone())
         };
         let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
         let preprocess = Preprocess::new(broker, context, keys, validate_only);
-        let mut responses = Vec::new();
+        let mut forwarding = Forwarding::new(preprocess);
         request.resources.retain(|resource| {
             let configs: Vec<_> = resource.configs.iter().map(RequestedConfig::from).collect();
-            let own = preprocess.result(&key(resource), &configs, false);
-            let is_forwarded = own.is_none();
-            responses.extend(own.map(|own| result(key(resource), own)));
-            is_forwarded
+            forwarding.forwards(key(resource), &configs, false)
         });
-        let forwarded: Vec<_> = request.resources.iter().map(key).collect();
-        let mut response = AlterConfigsResponse::default();
-        if !forwarded.is_empty() {
-            match broker.controller(context).alter_configs(request).await {
-                Ok(answered) => response = answered,
-                Err(_) => {
-                    let stopped = ApiError::with_default_message(ResponseError::NotController);
-                    responses.extend(
-                        forwarded
-                            .into_iter()
-                            .map(|key| result(key, Err(stopped.clone()))),
-                    );
-                }
-            }
-        }
-        response.responses.append(&mut responses);
-        (response.responses).sort_by_cached_key(|one| {
-            preprocess.place(&(one.resource_type, one.resource_name.clone()))
-        });
-        response
+        let controller = async { broker.controller(context).alter_configs(request).await.ok() };
+        forwarding.complete(controller).await
     }
 }

@@ -6,16 +6,31 @@
 
 use std::ops::RangeInclusive;
 
-use ottla_protocol::ResponseError;
 use ottla_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use ottla_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use ottla_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
+use super::alter_configs::forwarding::Forwarding;
 use super::alter_configs::preprocess::Preprocess;
 use super::{Errors, Handler, ThrottleTime, undelete_topic};
 use crate::broker::Broker;
-use crate::metadata::controller::{ApiError, RequestedConfig};
+use crate::metadata::controller::RequestedConfig;
 use crate::request::RequestContext;
+
+/// Converts between the responses of the two APIs.
+macro_rules! convert {
+    ($from:ident, $module:ident, $to:ident) => {{
+        let responses = $from.responses.into_iter().map(|one| {
+            ottla_protocol::messages::$module::AlterConfigsResourceResponse::default()
+                .with_resource_type(one.resource_type)
+                .with_resource_name(one.resource_name)
+                .with_error_code(one.error_code)
+                .with_error_message(one.error_message)
+        });
+        ottla_protocol::messages::$to::default()
+            .with_throttle_time_ms($from.throttle_time_ms)
+            .with_responses(responses.collect())
+    }};
+}
 
 /// The IncrementalAlterConfigs API.
 #[derive(Debug)]
@@ -35,54 +50,34 @@ impl Handler for IncrementalAlterConfigs {
         _: i16,
         mut request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        let result = |(resource_type, name), result: Result<(), ApiError>| {
-            let error = result.err();
-            AlterConfigsResourceResponse::default()
-                .with_resource_type(resource_type)
-                .with_resource_name(name)
-                .with_error_code(error.as_ref().map_or(0, |error| error.error.code()))
-                .with_error_message(error.and_then(|error| error.text()))
-        };
         let key = |resource: &AlterConfigsResource| {
             (resource.resource_type, resource.resource_name.clone())
         };
         let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
         let preprocess = Preprocess::new(broker, context, keys, validate_only);
-        let mut responses = Vec::new();
+        let mut forwarding = Forwarding::new(preprocess);
         for resource in undelete_topic::take_resources(&mut request) {
             let undeleted = undelete_topic::alter(broker, context, &resource, validate_only).await;
-            responses.push(result(key(&resource), undeleted));
+            forwarding.answer(key(&resource), undeleted);
         }
         request.resources.retain(|resource| {
             let configs: Vec<_> = resource.configs.iter().map(RequestedConfig::from).collect();
-            let own = preprocess.result(&key(resource), &configs, true);
-            let is_forwarded = own.is_none();
-            responses.extend(own.map(|own| result(key(resource), own)));
-            is_forwarded
+            forwarding.forwards(key(resource), &configs, true)
         });
-        let forwarded: Vec<_> = request.resources.iter().map(key).collect();
-        let mut response = IncrementalAlterConfigsResponse::default();
-        if !forwarded.is_empty() {
-            match broker
-                .controller(context)
-                .incremental_alter_configs(request)
-                .await
-            {
-                Ok(answered) => response = answered,
-                Err(_) => {
-                    let stopped = ApiError::with_default_message(ResponseError::NotController);
-                    responses.extend(
-                        forwarded
-                            .into_iter()
-                            .map(|key| result(key, Err(stopped.clone()))),
-                    );
-                }
-            }
-        }
-        response.responses.append(&mut responses);
-        (response.responses).sort_by_cached_key(|one| {
-            preprocess.place(&(one.resource_type, one.resource_name.clone()))
-        });
-        response
+        let controller = async {
+            let controller = broker.controller(context);
+            let response = controller.incremental_alter_configs(request).await.ok()?;
+            Some(convert!(
+                response,
+                alter_configs_response,
+                AlterConfigsResponse
+            ))
+        };
+        let response = forwarding.complete(controller).await;
+        convert!(
+            response,
+            incremental_alter_configs_response,
+            IncrementalAlterConfigsResponse
+        )
     }
 }

@@ -10,21 +10,19 @@
 //! * v13: an error for the whole request.
 
 use std::ops::RangeInclusive;
-use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages;
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse, TopicName};
-use tokio::time::timeout;
+use ottla_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use uuid::Uuid;
 
+use self::auto_topic_creation::auto_create;
 use super::authorized_operations;
 use super::mutation_quota::QuotaLimitedController;
 use super::nodes::{Node, nodes};
@@ -32,13 +30,11 @@ use super::partition_view;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
-use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
-/// How long a response waits for the controllers of a cluster to create topics.
-const CREATION_LIMIT: Duration = Duration::from_secs(1);
+mod auto_topic_creation;
 
 /// The Metadata API.
 #[derive(Debug)]
@@ -246,61 +242,6 @@ fn refused(request: &MetadataRequest, version: i16, error: ResponseError) -> Met
         return response;
     }
     response.with_error_code(error.code())
-}
-
-/// Create those of `topics` that do not exist. Returns the error codes of the creations.
-async fn auto_create(
-    metadata: &MetadataService,
-    controller: &QuotaLimitedController<'_>,
-    topics: &[&MetadataRequestTopic],
-) -> Vec<(TopicName, i16)> {
-    let missing: Vec<CreatableTopic> = {
-        let image = metadata.image();
-        // The controller may have other defaults.
-        let defaults = &metadata.config.node;
-        let factor = i16::try_from(defaults.default_replication_factor).unwrap_or(i16::MAX);
-        let names = topics
-            .iter()
-            .filter(|topic| topic.topic_id == Uuid::nil())
-            .filter_map(|topic| topic.name.as_ref());
-        let creatable = names.filter(|name| {
-            // Internal topics are created by the broker, with their own configs.
-            topic_name::validate(name).is_ok()
-                && !topic_name::is_internal(name)
-                && image.topics.by_name(name).is_none()
-        });
-        creatable
-            .map(|name| {
-                CreatableTopic::default()
-                    .with_name(name.clone())
-                    .with_num_partitions(defaults.num_partitions)
-                    .with_replication_factor(factor)
-            })
-            .collect()
-    };
-    if missing.is_empty() {
-        return Vec::new();
-    }
-    let names: Vec<_> = missing.iter().map(|topic| topic.name.clone()).collect();
-    let client = controller.client();
-    let created = client.create_topics(CreateTopicsRequest::default().with_topics(missing));
-    let created = match metadata.config.joins_cluster() {
-        // The client asks again for topics without a leader, and wants to know about the others.
-        true => timeout(CREATION_LIMIT, created).await,
-        false => Ok(created.await),
-    };
-    match created {
-        // If another client created the topic in the meantime, the image contains it.
-        Ok(Ok(response)) => response
-            .topics
-            .into_iter()
-            .map(|topic| (topic.name, topic.error_code))
-            .collect(),
-        Ok(Err(_)) | Err(_) => {
-            let code = ResponseError::LeaderNotAvailable.code();
-            names.into_iter().map(|name| (name, code)).collect()
-        }
-    }
 }
 
 /// A metadata image as seen by the clients of one listener.

@@ -4,15 +4,17 @@
 use std::collections::HashMap;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
-use super::fetcher::PartitionKey;
 use crate::partition::fetch_session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::partition::follower::LogPosition;
 
+/// Topic id and partition index.
+pub type PartitionKey = (TopicId, PartitionIndex);
+
 /// What the follower wants from a partition: the records after this position, from the leader of this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct FetchPosition {
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) position: LogPosition,
 }
@@ -24,7 +26,7 @@ pub(super) struct FetchSessionHandler {
     /// The epoch of the next request.
     epoch: i32,
     /// What the leader knows.
-    wanted: HashMap<PartitionKey, Wanted>,
+    wanted: HashMap<PartitionKey, FetchPosition>,
 }
 
 /// What the next request tells the leader.
@@ -33,7 +35,7 @@ pub(super) struct SessionChanges {
     pub(super) id: i32,
     pub(super) epoch: i32,
     /// Partitions that are new in the session or have changed, in the order of the arguments.
-    pub(super) wanted: Vec<(PartitionKey, Wanted)>,
+    pub(super) wanted: Vec<(PartitionKey, FetchPosition)>,
     /// Partitions that are no longer wanted.
     pub(super) forgotten: Vec<PartitionKey>,
 }
@@ -53,7 +55,7 @@ impl FetchSessionHandler {
     }
 
     /// What the last request wanted from a partition, directly or by the session.
-    pub(super) fn wanted(&self, partition: &PartitionKey) -> Option<Wanted> {
+    pub(super) fn wanted(&self, partition: &PartitionKey) -> Option<FetchPosition> {
         self.wanted.get(partition).copied()
     }
 
@@ -61,7 +63,7 @@ impl FetchSessionHandler {
     /// wanted any more; the next session then ends this one.
     pub(super) fn next(
         &mut self,
-        partitions: impl IntoIterator<Item = (PartitionKey, Option<Wanted>)>,
+        partitions: impl IntoIterator<Item = (PartitionKey, Option<FetchPosition>)>,
     ) -> Option<SessionChanges> {
         if self.is_new() {
             self.wanted.clear();
@@ -112,7 +114,7 @@ impl FetchSessionHandler {
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
+    use ottla_protocol::ids::Offset;
     use uuid::Uuid;
 
     use super::*;
@@ -121,8 +123,8 @@ mod tests {
         (TopicId(Uuid::from_u128(1)), PartitionIndex(index))
     }
 
-    fn at(end: i64) -> Wanted {
-        Wanted {
+    fn at(end: i64) -> FetchPosition {
+        FetchPosition {
             leader_epoch: LeaderEpoch(3),
             position: LogPosition {
                 start: Offset(0),

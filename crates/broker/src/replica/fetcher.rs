@@ -30,12 +30,17 @@ use ottla_protocol::messages::fetch_response::PartitionData;
 use ottla_protocol::messages::{BrokerId as WireId, FetchRequest, FetchResponse};
 use ottla_storage::error::AppendError;
 
+use self::truncation::{truncation_offset, truncation_out_of_range};
 use crate::config::ReplicationSettings;
 use crate::partition::Partition;
 use crate::partition::follower::{FetchedFromLeader, FollowError, Truncation};
 use crate::partition::manager::PartitionManager;
-use crate::replica::fetch_session_handler::{FetchSessionHandler, Wanted};
+use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler};
 use crate::telemetry::log::Repeats;
+
+pub use crate::replica::fetch_session_handler::PartitionKey;
+
+mod truncation;
 
 /// The first Fetch version in which the follower's id has its own structure.
 const REPLICA_STATE_FROM: i16 = 15;
@@ -107,9 +112,6 @@ impl FetchSettings {
         }
     }
 }
-
-/// Topic id and partition index.
-pub type PartitionKey = (TopicId, PartitionIndex);
 
 /// A partition that is followed.
 struct Followed {
@@ -253,7 +255,7 @@ impl Fetcher {
     }
 
     /// What to fetch of a partition now.
-    fn wanted(&mut self, key: PartitionKey, now: Duration) -> Option<Wanted> {
+    fn wanted(&mut self, key: PartitionKey, now: Duration) -> Option<FetchPosition> {
         let followed = self.partitions.get(&key)?;
         if followed.state != FetchState::Ready {
             return None;
@@ -268,7 +270,7 @@ impl Fetcher {
             self.check_synced(key);
             return None;
         };
-        Some(Wanted {
+        Some(FetchPosition {
             leader_epoch,
             position,
         })
@@ -465,7 +467,7 @@ impl Fetcher {
     fn handle_partition(
         &self,
         followed: &Followed,
-        asked: Wanted,
+        asked: FetchPosition,
         data: &PartitionData,
         now: Duration,
     ) -> FetchState {
@@ -500,7 +502,7 @@ impl Fetcher {
     fn append(
         &self,
         followed: &Followed,
-        asked: Wanted,
+        asked: FetchPosition,
         data: &PartitionData,
         now: Duration,
     ) -> FetchState {
@@ -618,69 +620,4 @@ impl Fetcher {
 
 fn key(partition: &Partition) -> PartitionKey {
     (partition.topic_id, partition.id.partition)
-}
-
-/// Where to truncate a log if the leader's log has nothing of the epochs after `leader.0`, which ends there at offset
-/// `leader.1` (`AbstractFetcherThread.getOffsetTruncationState`). `own` is the largest epoch of this log that is not above
-/// it, with its end.
-fn truncation_offset(
-    leader: (LeaderEpoch, Offset),
-    own: Option<(LeaderEpoch, Offset)>,
-    own_end: Offset,
-) -> Offset {
-    let to = match own {
-        Some((epoch, end)) if epoch == leader.0 => end.min(leader.1),
-        // This log has nothing of the leader's epoch. The next fetch asks for the one before it.
-        Some((_, end)) => end,
-        None => leader.1,
-    };
-    to.min(own_end)
-}
-
-/// How to continue if the end of a log is not in the leader's (`AbstractFetcherThread.fetchOffsetAndTruncate`).
-fn truncation_out_of_range(leader: LeaderLog, own_end: Offset) -> Option<Truncation> {
-    if leader.end < own_end {
-        Some(Truncation::To(leader.end))
-    } else if leader.start > own_end {
-        Some(Truncation::Fully(leader.start))
-    } else {
-        // The leader's log has grown in the meantime.
-        None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_log_is_truncated_to_the_last_common_point() {
-        let at = |epoch, end| (LeaderEpoch(epoch), Offset(end));
-        let table = [
-            (at(3, 50), Some(at(3, 40)), 60, 40),
-            (at(3, 30), Some(at(3, 40)), 60, 30),
-            (at(3, 30), Some(at(2, 20)), 60, 20),
-            (at(3, 30), Some(at(2, 45)), 60, 45),
-            (at(3, 70), None, 60, 60),
-            (at(3, 30), None, 60, 30),
-        ];
-        for (leader, own, end, expected) in table {
-            let found = truncation_offset(leader, own, Offset(end));
-            assert_eq!(found, Offset(expected), "{leader:?} {own:?}");
-        }
-    }
-
-    #[test]
-    fn a_log_outside_of_the_leaders_is_cut_or_begins_again() {
-        for (start, end, own_end, expected) in [
-            (10, 50, 60, Some(Truncation::To(Offset(50)))),
-            (10, 50, 5, Some(Truncation::Fully(Offset(10)))),
-            (10, 50, 20, None),
-            (10, 50, 50, None),
-        ] {
-            let (start, end) = (Offset(start), Offset(end));
-            let found = truncation_out_of_range(LeaderLog { start, end }, Offset(own_end));
-            assert_eq!(found, expected);
-        }
-    }
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::Image;
+use super::files::is_backup;
 use super::store::{Store, Stored};
 use crate::fs::{EntryKind, Fs, LockError, LockGuard, OpenMode};
 
@@ -184,14 +185,4 @@ fn sync_tree(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
         }
     }
     fs.sync_dir(dir)
-}
-
-/// Whether this is the name of a backup: it begins with a time such as `2026-12-22T22-50-00Z`.
-pub(super) fn is_backup(name: &str) -> bool {
-    let pattern = b"0000-00-00T00-00-00Z";
-    let fits = |(byte, expected): (u8, &u8)| match expected {
-        b'0' => byte.is_ascii_digit(),
-        expected => byte == *expected,
-    };
-    name.len() >= pattern.len() && name.bytes().zip(pattern).all(fits)
 }

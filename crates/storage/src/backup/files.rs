@@ -27,3 +27,13 @@ pub(super) fn is_of_no_segment(name: &str) -> bool {
         || name == QUORUM_STATE
         || FileKind::of(Path::new(name)) == FileKind::MetadataSnapshot
 }
+
+/// Whether this is the name of a backup: it begins with a time such as `2026-12-22T22-50-00Z`.
+pub(super) fn is_backup(name: &str) -> bool {
+    let pattern = b"0000-00-00T00-00-00Z";
+    let fits = |(byte, expected): (u8, &u8)| match expected {
+        b'0' => byte.is_ascii_digit(),
+        expected => byte == *expected,
+    };
+    name.len() >= pattern.len() && name.bytes().zip(pattern).all(fits)
+}

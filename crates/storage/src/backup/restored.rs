@@ -12,8 +12,7 @@
 use std::io;
 use std::path::Path;
 
-use super::destination::is_backup;
-use super::files::is_metadata;
+use super::files::{is_backup, is_metadata};
 use crate::fs::{Fs, read_small, remove_if_exists, write_atomically};
 use crate::log_dir::{DirName, LogDir};
 use crate::segment::{LOG_SUFFIX, parse_offset};

@@ -7,6 +7,7 @@
 
 mod classic_member;
 mod current_assignment;
+mod downgrade;
 mod draft;
 mod footprint;
 mod group;

@@ -1,8 +1,6 @@
 //! Why heartbeats are rejected, and the checks that several kinds of groups have in common.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::ConsumerGroupHeartbeatResponse;
@@ -18,6 +16,15 @@ impl HeartbeatError {
     /// The group does not exist, or has another type.
     pub(super) fn not_found(message: String) -> Self {
         Self(ResponseError::GroupIdNotFound, message)
+    }
+
+    /// A heartbeat with `member_epoch` names a group that is not of the type `kind`, or does not exist.
+    pub(super) fn no_such_group(kind: &str, id: &str, exists: bool, member_epoch: i32) -> Self {
+        Self::not_found(match exists {
+            true => format!("Group {id} is not a {} group.", kind.to_lowercase()),
+            false if member_epoch > 0 => format!("{kind} group {id} not found."),
+            false => format!("Group {id} not found."),
+        })
     }
 
     /// Pass the error on, unless it only says that memory is short and the member is not joining: then the group goes on
@@ -49,30 +56,6 @@ pub(super) fn reject<T>(
     message: impl Into<String>,
 ) -> Result<T, HeartbeatError> {
     Err(HeartbeatError(error, message.into()))
-}
-
-/// The member of a group, if it exists and no other one has its instance id.
-pub(super) fn known_member<'a, M>(
-    group: &str,
-    members: &'a BTreeMap<Arc<str>, M>,
-    static_members: &BTreeMap<Arc<str>, Arc<str>>,
-    id: &str,
-    instance_id: Option<&str>,
-) -> Result<&'a M, HeartbeatError> {
-    let unknown = |message| HeartbeatError(ResponseError::UnknownMemberId, message);
-    if let Some(instance_id) = instance_id {
-        let current = static_members.get(instance_id);
-        let current =
-            current.ok_or_else(|| unknown(format!("Instance id {instance_id} is unknown.")))?;
-        if **current != *id {
-            let message = format!(
-                "Static member {id} with instance id {instance_id} was fenced by member {current}."
-            );
-            return reject(ResponseError::FencedInstanceId, message);
-        }
-    }
-    let member = members.get(id);
-    member.ok_or_else(|| unknown(format!("Member {id} is not a member of group {group}.")))
 }
 
 /// Validate the epoch of a member, whose current epoch and the one before are `known`. A member that is one epoch behind

@@ -1,6 +1,9 @@
 //! A group of any protocol, and what they have in common.
 
+use std::sync::Arc;
+
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Timestamp;
 
 use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
@@ -11,9 +14,6 @@ use super::records::{GroupMetadataKey, GroupRecord};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 
-/// Epoch of a new group in which the coordinator assigns partitions. Its first member joins in the next one.
-pub(super) const INITIAL_EPOCH: i32 = 1;
-
 /// A group of one of the protocols.
 #[derive(Debug)]
 pub(super) enum Group {
@@ -23,7 +23,44 @@ pub(super) enum Group {
     Share(Box<ShareGroup>),
 }
 
+/// The types of groups whose work the coordinator assigns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ModernType {
+    Consumer,
+    Streams,
+    Share,
+}
+
 impl Group {
+    /// A group without members.
+    pub(super) fn new(kind: ModernType, id: Arc<str>) -> Self {
+        match kind {
+            ModernType::Consumer => Self::Consumer(Box::new(ConsumerGroup::new(id))),
+            ModernType::Streams => Self::Streams(Box::new(StreamsGroup::new(id))),
+            ModernType::Share => Self::Share(Box::new(ShareGroup::new(id))),
+        }
+    }
+
+    /// `None` for a classic group.
+    pub(super) fn modern_type(&self) -> Option<ModernType> {
+        match self {
+            Self::Classic(_) => None,
+            Self::Consumer(_) => Some(ModernType::Consumer),
+            Self::Streams(_) => Some(ModernType::Streams),
+            Self::Share(_) => Some(ModernType::Share),
+        }
+    }
+
+    /// Apply a record of a consumer, streams or share group. `now` is 0 while the log is loaded.
+    pub(super) fn replay_modern(&mut self, record: GroupRecord, now: Timestamp) {
+        match self {
+            Self::Classic(_) => {}
+            Self::Consumer(group) => group.replay(record),
+            Self::Streams(group) => group.replay(record),
+            Self::Share(group) => group.replay_at(record, now),
+        }
+    }
+
     /// Whether the share coordinator has state for the group, which has to be deleted first.
     pub(super) fn has_share_state(&self) -> bool {
         matches!(self, Self::Share(group) if group.has_state())

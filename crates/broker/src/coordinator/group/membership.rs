@@ -275,17 +275,9 @@ impl GroupShard {
                 group.tombstones(id)
             }
             None if is_joining => Vec::new(),
-            Some(_) => {
-                return Err(HeartbeatError::not_found(format!(
-                    "Group {id} is not a consumer group."
-                )));
-            }
-            None => {
-                let kind = match request.member_epoch > 0 {
-                    true => "Consumer group",
-                    false => "Group",
-                };
-                return Err(HeartbeatError::not_found(format!("{kind} {id} not found.")));
+            other => {
+                let (exists, epoch) = (other.is_some(), request.member_epoch);
+                return Err(HeartbeatError::no_such_group("Consumer", id, exists, epoch));
             }
         };
         let group = ConsumerGroup::new(Arc::from(id));

@@ -58,13 +58,6 @@ impl ShardState {
         self.effects.push_back(Effect::Append { records, then });
     }
 
-    /// Whether a group may compute a target assignment, `interval_ms` after that of `last`. There was none if this is 0.
-    pub(super) fn may_assign(&self, last: i64, interval_ms: i32) -> bool {
-        let passed_ms = self.now.wall.0.saturating_sub(last);
-        // The wall clock may have been set back.
-        last == 0 || !(0..i64::from(interval_ms)).contains(&passed_ms)
-    }
-
     /// Set a timer to fire in `delay_ms`.
     pub(super) fn set_timer(&mut self, key: TimerKey, delay_ms: i64) {
         self.timers.set(key, self.now.monotonic.after_ms(delay_ms));

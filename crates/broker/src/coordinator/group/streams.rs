@@ -23,10 +23,5 @@ mod topology;
 pub(super) use group::StreamsGroup;
 pub(super) use heartbeat::{check, error_response};
 
-/// Epoch of a member that has left, and of a request to leave.
-const LEAVE: i32 = -1;
-/// Epoch of a static member that has left temporarily, and of the request to do so.
-const LEAVE_STATIC: i32 = -2;
-
 /// The name of the task assignor.
 const ASSIGNOR: &str = "sticky";

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 
 use super::GroupShard;
-use super::draft::Replay as _;
 use super::heartbeat_error::HeartbeatError;
 use super::kind::Group;
 use super::membership::RETRY_MS;
@@ -53,16 +52,9 @@ impl GroupShard {
                 group.tombstones(id)
             }
             None if is_joining => Vec::new(),
-            Some(_) => {
-                let message = format!("Group {id} is not a streams group.");
-                return Err(HeartbeatError::not_found(message));
-            }
-            None => {
-                let kind = match request.member_epoch > 0 {
-                    true => "Streams group",
-                    false => "Group",
-                };
-                return Err(HeartbeatError::not_found(format!("{kind} {id} not found.")));
+            other => {
+                let (exists, epoch) = (other.is_some(), request.member_epoch);
+                return Err(HeartbeatError::no_such_group("Streams", id, exists, epoch));
             }
         };
         let mut group = StreamsGroup::new(Arc::from(id));
@@ -90,32 +82,6 @@ impl GroupShard {
         if let Some(Group::Streams(group)) = self.groups.get(id) {
             let records = group.first_assignment(&mut self.shard);
             self.shard.append(records, AfterAppend::Nothing);
-        }
-    }
-
-    /// Apply a record of a streams group. A tombstone for a group that does not exist is ignored.
-    pub(super) fn replay_streams(
-        &mut self,
-        group_id: &str,
-        is_tombstone: bool,
-        record: GroupRecord,
-    ) {
-        if let GroupRecord::StreamsGroupMetadata(_, None) = record {
-            if let Some(Group::Streams(_)) = self.groups.get(group_id) {
-                self.groups.remove(group_id);
-            }
-            return;
-        }
-        if !matches!(self.groups.get(group_id), Some(Group::Streams(_))) {
-            if is_tombstone {
-                return;
-            }
-            let id: Arc<str> = group_id.into();
-            let group = Box::new(StreamsGroup::new(id.clone()));
-            self.groups.insert(id, Group::Streams(group));
-        }
-        if let Some(Group::Streams(group)) = self.groups.get_mut(group_id) {
-            group.replay(record);
         }
     }
 }

@@ -5,12 +5,17 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 
+use self::eligible_leader_replicas::{eligible_leader_replicas, last_known_leader};
+use self::leader_election::elect;
 use super::Controller;
 use crate::config::dynamic;
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use crate::metadata::record::{
-    MetadataRecord, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
+    MetadataRecord, MetadataVersion, NO_LEADER_CHANGE, PartitionChangeRecord,
 };
+
+mod eligible_leader_replicas;
+mod leader_election;
 
 /// The feature for eligible leader replicas (KIP-966).
 const ELR_FEATURE: &str = "eligible.leader.replicas.version";
@@ -95,13 +100,6 @@ impl Target {
             };
         }
     }
-}
-
-/// The result of an election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct ElectionResult {
-    leader: BrokerId,
-    is_unclean: bool,
 }
 
 impl ElectionRules {
@@ -304,94 +302,5 @@ impl Controller<'_> {
         if target.adding != partition.adding_replicas {
             record.adding_replicas = Some(target.adding);
         }
-    }
-}
-
-/// The replicas outside `isr` that can still become leader.
-fn eligible_leader_replicas(
-    partition: &PartitionRegistration,
-    isr: &[BrokerId],
-    event: BrokerEvent,
-    rules: ElectionRules,
-) -> Vec<BrokerId> {
-    if !rules.has_elr || isr.len() >= rules.min_isr.min(partition.replicas.len()) {
-        return Vec::new();
-    }
-    let former = partition
-        .isr
-        .iter()
-        .filter(|broker| !partition.eligible_leader_replicas.contains(broker));
-    let candidates = partition
-        .eligible_leader_replicas
-        .iter()
-        .chain(former)
-        .copied();
-    candidates
-        .filter(|broker| !isr.contains(broker) && event != BrokerEvent::UncleanShutdown(*broker))
-        .collect()
-}
-
-fn elect(
-    partition: &PartitionRegistration,
-    replicas: &[BrokerId],
-    isr: &[BrokerId],
-    elr: &[BrokerId],
-    rules: ElectionRules,
-    is_available: impl Fn(BrokerId) -> bool,
-) -> ElectionResult {
-    let clean = |leader| ElectionResult {
-        leader,
-        is_unclean: false,
-    };
-    let unclean = |leader| ElectionResult {
-        leader,
-        is_unclean: true,
-    };
-    let is_electable = |broker: BrokerId| {
-        (isr.contains(&broker) || (isr.is_empty() && elr.contains(&broker))) && is_available(broker)
-    };
-    let preferred = replicas.first().filter(|_| rules.elects_preferred);
-    if let Some(preferred) = preferred.filter(|broker| is_electable(**broker)) {
-        return clean(*preferred);
-    }
-    if is_electable(partition.leader) {
-        return clean(partition.leader);
-    }
-    if let Some(online) = replicas
-        .iter()
-        .copied()
-        .find(|broker| is_electable(*broker))
-    {
-        return clean(online);
-    }
-    let use_last_known = rules.has_elr && isr.is_empty() && elr.is_empty();
-    if let ([last], true) = (&partition.last_known_elr[..], use_last_known)
-        && is_available(*last)
-    {
-        return unclean(*last);
-    }
-    let any = replicas
-        .iter()
-        .copied()
-        .find(|broker| is_available(*broker));
-    match any.filter(|_| rules.allows_unclean) {
-        Some(broker) => unclean(broker),
-        None => clean(NO_LEADER),
-    }
-}
-
-/// The change of `last_known_elr`, which holds the last leader while there is none.
-fn last_known_leader(
-    partition: &PartitionRegistration,
-    record: &PartitionChangeRecord,
-) -> Option<Vec<BrokerId>> {
-    let becomes_empty = record.isr.as_ref().is_some_and(Vec::is_empty);
-    let has_leader = record.leader.0 >= 0 || (partition.has_leader() && record.leader != NO_LEADER);
-    if becomes_empty && partition.last_known_elr != [partition.leader] {
-        Some(vec![partition.leader])
-    } else if has_leader && !partition.last_known_elr.is_empty() {
-        Some(Vec::new())
-    } else {
-        None
     }
 }

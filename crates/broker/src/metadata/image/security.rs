@@ -6,6 +6,7 @@ use crate::metadata::record::{
     MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
+mod acl_codes;
 mod acl_filter;
 pub mod acls;
 mod network;

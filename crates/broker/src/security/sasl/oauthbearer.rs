@@ -19,7 +19,6 @@ pub use refreshing_jwks::{JwksError, RefreshingJwks, SigningKeys};
 pub use token_error::TokenError;
 
 mod client_initial_response;
-mod http_get;
 mod jwk_set;
 mod jwt;
 mod jwt_validator;

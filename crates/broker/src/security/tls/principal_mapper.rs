@@ -5,6 +5,7 @@
 //! that matches as a whole. The first rule that applies wins.
 
 mod java_class;
+mod java_flags;
 mod java_pattern;
 
 use regex::{Captures, Regex};

@@ -1,10 +1,12 @@
 //! Reads keystores and truststores: JKS, JCEKS, PKCS#12 and PEM files, and PEM text in the configuration
 //! (`DefaultSslEngineFactory`).
 
-pub(super) mod ber;
+mod ber;
+mod error;
 mod jks;
 mod key_store;
-pub(super) mod pbe;
+mod pbe;
+pub(super) mod pem;
 mod pkcs12;
 
 use std::fs::File;
@@ -13,11 +15,12 @@ use std::path::{Path, PathBuf};
 
 use rustls::pki_types::CertificateDer;
 
+pub use self::error::KeyStoreError;
 use self::key_store::Format;
-pub use self::key_store::{KeyEntry, KeyStore, KeyStoreError};
+pub use self::key_store::{KeyEntry, KeyStore};
 pub use self::pbe::Budget;
+use self::pem::PemError;
 use super::certificate::Certificate;
-use super::pem::{self, PemError};
 use crate::config::{Password, SslConfig, StoreConfig};
 
 /// Largest file, bytes. All public CAs together take 200 KB.
@@ -228,6 +231,23 @@ fn read(store: &StoreConfig, prefix: &'static str) -> Result<Contents, StoreErro
         None => KeyStoreError::Format.to_string(),
     };
     Err(StoreError::Contents { path, reason })
+}
+
+impl KeyStore {
+    /// Read a store. As in Java, its checksum is not checked without a `password`, and what needs one is skipped.
+    ///
+    /// # Errors
+    /// See [`KeyStoreError`].
+    pub fn load(
+        bytes: &[u8],
+        password: Option<&str>,
+        budget: &mut Budget,
+    ) -> Result<Self, KeyStoreError> {
+        match Format::of(bytes).ok_or(KeyStoreError::Format)? {
+            Format::Jks | Format::Jceks => jks::load(bytes, password),
+            Format::Pkcs12 => pkcs12::load(bytes, password, budget),
+        }
+    }
 }
 
 impl Binary {

@@ -8,12 +8,14 @@
 //! `tests/trust_manager.rs` of this crate compares the decisions with those of Java.
 
 mod budget;
+mod certificate_policies;
 pub(super) mod der;
 mod general_name;
 mod hostname;
 mod name_constraints;
 mod path;
 mod path_builder;
+mod path_constraints;
 mod policies;
 mod refusal;
 pub(super) mod signature;

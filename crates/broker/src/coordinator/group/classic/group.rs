@@ -256,24 +256,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Extend the member's session, as a commit proves that it is alive.
-    pub(in crate::coordinator::group) fn reschedule_heartbeat_on_commit(
-        &self,
-        member_id: &str,
-        shard: &mut ShardState,
-    ) {
-        let keeps_alive = self.state == State::Stable || self.state.is_preparing();
-        if let Some(member) = self.members.get(member_id).filter(|_| keeps_alive) {
-            self.reschedule_heartbeat(member, shard);
-        }
-    }
-
-    /// Restart the member's session timeout.
-    pub(super) fn reschedule_heartbeat(&self, member: &Member, shard: &mut ShardState) {
-        let key = TimerKey::Heartbeat(self.id.clone(), member.id.clone());
-        shard.set_timer(key, member.session_timeout_ms.into());
-    }
-
     /// Whether a member with these protocols can join: if the group has members, all of them must support one of the
     /// protocols.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {

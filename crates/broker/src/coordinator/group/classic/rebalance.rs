@@ -182,22 +182,6 @@ impl ClassicGroup {
         self.prepare_rebalance(shard);
     }
 
-    /// The session of a member, or of a member id that has not joined yet, has timed out.
-    pub(in crate::coordinator::group) fn heartbeat_timeout(
-        &mut self,
-        shard: &mut ShardState,
-        id: &str,
-    ) {
-        match self.members.get(id) {
-            Some(member) if member.awaits_response() => {}
-            None if !self.pending_joins.contains(id) => {}
-            _ => {
-                self.remove(id, shard);
-                self.member_removed(shard);
-            }
-        }
-    }
-
     /// Rebalance after a member was removed.
     pub(super) fn member_removed(&mut self, shard: &mut ShardState) {
         match self.state {

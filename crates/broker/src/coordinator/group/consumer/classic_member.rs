@@ -16,10 +16,10 @@ use ottla_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
+use super::downgrade::by_name;
 use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
-use super::removal::by_name;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::consumer_protocol::{
     PROTOCOL_TYPE, Subscription, encode_assignment, subscription_version,
@@ -207,7 +207,7 @@ impl ConsumerGroup {
     /// with their heartbeats, but may have stopped.
     fn needs_join_to_assign(&self, shard: &ShardState) -> bool {
         let interval_ms = shard.dynamic.consumer(&self.id).assignment_interval_ms;
-        self.epoch > self.target_epoch && shard.may_assign(self.target_timestamp, interval_ms)
+        self.needs_assignment() && self.may_assign(shard, interval_ms)
     }
 
     /// Whether another member still owns a partition that this member is to receive.

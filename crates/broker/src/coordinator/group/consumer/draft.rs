@@ -6,13 +6,14 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 
 use super::current_assignment::CurrentAssignmentBuilder;
-use super::group::ConsumerGroup;
-use super::member::{LEAVE_STATIC, Member};
+use super::group::Consumer;
+use super::member::Member;
 use super::regex::resolve;
 use crate::clock::{Clock, SystemClock};
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::footprint::{self, texts};
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
+use crate::coordinator::group::modern_group::LEAVE_STATIC;
 use crate::coordinator::group::records::{
     ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions,
 };
@@ -20,7 +21,7 @@ use crate::coordinator::group::shard_state::ShardState;
 use crate::expression::MAX_MATCH_TIME;
 
 /// A draft of a consumer group.
-pub(super) type Draft = crate::coordinator::group::draft::Draft<ConsumerGroup>;
+pub(super) type Draft = crate::coordinator::group::draft::Draft<Consumer>;
 
 impl Draft {
     /// The member that currently uses the instance id, unless it is `id` itself.
@@ -40,13 +41,6 @@ impl Draft {
             ..Member::default()
         };
         self.group.members.get(id).cloned().unwrap_or_else(new)
-    }
-
-    /// Remove a member, which releases its partitions.
-    pub(super) fn remove_member(&mut self, id: &str) {
-        for record in self.group.member_tombstones(id) {
-            self.push(record);
-        }
     }
 
     /// Replace a static member with a new instance. A consumer protocol member must first have left temporarily (epoch
@@ -112,7 +106,7 @@ impl Draft {
         let exists = self.group.members.contains_key(&member.id);
         let regex = updated.regex.as_deref().unwrap_or_default();
         let has_regex_changed = regex != member.regex.as_deref().unwrap_or_default()
-            && (regex.is_empty() || self.group.regexes.contains_key(regex));
+            && (regex.is_empty() || self.group.specific.regexes.contains_key(regex));
         let mut bump = updated.topics != member.topics || has_regex_changed;
         let assignor = self.group.assignor(shard);
         if !exists || updated != member {
@@ -153,9 +147,7 @@ impl Draft {
             .dynamic
             .consumer(&self.group.id)
             .assignment_interval_ms;
-        if self.group.epoch > self.group.target_epoch
-            && shard.may_assign(self.group.target_timestamp, interval_ms)
-        {
+        if self.group.needs_assignment() && self.group.may_assign(shard, interval_ms) {
             match self.group.target_records(shard) {
                 Ok(records) => records.into_iter().for_each(|record| self.push(record)),
                 Err(error) => error.unless_it_can_wait(is_joining)?,
@@ -169,14 +161,15 @@ impl Draft {
     pub(super) fn resolve_regexes(&mut self, shard: &mut ShardState) {
         // Read the version first: topics that are created in between are then picked up the next time.
         let (version, names) = (shard.topics.version(), shard.topics.names());
-        let version_of = |regex: &Arc<str>| self.group.regexes.get(regex).map(|of| of.version);
+        let version_of =
+            |regex: &Arc<str>| self.group.specific.regexes.get(regex).map(|of| of.version);
         let mut stale: Vec<Arc<str>> = self.group.subscribed_regexes().into_iter().collect();
         stale.retain(|regex| version_of(regex) != Some(version));
         stale.sort_by_key(version_of);
         let (mut has_changed, mut wanted) = (false, self.group.footprint());
         let deadline = SystemClock.monotonic() + MAX_MATCH_TIME;
         for regex in stale {
-            let resolved = self.group.regexes.get(&regex);
+            let resolved = self.group.specific.regexes.get(&regex);
             let before = resolved.map_or(&[][..], |resolved| &resolved.topics[..]);
             let after = resolve(
                 &self.group.id,
@@ -207,7 +200,7 @@ impl Draft {
     /// Remove resolved regular expressions that no member subscribes to any more.
     pub(super) fn remove_unused_regexes(&mut self) {
         let used = self.group.subscribed_regexes();
-        let unused: Vec<Arc<str>> = (self.group.regexes.keys())
+        let unused: Vec<Arc<str>> = (self.group.specific.regexes.keys())
             .filter(|regex| !used.contains(*regex))
             .cloned()
             .collect();

@@ -36,7 +36,7 @@ impl ConsumerGroup {
             .into_values()
             .map(|count| count * PARTITION + count.min(self.members.len()) * ASSIGNED_TOPIC);
         let members = self.members.values().map(|member| self.of_member(member));
-        let regexes = (self.regexes.iter())
+        let regexes = (self.specific.regexes.iter())
             .map(|(regex, resolved)| 2 * bytes(regex.len()) + texts(&resolved.topics));
         let members = match members.chain(assignments).chain(regexes).sum::<usize>() {
             0 => 0,

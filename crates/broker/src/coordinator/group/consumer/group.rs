@@ -7,84 +7,73 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 
-use super::member::{LEAVE_STATIC, Member};
+use super::member::Member;
 use crate::coordinator::group::assignor::{Assignment, Assignor};
-use crate::coordinator::group::draft::Replay;
-use crate::coordinator::group::kind::INITIAL_EPOCH;
 use crate::coordinator::group::member_state::MemberState;
+use crate::coordinator::group::modern_group::{GroupType, LEAVE, ModernGroup, ModernMember as _};
 use crate::coordinator::group::records::{
-    ConsumerGroupKey, ConsumerGroupMemberKey, ConsumerGroupMetadataValue,
-    ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue, GroupRecord,
-    TargetTopicPartitions,
+    ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionKey,
+    ConsumerGroupRegularExpressionValue, GroupRecord, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::{ShardState, text};
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::group::topics::Topics;
 
 /// A consumer group.
+pub(in crate::coordinator::group) type ConsumerGroup = ModernGroup<Consumer>;
+
+/// The state that only consumer groups have.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(in crate::coordinator::group) struct ConsumerGroup {
-    pub(super) id: Arc<str>,
-    /// Bumped on every change of members, subscriptions or topics.
-    pub(super) epoch: i32,
-    /// Hash of the subscribed topics at that epoch.
-    pub(super) metadata_hash: i64,
-    /// The epoch for which the target assignment was computed.
-    pub(super) target_epoch: i32,
-    /// When it was computed; 0 if the next one need not wait.
-    pub(super) target_timestamp: i64,
-    pub(super) target: BTreeMap<Arc<str>, Assignment>,
-    pub(super) members: BTreeMap<Arc<str>, Member>,
-    /// Member id by `group.instance.id`.
-    pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
+pub(in crate::coordinator::group) struct Consumer {
     /// The topics that each subscribed regular expression matches.
     pub(super) regexes: BTreeMap<Arc<str>, ConsumerGroupRegularExpressionValue>,
     /// The member that owns each partition, or still has to revoke it.
     owners: HashMap<(TopicId, i32), Arc<str>>,
 }
 
-impl Replay for ConsumerGroup {
-    fn replay(&mut self, record: GroupRecord) {
+impl GroupType for Consumer {
+    type Member = Member;
+    type Assignment = Assignment;
+
+    fn replay(group: &mut ConsumerGroup, record: GroupRecord) {
         match record {
             GroupRecord::ConsumerGroupMetadata(_, Some(value)) => {
-                self.epoch = value.epoch;
-                self.metadata_hash = value.metadata_hash;
+                group.epoch = value.epoch;
+                group.metadata_hash = value.metadata_hash;
             }
             GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)) => {
-                let member = self.member_entry(key.member_id);
+                let member = group.member_entry(key.member_id);
                 member.replay_metadata(value);
                 if let Some(instance_id) = member.instance_id.clone() {
                     let id = member.id.clone();
-                    self.static_members.insert(instance_id, id);
+                    group.static_members.insert(instance_id, id);
                 }
             }
             GroupRecord::ConsumerGroupMemberMetadata(key, None) => {
-                self.remove_member(&key.member_id)
+                group.remove_member(&key.member_id)
             }
             GroupRecord::ConsumerGroupTargetAssignmentMetadata(_, value) => {
-                (self.target_epoch, self.target_timestamp) = value.map_or((-1, 0), |value| {
-                    (value.assignment_epoch, value.assignment_timestamp)
-                });
+                let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
+                group.replay_target_epoch(value);
             }
-            GroupRecord::ConsumerGroupTargetAssignmentMember(key, Some(value)) => {
-                let target = TargetTopicPartitions::into_assignment(value.topic_partitions);
-                self.target.insert(key.member_id.into(), target);
-            }
-            GroupRecord::ConsumerGroupTargetAssignmentMember(key, None) => {
-                self.target.remove(&*key.member_id);
+            GroupRecord::ConsumerGroupTargetAssignmentMember(key, value) => {
+                let target = value
+                    .map(|value| TargetTopicPartitions::into_assignment(value.topic_partitions));
+                group.replay_target(key.member_id, target);
             }
             GroupRecord::ConsumerGroupCurrentMemberAssignment(key, value) => {
-                self.remove_ownership(&key.member_id);
+                group.remove_ownership(&key.member_id);
                 match value {
                     Some(value) => {
-                        self.member_entry(key.member_id.clone())
+                        group
+                            .member_entry(key.member_id.clone())
                             .replay_current(&value);
-                        self.add_ownership(&key.member_id);
+                        group.add_ownership(&key.member_id);
                     }
                     None => {
-                        if let Some(member) = self.members.get_mut(&*key.member_id) {
-                            member.epoch = super::member::LEAVE;
-                            member.previous_epoch = super::member::LEAVE;
+                        if let Some(member) = group.members.get_mut(&*key.member_id) {
+                            member.epoch = LEAVE;
+                            member.previous_epoch = LEAVE;
                             member.assigned.clear();
                             member.pending_revocation.clear();
                         }
@@ -92,28 +81,29 @@ impl Replay for ConsumerGroup {
                 }
             }
             GroupRecord::ConsumerGroupRegularExpression(key, Some(value)) => {
-                self.regexes.insert(key.regular_expression.into(), value);
+                group
+                    .specific
+                    .regexes
+                    .insert(key.regular_expression.into(), value);
             }
             GroupRecord::ConsumerGroupRegularExpression(key, None) => {
-                self.regexes.remove(&*key.regular_expression);
+                group.specific.regexes.remove(&*key.regular_expression);
             }
             // ConsumerGroupPartitionMetadata, written by Kafka 4.0, is recomputed from the topics themselves.
             _ => {}
         }
     }
+
+    fn member_tombstones(group: &ConsumerGroup, id: &str) -> [GroupRecord; 3] {
+        [
+            GroupRecord::ConsumerGroupCurrentMemberAssignment(group.member_key(id), None),
+            GroupRecord::ConsumerGroupTargetAssignmentMember(group.member_key(id), None),
+            GroupRecord::ConsumerGroupMemberMetadata(group.member_key(id), None),
+        ]
+    }
 }
 
 impl ConsumerGroup {
-    /// A group without members.
-    pub(in crate::coordinator::group) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: INITIAL_EPOCH,
-            target_epoch: INITIAL_EPOCH,
-            ..Self::default()
-        }
-    }
-
     fn member_entry(&mut self, id: String) -> &mut Member {
         let id: Arc<str> = id.into();
         (self.members.entry(id.clone())).or_insert_with(|| Member {
@@ -124,18 +114,8 @@ impl ConsumerGroup {
 
     fn remove_member(&mut self, id: &str) {
         self.remove_ownership(id);
-        let Some(member) = self.members.remove(id) else {
-            return;
-        };
-        if let Some(instance_id) = member.instance_id {
-            // A new instance may have taken over the instance id.
-            if self
-                .static_members
-                .get(&instance_id)
-                .is_some_and(|current| **current == *id)
-            {
-                self.static_members.remove(&instance_id);
-            }
+        if let Some(member) = self.members.remove(id) {
+            self.release_instance(member.instance_id.as_deref(), id);
         }
     }
 
@@ -146,11 +126,12 @@ impl ConsumerGroup {
         };
         for partition in partitions(member) {
             if self
+                .specific
                 .owners
                 .get(&partition)
                 .is_some_and(|owner| **owner == *id)
             {
-                self.owners.remove(&partition);
+                self.specific.owners.remove(&partition);
             }
         }
     }
@@ -160,34 +141,23 @@ impl ConsumerGroup {
             return;
         };
         for partition in partitions(member) {
-            self.owners.insert(partition, member.id.clone());
+            self.specific.owners.insert(partition, member.id.clone());
         }
     }
 
     /// Free the memory of members and partitions that the group no longer has.
     pub(in crate::coordinator::group) fn release_unused(&mut self) {
-        if self.owners.len() < self.owners.capacity() / 2 {
-            self.owners.shrink_to_fit();
+        if self.specific.owners.len() < self.specific.owners.capacity() / 2 {
+            self.specific.owners.shrink_to_fit();
         }
-        if self.members.is_empty() && self.target.is_empty() && self.regexes.is_empty() {
-            self.members.clear();
-            self.static_members.clear();
-            self.target.clear();
-            self.regexes.clear();
+        if self.specific.regexes.is_empty() && self.release_empty_maps() {
+            self.specific.regexes.clear();
         }
     }
 
     /// Whether any member owns the partition or still has to revoke it.
     pub(super) fn has_owner(&self, topic: TopicId, index: i32) -> bool {
-        self.owners.contains_key(&(topic, index))
-    }
-
-    /// Whether the member has yet to confirm the revocation of partitions.
-    pub(in crate::coordinator::group) fn is_revoking(&self, id: &str) -> bool {
-        let member = self.members.get(id);
-        // A static member that restarts has its session timeout to come back.
-        let member = member.filter(|member| member.epoch != LEAVE_STATIC);
-        member.is_some_and(|member| member.state == MemberState::Unrevoked)
+        self.specific.owners.contains_key(&(topic, index))
     }
 
     /// Set the timers of a group that was loaded from the log.
@@ -231,51 +201,15 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// Whether the group has no members.
-    pub(in crate::coordinator::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    /// Number of members.
-    pub(in crate::coordinator::group) fn member_count(&self) -> usize {
-        self.members.len()
-    }
-
-    /// Whether the group has a member with this id.
-    pub(in crate::coordinator::group) fn has_member(&self, id: &str) -> bool {
-        self.members.contains_key(id)
-    }
-
-    /// The current and the previous epoch of a member.
-    #[cfg(test)]
-    pub(in crate::coordinator::group) fn epochs_of(&self, id: &str) -> Option<(i32, i32)> {
-        let member = self.members.get(id)?;
-        Some((member.epoch, member.previous_epoch))
-    }
-
-    /// Whether all members have their complete target assignment.
-    pub(super) fn is_reconciled(&self) -> bool {
-        let mut members = self.members.values();
-        members.all(|member| member.is_reconciled_to(self.target_epoch))
-    }
-
     /// State name as returned by the APIs.
     pub(in crate::coordinator::group) fn state_name(&self) -> &'static str {
-        if self.is_empty() {
-            "Empty"
-        } else if self.epoch > self.target_epoch {
-            "Assigning"
-        } else if self.is_reconciled() {
-            "Stable"
-        } else {
-            "Reconciling"
-        }
+        self.assignment_state()
     }
 
     /// Whether a member subscribes to the topic.
     pub(in crate::coordinator::group) fn is_subscribed(&self, topic: &str) -> bool {
         let by_regex = |regex: &Arc<str>| {
-            let resolved = self.regexes.get(regex);
+            let resolved = self.specific.regexes.get(regex);
             resolved.is_some_and(|resolved| resolved.topics.iter().any(|name| name == topic))
         };
         (self.members.values()).any(|member| {
@@ -315,22 +249,6 @@ impl ConsumerGroup {
         member.check_epoch(epoch)
     }
 
-    /// Validate an offset fetch (`ConsumerGroup.validateOffsetFetch`).
-    pub(in crate::coordinator::group) fn check_offset_fetch(
-        &self,
-        member_id: Option<&str>,
-        epoch: i32,
-    ) -> Result<(), ResponseError> {
-        let Some(member_id) = member_id.filter(|id| !id.is_empty() || epoch >= 0) else {
-            return Ok(());
-        };
-        let member = self
-            .members
-            .get(member_id)
-            .ok_or(ResponseError::UnknownMemberId)?;
-        member.check_epoch(epoch)
-    }
-
     /// The group as returned by ConsumerGroupDescribe.
     pub(in crate::coordinator::group) fn describe(&self, shard: &ShardState) -> DescribedGroup {
         let assignor = self.assignor(shard).name();
@@ -361,11 +279,8 @@ impl ConsumerGroup {
 
     /// The records that delete the group.
     pub(in crate::coordinator::group) fn tombstones(&self) -> Vec<GroupRecord> {
-        let mut records = Vec::new();
-        for id in self.members.keys() {
-            records.extend(self.member_tombstones(id));
-        }
-        for regex in self.regexes.keys() {
+        let mut records = self.tombstones_of_members();
+        for regex in self.specific.regexes.keys() {
             records.push(self.regex_record(regex, None));
         }
         records.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata(
@@ -374,15 +289,6 @@ impl ConsumerGroup {
         ));
         records.push(GroupRecord::ConsumerGroupMetadata(self.key(), None));
         records
-    }
-
-    /// The records that delete a member.
-    pub(super) fn member_tombstones(&self, id: &str) -> [GroupRecord; 3] {
-        [
-            GroupRecord::ConsumerGroupCurrentMemberAssignment(self.member_key(id), None),
-            GroupRecord::ConsumerGroupTargetAssignmentMember(self.member_key(id), None),
-            GroupRecord::ConsumerGroupMemberMetadata(self.member_key(id), None),
-        ]
     }
 
     /// The record of a group epoch.
@@ -405,29 +311,6 @@ impl ConsumerGroup {
             regular_expression: regex.to_owned(),
         };
         GroupRecord::ConsumerGroupRegularExpression(key, value)
-    }
-
-    pub(super) fn key(&self) -> ConsumerGroupKey {
-        ConsumerGroupKey {
-            group_id: self.id.to_string(),
-        }
-    }
-
-    pub(super) fn member_key(&self, id: &str) -> ConsumerGroupMemberKey {
-        ConsumerGroupMemberKey {
-            group_id: self.id.to_string(),
-            member_id: id.to_owned(),
-        }
-    }
-}
-
-impl Member {
-    fn check_epoch(&self, epoch: i32) -> Result<(), ResponseError> {
-        match (epoch == self.epoch, &self.classic) {
-            (true, _) => Ok(()),
-            (false, Some(_)) => Err(ResponseError::IllegalGeneration),
-            (false, None) => Err(ResponseError::StaleMemberEpoch),
-        }
     }
 }
 

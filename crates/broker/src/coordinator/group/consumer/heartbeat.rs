@@ -10,10 +10,11 @@ use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 
 use super::draft::Draft;
 use super::group::ConsumerGroup;
-use super::member::{LEAVE, LEAVE_STATIC, Member};
+use super::member::Member;
 use crate::coordinator::group::assignor::{Assignment, Assignor};
-use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, known_member, reject};
+use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, reject};
 use crate::coordinator::group::message::Origin;
+use crate::coordinator::group::modern_group::{LEAVE, LEAVE_STATIC};
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::{ShardState, text};
 use crate::coordinator::group::timer::TimerKey;
@@ -115,8 +116,9 @@ impl ConsumerGroup {
         updated: &Member,
     ) -> Result<(), HeartbeatError> {
         let new = updated.regex.as_deref().filter(|regex| !regex.is_empty());
-        let new =
-            new.filter(|new| updated.regex != before.regex && !self.regexes.contains_key(*new));
+        let new = new.filter(|new| {
+            updated.regex != before.regex && !self.specific.regexes.contains_key(*new)
+        });
         match new.map(|new| expression::matching(new, &shard.topics.names()).map(|_| ())) {
             Some(Err(error)) => {
                 let message = format!("SubscribedTopicRegex {error}.");
@@ -176,8 +178,7 @@ impl ConsumerGroup {
         let member = self.members.get(&*request.member_id)?;
         let is_unchanged = request.member_epoch == member.epoch
             && member.epoch > 0
-            && self.epoch == self.target_epoch
-            && member.is_reconciled_to(self.target_epoch)
+            && self.is_up_to_date(member)
             && request.instance_id.as_deref() == member.instance_id.as_deref()
             && updated_member(member, origin, request) == *member
             && self.metadata_hash == self.compute_metadata_hash(&*shard.topics);
@@ -233,16 +234,6 @@ impl ConsumerGroup {
             return Ok((vec![self.current_record(&leaving)], response));
         }
         Ok((self.removal(shard, &request.member_id), response))
-    }
-
-    /// The member, if it exists and is not fenced.
-    pub(super) fn known_member(
-        &self,
-        id: &str,
-        instance_id: Option<&str>,
-    ) -> Result<&Member, HeartbeatError> {
-        let (members, static_members) = (&self.members, &self.static_members);
-        known_member(&self.id, members, static_members, id, instance_id)
     }
 
     pub(super) fn current_record(&self, member: &Member) -> GroupRecord {

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::consumer_group_describe_response as describe;
 
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::member_state::MemberState;
+use crate::coordinator::group::modern_group::ModernMember;
 use crate::coordinator::group::records::{
     ClassicMemberMetadata, ConsumerGroupCurrentMemberAssignmentValue,
     ConsumerGroupMemberMetadataValue, CurrentTopicPartitions,
@@ -15,14 +17,9 @@ use crate::coordinator::group::records::{
 use crate::coordinator::group::shard_state::{optional_text, text};
 use crate::coordinator::group::topics::Topics;
 
-/// Epoch of a member that has left, and of a request to leave.
-pub(super) const LEAVE: i32 = -1;
-/// Epoch of a static member that has left temporarily, and of the request to do so.
-pub(super) const LEAVE_STATIC: i32 = -2;
-
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Member {
+pub(in crate::coordinator::group) struct Member {
     pub(super) id: Arc<str>,
     pub(super) instance_id: Option<Arc<str>>,
     pub(super) rack_id: Option<Arc<str>>,
@@ -47,12 +44,30 @@ pub(super) struct Member {
     pub(super) assignment_epochs: BTreeMap<(TopicId, i32), i32>,
 }
 
-impl Member {
-    /// Whether the member has its complete target assignment of `epoch`.
-    pub(super) fn is_reconciled_to(&self, epoch: i32) -> bool {
-        self.state == MemberState::Stable && self.epoch == epoch
+impl ModernMember for Member {
+    fn epoch(&self) -> i32 {
+        self.epoch
     }
 
+    #[cfg(test)]
+    fn previous_epoch(&self) -> i32 {
+        self.previous_epoch
+    }
+
+    fn state(&self) -> MemberState {
+        self.state
+    }
+
+    fn check_epoch(&self, epoch: i32) -> Result<(), ResponseError> {
+        match (epoch == self.epoch, &self.classic) {
+            (true, _) => Ok(()),
+            (false, Some(_)) => Err(ResponseError::IllegalGeneration),
+            (false, None) => Err(ResponseError::StaleMemberEpoch),
+        }
+    }
+}
+
+impl Member {
     /// The member's identity and subscription as a record.
     pub(super) fn metadata_record(&self) -> ConsumerGroupMemberMetadataValue {
         let optional = |value: &Option<Arc<str>>| value.as_deref().map(str::to_owned);

@@ -21,7 +21,7 @@ impl ConsumerGroup {
         let by_regex = member
             .regex
             .as_ref()
-            .and_then(|regex| self.regexes.get(regex));
+            .and_then(|regex| self.specific.regexes.get(regex));
         let by_regex = by_regex
             .into_iter()
             .flat_map(|resolved| resolved.topics.iter().map(String::as_str));
@@ -53,7 +53,7 @@ impl ConsumerGroup {
                 .regex
                 .as_deref()
                 .filter(|regex| regexes.insert(*regex));
-            if let Some(resolved) = regex.and_then(|regex| self.regexes.get(regex)) {
+            if let Some(resolved) = regex.and_then(|regex| self.specific.regexes.get(regex)) {
                 names.extend(resolved.topics.iter().map(String::as_str));
             }
         }
@@ -64,7 +64,7 @@ impl ConsumerGroup {
     pub(super) fn schedule_regex_resolution(&self, shard: &mut ShardState) {
         let version = shard.topics.version();
         let is_stale = |regex: &Arc<str>| {
-            let resolved = self.regexes.get(regex);
+            let resolved = self.specific.regexes.get(regex);
             resolved.is_none_or(|resolved| resolved.version != version)
         };
         if self.subscribed_regexes().iter().any(is_stale) {

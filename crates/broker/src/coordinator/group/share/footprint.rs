@@ -17,7 +17,7 @@ const PROGRESS_MAPS: usize = 2048;
 impl ShareGroup {
     /// The memory of the group.
     pub(in crate::coordinator::group) fn footprint(&self) -> Footprint {
-        self.footprint_with(&self.progress)
+        self.footprint_with(&self.specific.progress)
     }
 
     /// The memory of the group if it had this progress.
@@ -31,7 +31,7 @@ impl ShareGroup {
                 + target.max(assignment(&member.assigned))
         });
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        let members = maps + members.sum::<usize>() + texts(self.subscribed.keys());
+        let members = maps + members.sum::<usize>() + texts(self.specific.subscribed.keys());
         let mut footprint = Footprint::of(&self.id, members);
         let mut partitions = 0;
         for entry in progress.initialized.values() {
@@ -53,10 +53,8 @@ impl ShareGroup {
 
     /// Free the nodes that empty maps keep.
     pub(in crate::coordinator::group) fn release_unused(&mut self) {
-        if self.members.is_empty() && self.target.is_empty() {
-            self.members.clear();
-            self.target.clear();
-            self.subscribed.clear();
+        if self.release_empty_maps() {
+            self.specific.subscribed.clear();
         }
     }
 }

@@ -10,12 +10,10 @@ use ottla_protocol::ids::{Timestamp, TopicId};
 use super::member::ShareMember;
 use super::progress::Progress;
 use crate::coordinator::group::assignor::Assignment;
-use crate::coordinator::group::draft::Replay;
-use crate::coordinator::group::kind::INITIAL_EPOCH;
+use crate::coordinator::group::modern_group::{GroupType, ModernGroup};
 use crate::coordinator::group::records::{
-    ConsumerGroupKey, ConsumerGroupMemberKey, GroupRecord, ShareGroupMetadataValue,
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataValue,
-    TargetTopicPartitions,
+    GroupRecord, ShareGroupMetadataValue, ShareGroupTargetAssignmentMemberValue,
+    ShareGroupTargetAssignmentMetadataValue, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
@@ -25,19 +23,11 @@ use crate::coordinator::group::topics::{Topic, Topics, metadata_hash};
 const ASSIGNOR: &str = "simple";
 
 /// A share group.
+pub(in crate::coordinator::group) type ShareGroup = ModernGroup<Share>;
+
+/// The state that only share groups have.
 #[derive(Clone, Debug, Default)]
-pub(in crate::coordinator::group) struct ShareGroup {
-    pub(super) id: Arc<str>,
-    /// Bumped on every change of members, subscriptions or topics.
-    pub(super) epoch: i32,
-    /// Hash of the subscribed topics at that epoch.
-    pub(super) metadata_hash: i64,
-    /// The epoch for which the target assignment was computed.
-    pub(super) target_epoch: i32,
-    /// When it was computed; 0 if the next one need not wait.
-    pub(super) target_timestamp: i64,
-    pub(super) target: BTreeMap<Arc<str>, Assignment>,
-    pub(super) members: BTreeMap<Arc<str>, ShareMember>,
+pub(in crate::coordinator::group) struct Share {
     /// Number of members by subscribed topic.
     pub(super) subscribed: BTreeMap<Arc<str>, usize>,
     /// The partitions whose progress is stored.
@@ -48,81 +38,74 @@ pub(in crate::coordinator::group) struct ShareGroup {
     is_target_complete: Cell<Option<bool>>,
 }
 
-impl PartialEq for ShareGroup {
+/// The other fields are derived, or not in the log.
+impl PartialEq for Share {
     fn eq(&self, other: &Self) -> bool {
-        let epochs = |of: &Self| {
-            (
-                of.epoch,
-                of.metadata_hash,
-                of.target_epoch,
-                of.target_timestamp,
-            )
-        };
-        self.id == other.id
-            && epochs(self) == epochs(other)
-            && self.target == other.target
-            && self.members == other.members
-            && self.progress == other.progress
+        self.progress == other.progress
     }
 }
 
-impl Replay for ShareGroup {
-    fn replay(&mut self, record: GroupRecord) {
-        self.is_target_complete.set(None);
+impl GroupType for Share {
+    type Member = ShareMember;
+    type Assignment = Assignment;
+
+    fn replay(group: &mut ShareGroup, record: GroupRecord) {
+        group.specific.is_target_complete.set(None);
         match record {
             GroupRecord::ShareGroupMetadata(_, Some(value)) => {
-                self.epoch = value.epoch;
-                self.metadata_hash = value.metadata_hash;
+                group.epoch = value.epoch;
+                group.metadata_hash = value.metadata_hash;
             }
             GroupRecord::ShareGroupMemberMetadata(key, value) => {
-                self.subscribe(&key.member_id, -1);
+                group.subscribe(&key.member_id, -1);
                 match value {
-                    Some(value) => self.member(&key.member_id).replay_metadata(value),
+                    Some(value) => group.member(&key.member_id).replay_metadata(value),
                     None => {
-                        self.members.remove(&*key.member_id);
+                        group.members.remove(&*key.member_id);
                     }
                 }
-                self.subscribe(&key.member_id, 1);
+                group.subscribe(&key.member_id, 1);
             }
             GroupRecord::ShareGroupTargetAssignmentMetadata(_, value) => {
-                let (epoch, timestamp) = value.map_or((-1, 0), |value| {
-                    (value.assignment_epoch, value.assignment_timestamp)
-                });
-                self.target_epoch = epoch;
-                self.target_timestamp = timestamp;
+                let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
+                group.replay_target_epoch(value);
             }
-            GroupRecord::ShareGroupTargetAssignmentMember(key, Some(value)) => {
-                let target = TargetTopicPartitions::into_assignment(value.topic_partitions);
-                self.target.insert(key.member_id.into(), target);
-            }
-            GroupRecord::ShareGroupTargetAssignmentMember(key, None) => {
-                self.target.remove(&*key.member_id);
+            GroupRecord::ShareGroupTargetAssignmentMember(key, value) => {
+                let target = value
+                    .map(|value| TargetTopicPartitions::into_assignment(value.topic_partitions));
+                group.replay_target(key.member_id, target);
             }
             GroupRecord::ShareGroupCurrentMemberAssignment(key, Some(value)) => {
-                self.member(&key.member_id).replay_current(Some(value));
+                group.member(&key.member_id).replay_current(Some(value));
             }
             GroupRecord::ShareGroupCurrentMemberAssignment(key, None) => {
-                if let Some(member) = self.members.get_mut(&*key.member_id) {
+                if let Some(member) = group.members.get_mut(&*key.member_id) {
                     member.replay_current(None);
                 }
             }
             GroupRecord::ShareGroupStatePartitionMetadata(_, value) => {
-                self.progress = value.map(Progress::from_record).unwrap_or_default();
+                group.specific.progress = value.map(Progress::from_record).unwrap_or_default();
             }
             _ => {}
         }
     }
+
+    fn member_tombstones(group: &ShareGroup, id: &str) -> [GroupRecord; 3] {
+        [
+            GroupRecord::ShareGroupCurrentMemberAssignment(group.member_key(id), None),
+            GroupRecord::ShareGroupTargetAssignmentMember(group.member_key(id), None),
+            GroupRecord::ShareGroupMemberMetadata(group.member_key(id), None),
+        ]
+    }
 }
 
 impl ShareGroup {
-    /// A group without members.
-    pub(in crate::coordinator::group) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: INITIAL_EPOCH,
-            target_epoch: INITIAL_EPOCH,
-            ..Self::default()
+    /// Apply a record at the time `now`, which is 0 while the log is loaded.
+    pub(in crate::coordinator::group) fn replay_at(&mut self, record: GroupRecord, now: Timestamp) {
+        if matches!(record, GroupRecord::ShareGroupStatePartitionMetadata(..)) {
+            self.specific.progress_since = Some(now).filter(|now| now.0 > 0);
         }
+        self.replay(record);
     }
 
     fn member(&mut self, id: &str) -> &mut ShareMember {
@@ -135,29 +118,33 @@ impl ShareGroup {
             return;
         };
         for topic in &member.topics {
-            let count = self.subscribed.entry(Arc::clone(topic)).or_default();
+            let count = self
+                .specific
+                .subscribed
+                .entry(Arc::clone(topic))
+                .or_default();
             *count = count.saturating_add_signed(change);
             if *count == 0 {
-                self.subscribed.remove(topic);
+                self.specific.subscribed.remove(topic);
             }
         }
     }
 
     /// The existing topics that any member subscribes to.
     pub(super) fn topics(&self, topics: &dyn Topics) -> Vec<Topic> {
-        let names = self.subscribed.keys();
+        let names = self.specific.subscribed.keys();
         names.filter_map(|name| topics.by_name(name)).collect()
     }
 
     /// A hash that changes whenever a subscribed topic is created, deleted or gets more partitions; 0 if there are none.
     pub(super) fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        metadata_hash(self.subscribed.keys().map(|name| &**name), topics)
+        metadata_hash(self.specific.subscribed.keys().map(|name| &**name), topics)
     }
 
     /// Whether the target assignment contains exactly those partitions of the subscribed topics that have state. It does
     /// not while partitions are new. The state of a deleted topic may still be known here if the broker was killed.
     pub(super) fn is_target_complete(&self, topics: &dyn Topics) -> bool {
-        if let Some(known) = self.is_target_complete.get() {
+        if let Some(known) = self.specific.is_target_complete.get() {
             return known;
         }
         let mut assigned: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();
@@ -165,12 +152,17 @@ impl ShareGroup {
             assigned.entry(*topic).or_default().extend(partitions);
         }
         let is_complete = self.members.is_empty()
-            || self.progress.initialized.iter().all(|(topic, entry)| {
-                !self.subscribed.contains_key(&entry.name)
-                    || assigned.get(topic) == Some(&entry.partitions)
-                    || topics.by_id(*topic).is_none()
-            });
-        self.is_target_complete.set(Some(is_complete));
+            || self
+                .specific
+                .progress
+                .initialized
+                .iter()
+                .all(|(topic, entry)| {
+                    !self.specific.subscribed.contains_key(&entry.name)
+                        || assigned.get(topic) == Some(&entry.partitions)
+                        || topics.by_id(*topic).is_none()
+                });
+        self.specific.is_target_complete.set(Some(is_complete));
         is_complete
     }
 
@@ -188,24 +180,10 @@ impl ShareGroup {
         shard.set_timer(key, timeout_ms.into());
     }
 
-    /// Whether the group has no members.
-    pub(in crate::coordinator::group) fn is_empty(&self) -> bool {
-        self.members.is_empty()
-    }
-
-    /// Whether the group has a member with this id.
-    pub(in crate::coordinator::group) fn has_member(&self, id: &str) -> bool {
-        self.members.contains_key(id)
-    }
-
     /// Whether partitions have state that is not being deleted.
     pub(in crate::coordinator::group) fn has_state(&self) -> bool {
-        !self.progress.initialized.is_empty() || !self.progress.initializing.is_empty()
-    }
-
-    /// Number of members.
-    pub(in crate::coordinator::group) fn member_count(&self) -> usize {
-        self.members.len()
+        !self.specific.progress.initialized.is_empty()
+            || !self.specific.progress.initializing.is_empty()
     }
 
     /// State name as returned by the APIs.
@@ -218,7 +196,7 @@ impl ShareGroup {
 
     /// Whether a member subscribes to the topic.
     pub(in crate::coordinator::group) fn is_subscribed(&self, topic: &str) -> bool {
-        self.subscribed.contains_key(topic)
+        self.specific.subscribed.contains_key(topic)
     }
 
     /// The group as returned by ShareGroupDescribe.
@@ -239,8 +217,7 @@ impl ShareGroup {
 
     /// The records that delete the group.
     pub(in crate::coordinator::group) fn tombstones(&self) -> Vec<GroupRecord> {
-        let members = self.members.keys();
-        let mut records: Vec<_> = members.flat_map(|id| self.member_tombstones(id)).collect();
+        let mut records = self.tombstones_of_members();
         records.push(GroupRecord::ShareGroupTargetAssignmentMetadata(
             self.key(),
             None,
@@ -251,15 +228,6 @@ impl ShareGroup {
         ));
         records.push(GroupRecord::ShareGroupMetadata(self.key(), None));
         records
-    }
-
-    /// The records that delete a member.
-    pub(super) fn member_tombstones(&self, id: &str) -> [GroupRecord; 3] {
-        [
-            GroupRecord::ShareGroupCurrentMemberAssignment(self.member_key(id), None),
-            GroupRecord::ShareGroupTargetAssignmentMember(self.member_key(id), None),
-            GroupRecord::ShareGroupMemberMetadata(self.member_key(id), None),
-        ]
     }
 
     /// The record of a group epoch.
@@ -291,18 +259,5 @@ impl ShareGroup {
     /// The record of the stored progress.
     pub(super) fn progress_record(&self, progress: &Progress) -> GroupRecord {
         GroupRecord::ShareGroupStatePartitionMetadata(self.key(), Some(progress.record()))
-    }
-
-    pub(super) fn key(&self) -> ConsumerGroupKey {
-        ConsumerGroupKey {
-            group_id: self.id.to_string(),
-        }
-    }
-
-    pub(super) fn member_key(&self, id: &str) -> ConsumerGroupMemberKey {
-        ConsumerGroupMemberKey {
-            group_id: self.id.to_string(),
-            member_id: id.to_owned(),
-        }
     }
 }

@@ -9,13 +9,14 @@ use ottla_protocol::declared::share_group_heartbeat::{
 };
 
 use super::group::ShareGroup;
-use super::member::{LEAVE, ShareMember};
+use super::member::ShareMember;
 use super::progress::InitializeState;
 use crate::computation;
 use crate::coordinator::group::assignor::{Assignment, AssignorMember, AssignorMembers, simple};
-use crate::coordinator::group::draft::{Draft, Replay as _};
+use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::message::Origin;
+use crate::coordinator::group::modern_group::LEAVE;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
@@ -76,7 +77,7 @@ impl ShareGroup {
         let id: Arc<str> = request.member_id.as_str().into();
         let known = self.members.get(&id);
         if request.member_epoch == LEAVE {
-            known.ok_or_else(|| self.unknown_member(&id))?;
+            self.known_member(&id, None)?;
             let response = ShareGroupHeartbeatResponse {
                 member_id: Some(request.member_id.clone()),
                 member_epoch: LEAVE,
@@ -92,20 +93,18 @@ impl ShareGroup {
         }
         let is_joining = request.member_epoch == 0;
         let member = match known {
-            Some(member) => member.clone(),
             None if is_joining => ShareMember {
                 previous_epoch: LEAVE,
                 ..ShareMember::default()
             },
-            None => return Err(self.unknown_member(&id)),
+            _ => self.known_member(&id, None)?.clone(),
         };
         check_epoch(&member, request.member_epoch)?;
         let updated = updated_member(&member, origin, request);
         self.set_timer(shard, &id);
         let is_unchanged = known.is_some()
             && updated == member
-            && member.epoch == self.target_epoch
-            && self.epoch == self.target_epoch
+            && self.is_up_to_date(&member)
             && self.is_target_complete(&*shard.topics)
             && self.metadata_hash == self.compute_metadata_hash(&*shard.topics);
         let (records, updated, initialize) = match is_unchanged {
@@ -128,11 +127,6 @@ impl ShareGroup {
         Ok((records, response, initialize))
     }
 
-    fn unknown_member(&self, id: &str) -> HeartbeatError {
-        let message = format!("Member {id} is not a member of group {}.", self.id);
-        HeartbeatError(ResponseError::UnknownMemberId, message)
-    }
-
     /// Store what has changed, assign partitions if the group has, and give the member its part.
     fn update(
         &self,
@@ -144,7 +138,7 @@ impl ShareGroup {
         let is_new = !self.members.contains_key(id);
         let mut draft = Draft::new(self);
         let mut bump = updated.topics != member.topics
-            || (self.target_epoch >= self.epoch && !self.is_target_complete(&*shard.topics));
+            || (!self.needs_assignment() && !self.is_target_complete(&*shard.topics));
         if updated != *member || is_new {
             let metadata = Some(updated.metadata_record());
             let record = GroupRecord::ShareGroupMemberMetadata(self.member_key(id), metadata);
@@ -158,9 +152,7 @@ impl ShareGroup {
             draft.push(record);
         }
         let interval_ms = shard.dynamic.share(&self.id).assignment_interval_ms;
-        if draft.group.epoch > draft.group.target_epoch
-            && shard.may_assign(draft.group.target_timestamp, interval_ms)
-        {
+        if draft.group.needs_assignment() && draft.group.may_assign(shard, interval_ms) {
             let records = draft.group.target_records(shard);
             let mut assigned = draft.group.clone();
             (records.iter()).for_each(|record| assigned.replay(record.clone()));
@@ -208,7 +200,7 @@ impl ShareGroup {
             (Arc::clone(id), member)
         });
         let members: AssignorMembers = members.collect();
-        let assigned = simple::assign(&members, &self.progress.initialized()).into_iter();
+        let assigned = simple::assign(&members, &self.specific.progress.initialized()).into_iter();
         let mut records: Vec<_> = assigned
             .filter(|(id, assignment)| self.target.get(id) != Some(assignment))
             .map(|(id, assignment)| self.target_record(&id, &assignment))
@@ -226,16 +218,19 @@ impl ShareGroup {
     ) -> Result<(Vec<GroupRecord>, Option<InitializeState>), HeartbeatError> {
         let topics = self.topics(&*shard.topics).into_iter();
         let now = shard.now.wall;
-        let missing = self.progress.missing(topics, self.progress_since, now);
+        let missing = self
+            .specific
+            .progress
+            .missing(topics, self.specific.progress_since, now);
         if missing.is_empty() {
             return Ok((Vec::new(), None));
         }
         let count = missing.iter().map(|(_, indexes)| indexes.len()).sum();
         shard.check_assignment(&self.id, count, false)?;
-        let mut progress = self.progress.clone();
+        let mut progress = self.specific.progress.clone();
         let mut partitions = Vec::new();
         for (topic, indexes) in missing {
-            let is_known = self.progress.initialized.contains_key(&topic.id);
+            let is_known = self.specific.progress.initialized.contains_key(&topic.id);
             let start_offset = if is_known { 0 } else { -1 };
             partitions.extend(indexes.iter().map(|index| (topic.id, *index, start_offset)));
             progress.begin(&topic, indexes);
@@ -255,9 +250,7 @@ impl ShareGroup {
     /// The records that remove a member.
     pub(super) fn removal(&self, shard: &ShardState, id: &Arc<str>) -> Vec<GroupRecord> {
         let mut draft = Draft::new(self);
-        for record in self.member_tombstones(id) {
-            draft.push(record);
-        }
+        draft.remove_member(id);
         let hash = draft.group.compute_metadata_hash(&*shard.topics);
         let epoch = self.epoch.saturating_add(1);
         draft.records.push(self.epoch_record(epoch, hash));

@@ -5,17 +5,16 @@ use std::sync::Arc;
 use ottla_protocol::declared::share_group_describe as describe;
 
 use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::member_state::MemberState;
+use crate::coordinator::group::modern_group::{LEAVE, ModernMember};
 use crate::coordinator::group::records::{
     ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, TargetTopicPartitions,
 };
 use crate::coordinator::group::topics::Topics;
 
-/// Epoch of a member that has left, and of a request to leave.
-pub(super) const LEAVE: i32 = -1;
-
 /// A member of a share group.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ShareMember {
+pub(in crate::coordinator::group) struct ShareMember {
     pub(super) rack_id: Option<Arc<str>>,
     pub(super) client_id: Arc<str>,
     pub(super) client_host: Arc<str>,
@@ -25,6 +24,22 @@ pub(super) struct ShareMember {
     /// The epoch before; a delayed or retried request may still carry it.
     pub(super) previous_epoch: i32,
     pub(super) assigned: Assignment,
+}
+
+impl ModernMember for ShareMember {
+    fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    #[cfg(test)]
+    fn previous_epoch(&self) -> i32 {
+        self.previous_epoch
+    }
+
+    fn state(&self) -> MemberState {
+        // It has its whole target assignment at once.
+        MemberState::Stable
+    }
 }
 
 impl ShareMember {

@@ -50,7 +50,7 @@ impl ShareGroup {
         if !self.is_empty() {
             return Err(ResponseError::NonEmptyGroup);
         }
-        let mut progress = self.progress.clone();
+        let mut progress = self.specific.progress.clone();
         let mut partitions = Vec::new();
         let mut responses = Vec::new();
         for requested in &request.topics {
@@ -108,7 +108,7 @@ impl ShareGroup {
         if !self.is_empty() {
             return Err(ResponseError::NonEmptyGroup);
         }
-        let known = self.progress.topics();
+        let known = self.specific.progress.topics();
         let mut deleted = DeletedOffsets {
             state_epoch: self.epoch,
             ..DeletedOffsets::default()
@@ -136,7 +136,7 @@ impl ShareGroup {
                 }
             }
         }
-        let mut progress = self.progress.clone();
+        let mut progress = self.specific.progress.clone();
         for topic in chosen {
             let partitions = progress.begin_deletion(topic, topics);
             // The share coordinator deletes the state of deleted topics itself.
@@ -151,7 +151,7 @@ impl ShareGroup {
             });
             deleted.topics.insert(topic, (found.name, keys.collect()));
         }
-        let records = match progress == self.progress {
+        let records = match progress == self.specific.progress {
             true => Vec::new(),
             false => vec![self.progress_record(&progress)],
         };

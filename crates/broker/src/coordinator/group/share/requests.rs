@@ -13,7 +13,6 @@ use super::ShareGroup;
 use super::heartbeat::{Decision, check, error_response};
 use super::progress::StateChange;
 use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::draft::Replay as _;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::membership::RETRY_MS;
@@ -51,19 +50,19 @@ impl GroupShard {
     ) -> Result<Decision, HeartbeatError> {
         check(request)?;
         let id = request.group_id.as_str();
-        let not_found = HeartbeatError::not_found;
         if request.member_epoch == 0 {
             self.shard.memory.doubt(id, &request.member_id);
         }
         match self.groups.get(id) {
             Some(Group::Share(group)) => group.heartbeat(&mut self.shard, origin, request),
-            Some(_) => Err(not_found(format!("Group {id} is not a share group."))),
             None if request.member_epoch == 0 => {
                 let group = ShareGroup::new(id.into());
                 group.heartbeat(&mut self.shard, origin, request)
             }
-            None if request.member_epoch < 0 => Err(not_found(format!("Group {id} not found."))),
-            None => Err(not_found(format!("Share group {id} not found."))),
+            other => {
+                let (exists, epoch) = (other.is_some(), request.member_epoch);
+                Err(HeartbeatError::no_such_group("Share", id, exists, epoch))
+            }
         }
     }
 
@@ -132,9 +131,9 @@ impl GroupShard {
         let (mut records, mut epoch) = (Vec::new(), None);
         if let Some(Group::Share(group)) = self.groups.get(id) {
             epoch = Some(group.epoch);
-            let mut progress = group.progress.clone();
+            let mut progress = group.specific.progress.clone();
             progress.apply(change, group.epoch, &*self.shard.topics);
-            if progress != group.progress {
+            if progress != group.specific.progress {
                 records.push(group.progress_record(&progress));
             }
         }
@@ -190,7 +189,7 @@ impl GroupShard {
         let Some(Group::Share(group)) = self.groups.get(id) else {
             return Vec::new();
         };
-        let topics = group.progress.initialized.iter();
+        let topics = group.specific.progress.initialized.iter();
         let partitions =
             topics.flat_map(|(topic, entry)| entry.partitions.iter().map(|index| (*topic, *index)));
         partitions.collect()
@@ -206,7 +205,7 @@ impl GroupShard {
             let Group::Share(group) = group else {
                 continue;
             };
-            let progress = &group.progress;
+            let progress = &group.specific.progress;
             let entries = progress.initialized.iter().chain(&progress.initializing);
             let named = entries.map(|(topic, entry)| (topic, &entry.name));
             let gone: Vec<TopicId> = (named.chain(&progress.deleting))
@@ -222,34 +221,5 @@ impl GroupShard {
             }
         }
         records
-    }
-
-    /// Apply a record of a share group. A tombstone for a group that does not exist is ignored.
-    pub(in crate::coordinator::group) fn replay_share(
-        &mut self,
-        group_id: &str,
-        is_tombstone: bool,
-        record: GroupRecord,
-    ) {
-        if let GroupRecord::ShareGroupMetadata(_, None) = record {
-            self.groups.remove(group_id);
-            return;
-        }
-        if !matches!(self.groups.get(group_id), Some(Group::Share(_))) {
-            if is_tombstone {
-                return;
-            }
-            let id: Arc<str> = group_id.into();
-            let group = Box::new(ShareGroup::new(id.clone()));
-            self.groups.insert(id, Group::Share(group));
-        }
-        if let Some(Group::Share(group)) = self.groups.get_mut(group_id) {
-            if matches!(record, GroupRecord::ShareGroupStatePartitionMetadata(..)) {
-                // The time is 0 while the log is loaded.
-                let now = self.shard.now.wall;
-                group.progress_since = Some(now).filter(|now| now.0 > 0);
-            }
-            group.replay(record);
-        }
     }
 }

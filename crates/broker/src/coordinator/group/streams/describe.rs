@@ -16,14 +16,14 @@ impl StreamsGroup {
         shard: &ShardState,
     ) -> describe::DescribedGroup {
         let members = self.members.values().map(|member| {
-            let offsets = self.volatile.offsets.get(&member.id);
+            let offsets = self.specific.volatile.offsets.get(&member.id);
             member.describe(self.target.get(&member.id), offsets)
         });
-        let topology = self.topology.as_deref();
+        let topology = self.specific.topology.as_deref();
         describe::DescribedGroup {
             group_id: self.id.to_string(),
             group_state: self.state_name().to_owned(),
-            group_epoch: self.metadata.epoch,
+            group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
             topology: topology.map(|topology| self.describe_topology(topology, shard)),
             members: members.collect(),

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::streams_group_heartbeat::{Status, Topology};
 
-use super::LEAVE_STATIC;
 use super::assignor::{self, AssignorMember};
 use super::current_assignment::CurrentAssignmentBuilder;
 use super::footprint::TaskCounts;
-use super::group::StreamsGroup;
+use super::group::Streams;
 use super::member::Member;
 use super::status::StatusCode;
 use super::tasks::{Tasks, without_epochs};
 use super::topology::{ConfiguredTopology, sources};
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
+use crate::coordinator::group::modern_group::LEAVE_STATIC;
 use crate::coordinator::group::records::{
     CopartitionGroup, GroupRecord, InternalTopic, StreamsGroupTopologyValue, StreamsKeyValue,
     Subtopology,
@@ -29,16 +29,9 @@ use crate::coordinator::group::timer::TimerKey;
 const MAX_TOPIC_NAMES: usize = 20_000;
 
 /// A draft of a streams group.
-pub(super) type Draft = crate::coordinator::group::draft::Draft<StreamsGroup>;
+pub(super) type Draft = crate::coordinator::group::draft::Draft<Streams>;
 
 impl Draft {
-    /// Remove a member, which releases its tasks.
-    pub(super) fn remove_member(&mut self, id: &str) {
-        for record in self.group.member_tombstones(id) {
-            self.push(record);
-        }
-    }
-
     /// Replace a static member that has left temporarily with its new instance, which gets the same tasks.
     pub(super) fn replace_static_member(
         &mut self,
@@ -80,7 +73,7 @@ impl Draft {
     /// Store the topology of the first member that joins. Others must have the same, or an older one.
     pub(super) fn update_topology(&mut self, topology: &Topology) -> Result<(), HeartbeatError> {
         let sent = topology_record(topology);
-        match &self.group.topology {
+        match &self.group.specific.topology {
             None if topic_names(&sent) > MAX_TOPIC_NAMES => reject(
                 ResponseError::StreamsInvalidTopology,
                 format!(
@@ -88,7 +81,8 @@ impl Draft {
                 ),
             ),
             None => {
-                let record = GroupRecord::StreamsGroupTopology(self.group.key(), Some(sent));
+                let record =
+                    GroupRecord::StreamsGroupTopology(self.group.streams_key(), Some(sent));
                 self.push(record);
                 Ok(())
             }
@@ -112,10 +106,13 @@ impl Draft {
         topology: Option<&ConfiguredTopology>,
         statuses: &mut Vec<Status>,
     ) -> Result<(), HeartbeatError> {
-        if self.group.metadata.epoch <= self.group.target_epoch {
+        if !self.group.needs_assignment() {
             return Ok(());
         }
-        if !shard.may_assign(self.group.target_timestamp, settings.assignment_interval_ms) {
+        if !self
+            .group
+            .may_assign(shard, settings.assignment_interval_ms)
+        {
             let detail = "Assignment delayed due to the configured assignment interval.";
             statuses.push(StatusCode::AssignmentDelayed.with(detail));
             return Ok(());
@@ -161,7 +158,7 @@ impl Draft {
     fn assign(&mut self, settings: &StreamsSettings, topology: Option<&ConfiguredTopology>) {
         let group = &self.group;
         let members = group.members.iter().map(|(id, member)| {
-            let offsets = group.volatile.offsets.get(id);
+            let offsets = group.specific.volatile.offsets.get(id);
             let member = AssignorMember {
                 process: member.process_id.clone(),
                 active: without_epochs(&member.assigned.active),

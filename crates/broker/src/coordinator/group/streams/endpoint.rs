@@ -33,7 +33,11 @@ impl StreamsGroup {
 
     /// The partitions that the tasks read.
     fn source_partitions(&self, tasks: &TaskSet, topics: &dyn Topics) -> Vec<TopicPartition> {
-        let subtopologies = self.topology.iter().flat_map(|of| &of.subtopologies);
+        let subtopologies = self
+            .specific
+            .topology
+            .iter()
+            .flat_map(|of| &of.subtopologies);
         let with_tasks = subtopologies.filter_map(|subtopology| {
             let partitions = tasks.get(&*subtopology.subtopology_id)?;
             Some((subtopology, partitions))

@@ -57,8 +57,12 @@ impl StreamsGroup {
             tasks * TASK + sets * (ASSIGNED_SUBTOPOLOGY + 3 * id.len())
         });
         let members = self.members.values().map(|member| self.of_member(member));
-        let topology = self.topology.iter().flat_map(|of| &of.subtopologies);
-        let offsets = self.volatile.offsets.values().map(|offsets| {
+        let topology = self
+            .specific
+            .topology
+            .iter()
+            .flat_map(|of| &of.subtopologies);
+        let offsets = self.specific.volatile.offsets.values().map(|offsets| {
             let tasks = offsets.current.keys().chain(offsets.end.keys());
             task_offsets(tasks.map(|(id, _)| &**id))
         });

@@ -15,11 +15,11 @@ use super::member::Member;
 use super::status::{StatusCode, of_topology};
 use super::tasks::{self, Tasks, to_response};
 use super::topology::{ConfiguredTopology, TopologyError, configure, required_topics, summarize};
-use super::{LEAVE, LEAVE_STATIC};
 use crate::computation;
 use crate::coordinator::group::config::StreamsSettings;
-use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, known_member, reject};
+use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, reject};
 use crate::coordinator::group::message::{Origin, StreamsHeartbeat};
+use crate::coordinator::group::modern_group::{LEAVE, LEAVE_STATIC};
 use crate::coordinator::group::records::{GroupRecord, StreamsEndpoint, StreamsKeyValue};
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
@@ -202,7 +202,7 @@ impl StreamsGroup {
             self.update_offsets(request, topology)?;
         }
         self.update_shutdown(request);
-        draft.group.volatile = self.volatile.clone();
+        draft.group.specific.volatile = self.specific.volatile.clone();
         draft.update_epoch(settings, ready.is_some(), is_outdated, &*shard.topics);
         let key = TimerKey::StreamsJoin(self.id.clone());
         let delay_ms = settings.initial_rebalance_delay_ms;
@@ -226,9 +226,10 @@ impl StreamsGroup {
         self.set_timers(shard, &after, after.epoch != member.epoch);
         let has_new_tasks = after.assigned != member.assigned;
         if after.endpoint != member.endpoint || has_new_tasks && after.endpoint.is_some() {
-            self.volatile.endpoint_epoch = self.volatile.endpoint_epoch.wrapping_add(1);
+            self.specific.volatile.endpoint_epoch =
+                self.specific.volatile.endpoint_epoch.wrapping_add(1);
         }
-        draft.group.volatile = self.volatile.clone();
+        draft.group.specific.volatile = self.specific.volatile.clone();
         let mut response = draft.group.response(settings, &after, origin.version);
         let assigned = after.assigned.to_tasks();
         // A member that reports other tasks may have missed a response that did not change its epoch.
@@ -296,19 +297,18 @@ impl StreamsGroup {
         request.member_epoch == member.epoch
             && member.epoch > 0
             && self.is_ready()
-            && self.metadata.epoch == self.target_epoch
-            && member.is_reconciled_to(self.target_epoch)
+            && self.is_up_to_date(member)
             && request.instance_id.as_deref() == member.instance_id.as_deref()
             && request.task_offsets.is_none()
             && request.task_end_offsets.is_none()
             && owned.is_none_or(|owned| *owned == member.assigned.to_tasks())
-            && self.metadata.last_assignment_configs == Some(assignment_configs(settings))
+            && self.specific.metadata.last_assignment_configs == Some(assignment_configs(settings))
             && updated_member(member, origin, request) == *member
-            && self.metadata.metadata_hash == self.compute_metadata_hash(&*shard.topics)
+            && self.metadata_hash == self.compute_metadata_hash(&*shard.topics)
     }
 
     fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        let names = self.topology.as_deref().map(required_topics);
+        let names = self.specific.topology.as_deref().map(required_topics);
         metadata_hash(names.into_iter().flatten(), topics)
     }
 
@@ -330,10 +330,11 @@ impl StreamsGroup {
             let id: Arc<str> = Arc::from(&*request.member_id);
             // A member whose join could not be stored does not exist.
             let members = &self.members;
-            self.volatile
+            self.specific
+                .volatile
                 .offsets
                 .retain(|id, _| members.contains_key(id));
-            let offsets = self.volatile.offsets.entry(id).or_default();
+            let offsets = self.specific.volatile.offsets.entry(id).or_default();
             offsets.current = current.unwrap_or_else(|| std::mem::take(&mut offsets.current));
             offsets.end = end.unwrap_or_else(|| std::mem::take(&mut offsets.end));
         }
@@ -341,7 +342,7 @@ impl StreamsGroup {
     }
 
     fn update_shutdown(&mut self, request: &StreamsGroupHeartbeatRequest) {
-        let requested_by = &mut self.volatile.shutdown_requested_by;
+        let requested_by = &mut self.specific.volatile.shutdown_requested_by;
         if request.shutdown_application && requested_by.is_none() {
             let member = &*request.member_id;
             tracing::info!(
@@ -367,7 +368,7 @@ impl StreamsGroup {
             task_offset_interval_ms: settings.task_offset_interval_ms,
             acceptable_recovery_lag: settings.acceptable_recovery_lag,
             status: Some(self.statuses(settings, member, version)),
-            endpoint_information_epoch: self.volatile.endpoint_epoch,
+            endpoint_information_epoch: self.specific.volatile.endpoint_epoch,
             ..StreamsGroupHeartbeatResponse::default()
         }
     }
@@ -381,7 +382,7 @@ impl StreamsGroup {
                 "The member's topology epoch {of_member} is behind the group's topology epoch {of_group}."
             )));
         }
-        if let Some(id) = &self.volatile.shutdown_requested_by {
+        if let Some(id) = &self.specific.volatile.shutdown_requested_by {
             statuses.push(StatusCode::ShutdownApplication.with(format!(
                 "Streams group member {id} encountered a fatal error and requested a shutdown for the entire application."
             )));
@@ -407,7 +408,7 @@ impl StreamsGroup {
         response: &mut StreamsGroupHeartbeatResponse,
         topics: &dyn Topics,
     ) {
-        if self.volatile.endpoint_epoch != request.endpoint_information_epoch {
+        if self.specific.volatile.endpoint_epoch != request.endpoint_information_epoch {
             response.partitions_by_user_endpoint = Some(self.partitions_by_endpoint(topics));
         }
     }
@@ -473,12 +474,6 @@ impl StreamsGroup {
         let assigned = draft.update_target(shard, &settings, ready.as_ref(), &mut Vec::new());
         assigned.map_or_else(|_| Vec::new(), |()| draft.records)
     }
-
-    /// The member, if it exists and is not fenced.
-    fn known_member(&self, id: &str, instance_id: Option<&str>) -> Result<&Member, HeartbeatError> {
-        let (members, static_members) = (&self.members, &self.static_members);
-        known_member(&self.id, members, static_members, id, instance_id)
-    }
 }
 
 impl Draft {
@@ -505,7 +500,7 @@ impl Draft {
         &self,
         topics: &dyn Topics,
     ) -> Result<Result<ConfiguredTopology, TopologyError>, HeartbeatError> {
-        let Some(topology) = &self.group.topology else {
+        let Some(topology) = &self.group.specific.topology else {
             return reject(
                 ResponseError::StreamsInvalidTopology,
                 "The group has no topology.",
@@ -533,9 +528,9 @@ impl Draft {
             false => -1,
         };
         let configs = Some(assignment_configs(settings));
-        let metadata = &self.group.metadata;
+        let metadata = &self.group.specific.metadata;
         let is_outdated = is_outdated
-            || metadata.metadata_hash != hash
+            || self.group.metadata_hash != hash
             || metadata.validated_topology_epoch != validated
             || metadata.last_assignment_configs != configs;
         if is_outdated {

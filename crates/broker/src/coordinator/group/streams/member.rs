@@ -8,6 +8,7 @@ use ottla_protocol::declared::streams_group_heartbeat::{Endpoint, KeyValue, Task
 
 use super::tasks::{self, CurrentTasks, Tasks, to_response};
 use crate::coordinator::group::member_state::MemberState;
+use crate::coordinator::group::modern_group::ModernMember;
 use crate::coordinator::group::records::{
     StreamsEndpoint, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
     StreamsGroupTargetAssignmentMemberValue, StreamsKeyValue,
@@ -15,7 +16,7 @@ use crate::coordinator::group::records::{
 
 /// A member of a streams group.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Member {
+pub(in crate::coordinator::group) struct Member {
     pub(super) id: Arc<str>,
     pub(super) instance_id: Option<Arc<str>>,
     pub(super) rack_id: Option<Arc<str>>,
@@ -47,6 +48,21 @@ pub(super) struct TaskOffsets {
     pub(super) end: BTreeMap<(Arc<str>, i32), i64>,
 }
 
+impl ModernMember for Member {
+    fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    #[cfg(test)]
+    fn previous_epoch(&self) -> i32 {
+        self.previous_epoch
+    }
+
+    fn state(&self) -> MemberState {
+        self.state
+    }
+}
+
 impl Member {
     /// A member that has not joined yet.
     pub(super) fn new(id: Arc<str>) -> Self {
@@ -56,11 +72,6 @@ impl Member {
             topology_epoch: -1,
             ..Self::default()
         }
-    }
-
-    /// Whether the member has its complete target assignment of `epoch`.
-    pub(super) fn is_reconciled_to(&self, epoch: i32) -> bool {
-        self.state == MemberState::Stable && self.epoch == epoch
     }
 
     /// The member's identity as a record.

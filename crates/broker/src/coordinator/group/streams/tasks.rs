@@ -16,7 +16,7 @@ pub(super) type ActiveTasks = BTreeMap<Arc<str>, BTreeMap<i32, i32>>;
 
 /// Tasks by role, as in a target assignment (`TasksTuple`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tasks {
+pub(in crate::coordinator::group) struct Tasks {
     /// Active tasks.
     pub(super) active: TaskSet,
     /// Standby tasks.

@@ -1,6 +1,7 @@
 //! Selects ACLs (`AclBindingFilter`).
 
-use super::acls::{ALLOW, DENY, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD};
+use super::acl_codes::{ALLOW, DENY, OPERATIONS, RESOURCE_TYPES};
+use super::pattern_map::{LITERAL, PREFIXED, WILDCARD};
 use crate::metadata::record::AccessControlEntryRecord;
 
 /// The code UNKNOWN of all enums in ACLs.

@@ -5,12 +5,12 @@
 
 use std::cmp::{Ordering, Reverse};
 use std::net::IpAddr;
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 use uuid::Uuid;
 
+pub use super::acl_codes::{ALLOW, DENY, OPERATIONS, RESOURCE_TYPES};
 pub use super::acl_filter::AclFilter;
 pub use super::network::{HostPattern, Network};
 use super::pattern_map::PatternMap;
@@ -19,14 +19,6 @@ use crate::metadata::record::{
     AccessControlEntryRecord, MetadataRecord, RemoveAccessControlEntryRecord,
 };
 
-/// The codes of `ResourceType` without UNKNOWN and ANY.
-pub const RESOURCE_TYPES: RangeInclusive<i8> = 2..=7;
-/// The codes of `AclOperation` without UNKNOWN and ANY.
-pub const OPERATIONS: RangeInclusive<i8> = 2..=15;
-/// `AclPermissionType.DENY`.
-pub const DENY: i8 = 2;
-/// `AclPermissionType.ALLOW`.
-pub const ALLOW: i8 = 3;
 /// `KafkaPrincipal.USER_TYPE` and the colon behind it. No client has a principal of another type.
 pub const USER_PREFIX: &str = "User:";
 

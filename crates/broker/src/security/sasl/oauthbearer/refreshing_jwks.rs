@@ -17,9 +17,9 @@ use rustls::crypto::aws_lc_rs;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::http_get::{self, HttpError, Proxies};
 use super::jwk_set::JwkSet;
 use crate::config::{BrokerConfig, JwksConfig, JwksUrl, OAuthBearerConfig, StoreConfig};
+use crate::security::http_get::{self, HttpError, Proxies};
 use crate::security::tls::{StoreError, server_verifier, truststore};
 use crate::shutdown::Shutdown;
 

@@ -1,7 +1,7 @@
 //! The named character classes of Java's regular expressions (`CharPredicates`), each as the members of a class of the `regex`
 //! crate.
 
-use super::java_pattern::Flags;
+use super::java_flags::Flags;
 
 const CASED: &str = r"\p{Lowercase}\p{Uppercase}\p{Lt}";
 const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x9f\p{Cf}";
@@ -39,7 +39,7 @@ const BLOCKS: [(&str, u32, u32); 28] = [
     ("HALFWIDTHANDFULLWIDTHFORMS", 0xff00, 0xffef),
 ];
 
-/// `\d` and its kin, by their letter.
+/// `\d` and the like, by their letter.
 pub(super) fn predefined(letter: char, flags: Flags) -> Option<&'static str> {
     Some(match (letter, flags.unicode_character_class) {
         ('d', false) => "0-9",

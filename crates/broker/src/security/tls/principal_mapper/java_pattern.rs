@@ -5,21 +5,10 @@
 //! character becomes its code, each class is spelled out, and flags are applied here.
 
 use super::java_class;
+use super::java_flags::Flags;
 
 /// Deepest nesting of character classes.
 const MAX_DEPTH: usize = 32;
-
-/// The flags that `(?i)` and its kin set, by Java's names.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Flags {
-    pub(super) case_insensitive: bool,
-    pub(super) unicode_character_class: bool,
-    unicode_case: bool,
-    unix_lines: bool,
-    multiline: bool,
-    dotall: bool,
-    comments: bool,
-}
 
 /// What stands for one character.
 enum Atom {

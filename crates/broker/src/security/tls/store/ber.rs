@@ -2,7 +2,7 @@
 //!
 //! Unlike certificates, stores need not be DER: Bouncy Castle, NSS and Windows write indefinite lengths, and strings in pieces.
 
-use super::key_store::KeyStoreError::{self, Damaged};
+use super::error::KeyStoreError::{self, Damaged};
 
 pub(super) const INTEGER: u8 = 0x02;
 pub(super) const OCTET_STRING: u8 = 0x04;
@@ -19,7 +19,7 @@ const MAX_DEPTH: usize = 32;
 
 /// Elements that follow each other.
 #[derive(Clone, Copy)]
-pub(in crate::security::tls) struct Reader<'a>(pub(in crate::security::tls) &'a [u8]);
+pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 /// A tag with its content.
 struct Element<'a> {
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next element with tag and length.
-    pub(in crate::security::tls) fn encoded(&mut self) -> Result<&'a [u8], KeyStoreError> {
+    pub(super) fn encoded(&mut self) -> Result<&'a [u8], KeyStoreError> {
         let all = self.0;
         self.element(0)?;
         Ok(&all[..all.len() - self.0.len()])

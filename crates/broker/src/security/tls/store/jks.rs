@@ -14,7 +14,7 @@
 use rustls::pki_types::CertificateDer;
 use sha1::{Digest, Sha1};
 
-use super::key_store::KeyStoreError::{self, Damaged};
+use super::error::KeyStoreError::{self, Damaged};
 use super::key_store::{Format, KeyStore, StoredKey};
 use super::pbe;
 

@@ -3,43 +3,8 @@
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::ber::{INTEGER, SEQUENCE};
-use super::pbe::{self, Budget, MAX_FILE_ITERATIONS, MAX_ITERATIONS, MAX_SCRYPT_MEMORY};
-use super::{jks, pkcs12};
-
-/// Most private keys in a store.
-const MAX_KEYS: usize = 256;
-
-/// Why the contents of a store cannot be read. The messages follow the name of the file.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum KeyStoreError {
-    /// It does not begin as a store does.
-    #[error("is neither a JKS, a JCEKS nor a PKCS#12 file")]
-    Format,
-    /// It begins as a store does, but does not go on like one.
-    #[error("is damaged or cut off")]
-    Damaged,
-    /// The checksum or the decrypted contents are not right with this password.
-    #[error("has another password")]
-    WrongPassword,
-    /// It is valid, but uses something rare.
-    #[error(
-        "uses {0}, which is not supported: write it again with the defaults of keytool or openssl"
-    )]
-    Unsupported(String),
-    /// A JCEKS file has entries that are serialized Java objects.
-    #[error("contains secret keys, which only Java reads")]
-    SecretKeys,
-    /// Decrypting it would take too long.
-    #[error(
-        "takes too long to decrypt: the limits are {MAX_ITERATIONS} iterations for one key, {MAX_FILE_ITERATIONS} for the \
-         file, and {} MiB for scrypt", MAX_SCRYPT_MEMORY >> 20
-    )]
-    Effort,
-    /// It has too many private keys.
-    #[error("contains more than {MAX_KEYS} private keys")]
-    TooManyKeys,
-}
+use super::error::{KeyStoreError, MAX_KEYS};
+use super::pbe::{self, Budget};
 
 /// The formats of stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,21 +76,6 @@ impl std::fmt::Debug for KeyStore {
 }
 
 impl KeyStore {
-    /// Read a store. As in Java, its checksum is not checked without a `password`, and what needs one is skipped.
-    ///
-    /// # Errors
-    /// See [`KeyStoreError`].
-    pub fn load(
-        bytes: &[u8],
-        password: Option<&str>,
-        budget: &mut Budget,
-    ) -> Result<Self, KeyStoreError> {
-        match Format::of(bytes).ok_or(KeyStoreError::Format)? {
-            Format::Jks | Format::Jceks => jks::load(bytes, password),
-            Format::Pkcs12 => pkcs12::load(bytes, password, budget),
-        }
-    }
-
     /// The keys that have certificates, each decrypted with the first of `passwords` that fits, in the order in which Java
     /// prefers them.
     ///

@@ -25,14 +25,8 @@ use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 
 use super::ber::{OCTET_STRING, Reader, SEQUENCE};
-use super::key_store::KeyStoreError::{self, Damaged, Effort, Unsupported, WrongPassword};
-
-/// Most iterations for one key, as in Java. Tools take 2,048 to 600,000.
-pub(super) const MAX_ITERATIONS: u32 = 5_000_000;
-/// Most iterations for all keys of a file.
-pub(super) const MAX_FILE_ITERATIONS: u32 = 20_000_000;
-/// Most memory for scrypt, bytes. OpenSSL takes 16 MiB.
-pub(super) const MAX_SCRYPT_MEMORY: u64 = 256 << 20;
+use super::error::KeyStoreError::{self, Damaged, Effort, Unsupported, WrongPassword};
+use super::error::{MAX_FILE_ITERATIONS, MAX_ITERATIONS, MAX_SCRYPT_MEMORY};
 
 /// The iterations that a file may still ask for to derive keys from passwords, so that none keeps the broker busy.
 #[derive(Debug)]
@@ -76,12 +70,12 @@ enum Cipher {
 }
 
 /// Whether `der` is an `EncryptedPrivateKeyInfo`, which unlike a plain key does not begin with a version.
-pub(in crate::security::tls) fn is_encrypted_key(der: &[u8]) -> bool {
+pub(super) fn is_encrypted_key(der: &[u8]) -> bool {
     (Reader(der).enter(SEQUENCE)).is_ok_and(|info| info.tag() == Some(SEQUENCE))
 }
 
 /// The PKCS#8 key in an `EncryptedPrivateKeyInfo`.
-pub(in crate::security::tls) fn decrypt_key(
+pub(super) fn decrypt_key(
     der: &[u8],
     password: &str,
     budget: &mut Budget,

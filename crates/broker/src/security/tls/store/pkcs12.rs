@@ -8,7 +8,8 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::ber::{BMP_STRING, CONTEXT_0, OCTET_STRING, Reader, SEQUENCE, SET};
-use super::key_store::{KeyStore, KeyStoreError, StoredKey};
+use super::error::KeyStoreError;
+use super::key_store::{KeyStore, StoredKey};
 use super::pbe::{self, Budget};
 
 const DATA: &str = "1.2.840.113549.1.7.1";

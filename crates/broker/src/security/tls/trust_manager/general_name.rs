@@ -6,7 +6,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use x509_parser::extensions::GeneralName as Parsed;
 
 use super::super::distinguished_name::Name;
-use super::hostname::is_label;
 use super::refusal::Reason;
 
 /// A name, or in a constraint all names below one. Text is in lower case.
@@ -246,4 +245,10 @@ fn network_contains(wide: &[u8], narrow: &[u8]) -> bool {
     is_empty(narrow)
         || bytes
             .all(|((base, mask), (inner, longer))| longer & mask == mask && inner & mask == base)
+}
+
+/// Whether `label` has only letters, digits and hyphens, and does not begin with a hyphen.
+pub(super) fn is_label(label: &str) -> bool {
+    label.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }

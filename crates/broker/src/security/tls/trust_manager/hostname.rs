@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use rustls::pki_types::ServerName;
 
-use super::general_name::{GeneralName, address};
+use super::general_name::{GeneralName, address, is_label};
 use super::refusal::{Reason, printable};
 use super::x509::X509;
 
@@ -64,12 +64,6 @@ pub(super) fn is_pattern(pattern: &str) -> bool {
 fn is_host_name(name: &str) -> bool {
     name.split('.')
         .all(|label| is_label(label) && label.len() <= 63 && !label.ends_with('-'))
-}
-
-/// Whether `label` has only letters, digits and hyphens, and does not begin with a hyphen.
-pub(super) fn is_label(label: &str) -> bool {
-    label.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 /// Both are in lower case.

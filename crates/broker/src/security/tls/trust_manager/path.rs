@@ -4,7 +4,7 @@
 use ottla_protocol::ids::Timestamp;
 
 use super::budget::Budget;
-use super::name_constraints::Constraints;
+use super::path_constraints::Constraints;
 use super::policies::PolicyState;
 use super::refusal::{Reason, Refusal};
 use super::x509::X509;

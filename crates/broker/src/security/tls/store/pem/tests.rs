@@ -1,5 +1,5 @@
-use super::super::testing::{ca, params, self_signed};
 use super::*;
+use crate::security::tls::testing::{ca, params, self_signed};
 use pkcs8::PrivateKeyInfoRef;
 use pkcs8::pkcs5::pbes2::Parameters;
 

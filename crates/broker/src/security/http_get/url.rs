@@ -75,18 +75,3 @@ fn without_dots(path: &str) -> String {
     kept.extend((path.ends_with("/.") || path.ends_with("/..")).then_some(""));
     format!("/{}{query}", kept.join("/"))
 }
-
-/// Replace each `%` with two hexadecimal digits by its byte.
-pub(super) fn decode(text: &str) -> Vec<u8> {
-    let mut pieces = text.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
-    for piece in pieces {
-        let split = piece.split_at_checked(2);
-        let escape =
-            split.and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', piece));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    bytes
-}

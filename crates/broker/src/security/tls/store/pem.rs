@@ -8,7 +8,9 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::store::{Budget, KeyStoreError, ber, pbe};
+use super::ber;
+use super::error::KeyStoreError;
+use super::pbe::{self, Budget};
 
 /// Some programs omit the padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(

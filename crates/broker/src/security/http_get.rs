@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
-use hyper::{Request, StatusCode, Uri};
+use hyper::{Request, Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -160,12 +160,44 @@ fn tls_error(error: io::Error) -> HttpError {
     })
 }
 
+/// The response of a server on this machine, with any status. There is no TLS, proxy or redirect.
+pub(crate) async fn get_local(
+    host: &str,
+    port: u16,
+    path: &str,
+) -> Result<Response<Bytes>, HttpError> {
+    let stream = (TcpStream::connect((host, port)).await).map_err(HttpError::Connect)?;
+    let target = Target {
+        is_https: false,
+        host: "localhost".to_owned(),
+        port,
+        path: path.to_owned(),
+    };
+    exchange(&target, None, stream, |_| true).await
+}
+
 /// `proxy` is at the other end of `stream`, and passes the request on.
 async fn request(
     target: &Target,
     proxy: Option<&Proxy>,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> Result<Answer, HttpError> {
+    let response = exchange(target, proxy, stream, |status| status == StatusCode::OK).await?;
+    let location = response.headers().get(LOCATION);
+    match (response.status().as_u16(), location.map(|it| it.to_str())) {
+        (200, _) => Ok(Answer::Body(response.body().clone())),
+        (300..=303 | 307 | 308, Some(Ok(to))) => Ok(Answer::Redirect(to.to_owned())),
+        _ => Err(HttpError::Status(response.status())),
+    }
+}
+
+/// Send a request and receive its response. The body is empty unless the status is one that `reads_body` accepts.
+async fn exchange(
+    target: &Target,
+    proxy: Option<&Proxy>,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    reads_body: fn(StatusCode) -> bool,
+) -> Result<Response<Bytes>, HttpError> {
     let mut request = Request::get(match proxy {
         Some(_) => format!("http://{}{}", target.authority(), target.path),
         None => target.path.clone(),
@@ -181,17 +213,15 @@ async fn request(
         .map_err(|error| HttpError::Answer(error.into()))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let answer = async {
-        let response = sender.send_request(request).await?;
-        let location = response.headers().get(LOCATION);
-        match (response.status().as_u16(), location.map(|it| it.to_str())) {
-            (200, _) => {}
-            (300..=303 | 307 | 308, Some(Ok(to))) => return Ok(Answer::Redirect(to.to_owned())),
-            _ => return Err(HttpError::Status(response.status())),
-        }
-        let body = Limited::new(response.into_body(), MAX_BODY).collect();
-        Ok(Answer::Body(
-            body.await.map_err(HttpError::Answer)?.to_bytes(),
-        ))
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = match reads_body(head.status) {
+            true => {
+                let collected = Limited::new(body, MAX_BODY).collect().await;
+                collected.map_err(HttpError::Answer)?.to_bytes()
+            }
+            false => Bytes::new(),
+        };
+        Ok(Response::from_parts(head, body))
     };
     tokio::pin!(answer);
     // The connection has to be driven until the answer is there.

@@ -7,8 +7,9 @@ use std::net::IpAddr;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Uri;
+use percent_encoding::percent_decode_str;
 
-use super::url::{self, Target};
+use super::url::Target;
 use crate::config::{Password, SystemProperties};
 
 /// What Java reaches directly, in addition to `http.nonProxyHosts` unless that is empty.
@@ -161,7 +162,7 @@ impl Proxy {
     fn parse(setting: &'static str, address: &str) -> Option<Self> {
         let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
         let (login, rest) = match rest.rsplit_once('@') {
-            Some((login, rest)) => (Some(url::decode(login)), rest),
+            Some((login, rest)) => (Some(percent_decode_str(login).collect::<Vec<u8>>()), rest),
             None => (None, rest),
         };
         let (protocol, default_port) = match scheme.to_ascii_lowercase().as_str() {

@@ -1,0 +1,44 @@
+//! The session timeout of a classic member (`session.timeout.ms`): each heartbeat and each commit restarts it, and the
+//! member is removed when it expires.
+
+use super::group::ClassicGroup;
+use super::member::Member;
+use super::state::State;
+use crate::coordinator::group::shard_state::ShardState;
+use crate::coordinator::group::timer::TimerKey;
+
+impl ClassicGroup {
+    /// Restart the member's session timeout.
+    pub(super) fn reschedule_heartbeat(&self, member: &Member, shard: &mut ShardState) {
+        let key = TimerKey::Heartbeat(self.id.clone(), member.id.clone());
+        shard.set_timer(key, member.session_timeout_ms.into());
+    }
+
+    /// Extend the member's session, as a commit proves that it is alive.
+    pub(in crate::coordinator::group) fn reschedule_heartbeat_on_commit(
+        &self,
+        member_id: &str,
+        shard: &mut ShardState,
+    ) {
+        let keeps_alive = self.state == State::Stable || self.state.is_preparing();
+        if let Some(member) = self.members.get(member_id).filter(|_| keeps_alive) {
+            self.reschedule_heartbeat(member, shard);
+        }
+    }
+
+    /// The session of a member, or of a member id that has not joined yet, has timed out.
+    pub(in crate::coordinator::group) fn heartbeat_timeout(
+        &mut self,
+        shard: &mut ShardState,
+        id: &str,
+    ) {
+        match self.members.get(id) {
+            Some(member) if member.awaits_response() => {}
+            None if !self.pending_joins.contains(id) => {}
+            _ => {
+                self.remove(id, shard);
+                self.member_removed(shard);
+            }
+        }
+    }
+}

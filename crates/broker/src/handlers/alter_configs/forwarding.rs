@@ -1,0 +1,79 @@
+//! Splits a request to change configs between this broker and the controller, and joins their results in the order of
+//! the request. The responses of AlterConfigs and IncrementalAlterConfigs have the same fields.
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::AlterConfigsResponse;
+use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+
+use super::preprocess::{Preprocess, ResourceKey};
+use crate::metadata::controller::{ApiError, RequestedConfig};
+
+/// The resources of one request.
+pub(in crate::handlers) struct Forwarding<'a> {
+    preprocess: Preprocess<'a>,
+    answered: Vec<AlterConfigsResourceResponse>,
+    forwarded: Vec<ResourceKey>,
+}
+
+impl<'a> Forwarding<'a> {
+    pub(in crate::handlers) fn new(preprocess: Preprocess<'a>) -> Self {
+        Self {
+            preprocess,
+            answered: Vec::new(),
+            forwarded: Vec::new(),
+        }
+    }
+
+    /// This broker has the result for a resource.
+    pub(in crate::handlers) fn answer(&mut self, key: ResourceKey, result: Result<(), ApiError>) {
+        let error = result.err();
+        let response = AlterConfigsResourceResponse::default()
+            .with_resource_type(key.0)
+            .with_resource_name(key.1)
+            .with_error_code(error.as_ref().map_or(0, |error| error.error.code()))
+            .with_error_message(error.and_then(|error| error.text()));
+        self.answered.push(response);
+    }
+
+    /// Check a resource, and answer it unless the controller decides. True if it stays in the request.
+    pub(in crate::handlers) fn forwards(
+        &mut self,
+        key: ResourceKey,
+        configs: &[RequestedConfig<'_>],
+        is_incremental: bool,
+    ) -> bool {
+        let Some(result) = self.preprocess.result(&key, configs, is_incremental) else {
+            self.forwarded.push(key);
+            return true;
+        };
+        self.answer(key, result);
+        false
+    }
+
+    /// The whole response. `controller` is awaited only if resources are left for it, and is `None` if it has stopped.
+    pub(in crate::handlers) async fn complete(
+        mut self,
+        controller: impl Future<Output = Option<AlterConfigsResponse>>,
+    ) -> AlterConfigsResponse {
+        let response = match self.forwarded.is_empty() {
+            true => None,
+            false => controller.await,
+        };
+        self.join(response)
+    }
+
+    fn join(&mut self, controller: Option<AlterConfigsResponse>) -> AlterConfigsResponse {
+        if controller.is_none() {
+            for key in std::mem::take(&mut self.forwarded) {
+                let stopped = ApiError::with_default_message(ResponseError::NotController);
+                self.answer(key, Err(stopped));
+            }
+        }
+        let mut response = controller.unwrap_or_default();
+        response.responses.append(&mut self.answered);
+        (response.responses).sort_by_cached_key(|one| {
+            (self.preprocess).place(&(one.resource_type, one.resource_name.clone()))
+        });
+        response
+    }
+}
