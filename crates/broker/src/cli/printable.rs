@@ -6,10 +6,10 @@ use std::fmt::Write;
 
 /// `text` with control characters as `\x1b`, except for line feeds and tabs.
 pub(super) fn printable(text: &str) -> Cow<'_, str> {
-    match text.chars().any(acts) {
+    match text.chars().any(is_control) {
         false => Cow::Borrowed(text),
         true => Cow::Owned(text.chars().fold(String::new(), |mut shown, character| {
-            match acts(character) {
+            match is_control(character) {
                 false => shown.push(character),
                 true if character.is_ascii() => {
                     let _ = write!(shown, "\\x{:02x}", u32::from(character));
@@ -37,7 +37,7 @@ pub(super) fn printable_bytes(bytes: &[u8]) -> String {
 
 /// Whether a terminal may do something else than show this character: control characters, and those that reverse the order
 /// of the text around them.
-fn acts(character: char) -> bool {
+fn is_control(character: char) -> bool {
     let is_direction = matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     (character.is_control() && !matches!(character, '\n' | '\t')) || is_direction
 }

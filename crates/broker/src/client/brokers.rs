@@ -83,7 +83,7 @@ impl Brokers {
                 return connection.call(request, newest).await;
             }
             let pool = Arc::clone(lock(&self.pools).entry((broker, lane)).or_default());
-            let answered = pool.lend(|idle| async move {
+            let answered = pool.with_connection(|idle| async move {
                 let endpoint = self.endpoint(broker)?;
                 let connection = match idle.filter(|idle| leads_to(idle, &endpoint)) {
                     Some(idle) => idle,

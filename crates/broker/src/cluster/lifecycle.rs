@@ -137,13 +137,13 @@ impl Lifecycle {
     /// All logs are open and all listeners accept connections: ask to be unfenced.
     pub(super) fn set_ready(&mut self, now: Duration) {
         self.is_ready = true;
-        self.hurry(now);
+        self.send_at_once(now);
     }
 
     /// Register again with the same epoch, because the registration lacks something that the cluster now needs.
     pub(super) fn register_again(&mut self, now: Duration) {
         self.is_registered = false;
-        self.hurry(now);
+        self.send_at_once(now);
     }
 
     /// Ask the controller to move the leaderships away. False if there is nothing to wait for, because it has never had
@@ -152,7 +152,7 @@ impl Lifecycle {
         match self.phase {
             Phase::Running => {
                 self.phase = Phase::PendingControlledShutdown;
-                self.hurry(now);
+                self.send_at_once(now);
             }
             Phase::PendingControlledShutdown => {}
             Phase::Starting | Phase::Recovery | Phase::ShuttingDown => {
@@ -232,7 +232,7 @@ impl Lifecycle {
     }
 
     /// Send the next message at once, unless the controllers do not answer.
-    fn hurry(&mut self, now: Duration) {
+    fn send_at_once(&mut self, now: Duration) {
         if self.failures == 0 {
             self.due = now;
         }

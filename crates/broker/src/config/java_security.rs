@@ -62,7 +62,7 @@ const WITHOUT_EFFECT: [&str; 17] = [
 
 /// A property that asks for protection which does not exist here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unmet {
+pub(crate) struct UnsupportedProperty {
     /// `-Dkey`.
     pub(crate) option: String,
     /// The variable with the option.
@@ -74,9 +74,9 @@ pub(crate) struct Unmet {
 pub(crate) fn unmet(
     properties: &SystemProperties,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
-) -> Vec<Unmet> {
+) -> Vec<UnsupportedProperty> {
     let unmet = properties.keys().filter_map(|(name, variable)| {
-        Some(Unmet {
+        Some(UnsupportedProperty {
             reason: reason(name, properties.get(name)?, read)?,
             option: format!("-D{name}"),
             variable,

@@ -379,10 +379,10 @@ impl GroupShard {
         match &record {
             GroupRecord::ConsumerGroupMemberMetadata(key, None)
             | GroupRecord::ShareGroupMemberMetadata(key, None) => {
-                memory.doubt(&group, &key.member_id)
+                memory.recheck_member(&group, &key.member_id)
             }
             GroupRecord::StreamsGroupMemberMetadata(key, None) => {
-                memory.doubt(&group, &key.member_id)
+                memory.recheck_member(&group, &key.member_id)
             }
             _ => {}
         }

@@ -39,7 +39,7 @@ use crate::telemetry::request::FetchedBy;
 use fetch_context::{FetchContext, SessionUpdate};
 use fetched::Fetched;
 use fetcher::{Fetcher, rack_of_consumer};
-use read::{Asked, MarkedRead};
+use read::{MarkedRead, RequestedPartitions};
 
 mod fetch_context;
 mod fetched;
@@ -151,7 +151,7 @@ impl<'a> Fetch<'a> {
 
     /// Fetch from the partitions that the request lists.
     async fn full(&self, topics: Vec<FetchTopic>, update: SessionUpdate) -> Fetched {
-        let asked = Asked::new(self, topics);
+        let asked = RequestedPartitions::new(self, topics);
         let delayed = self.delayed();
         let (read, time) = (delayed.run(|| self.read(&asked), |_| asked.watch())).await;
         self.context.waited.add(time);
@@ -172,7 +172,7 @@ impl<'a> Fetch<'a> {
     async fn read_marked(&self, session: &FetchSession, epoch: i32) -> MarkedRead {
         let partitions = self.broker.partitions();
         let name_of = |id: TopicId| Some(Arc::clone(&partitions.topic_by_id(id)?.name));
-        let asked = Asked::marked(self, session.marked(epoch, name_of));
+        let asked = RequestedPartitions::marked(self, session.marked(epoch, name_of));
         MarkedRead {
             read: self.read(&asked).await,
             asked,

@@ -20,10 +20,10 @@ use crate::lock::lock;
 /// Lets a request wait until everything that it needs has succeeded or failed: flushes, and the replication of its
 /// records. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct CommitWait(Arc<Remaining>);
+pub struct CommitWait(Arc<PendingSteps>);
 
 #[derive(Debug, Default)]
-struct Remaining {
+struct PendingSteps {
     steps: AtomicUsize,
     done: Notify,
     deadline: OnceLock<Instant>,

@@ -11,10 +11,10 @@ use crate::lock::lock;
 
 /// Sums up the time spent polling the futures of one request.
 #[derive(Debug, Default)]
-pub struct ThreadTime(Mutex<Spent>);
+pub struct ThreadTime(Mutex<PollTime>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Spent {
+struct PollTime {
     before: Duration,
     /// Start of the current poll.
     since: Option<Instant>,
@@ -28,7 +28,7 @@ impl ThreadTime {
             self.with(|spent| spent.since = Some(Instant::now()));
             let polled = work.as_mut().poll(context);
             self.with(|spent| {
-                *spent = Spent {
+                *spent = PollTime {
                     before: spent.total(),
                     since: None,
                 }
@@ -43,12 +43,12 @@ impl ThreadTime {
         self.with(|spent| spent.total())
     }
 
-    fn with<R>(&self, change: impl FnOnce(&mut Spent) -> R) -> R {
+    fn with<R>(&self, change: impl FnOnce(&mut PollTime) -> R) -> R {
         change(&mut lock(&self.0))
     }
 }
 
-impl Spent {
+impl PollTime {
     fn total(&self) -> Duration {
         self.before + self.since.map_or(Duration::ZERO, |since| since.elapsed())
     }

@@ -166,7 +166,7 @@ impl Staging {
         manager: &LogManager,
         logs: &[Arc<PartitionLog>],
         monotonic: &dyn Fn() -> Duration,
-    ) -> Option<Moment> {
+    ) -> Option<OffsetsSnapshot> {
         let mut offsets = Vec::with_capacity(logs.len() + 1);
         // Nothing is looked up while the logs are held.
         let (mut names, mut staged) = (Vec::new(), Vec::new());
@@ -200,14 +200,14 @@ impl Staging {
         let partitions = logs
             .iter()
             .map(|log| (log.topic_partition().clone(), log.dir_index()));
-        Some(Moment {
+        Some(OffsetsSnapshot {
             logs: partitions.collect(),
             offsets,
             held,
         })
     }
 
-    fn image(&self, moment: Moment, of_metadata: usize) -> io::Result<Image> {
+    fn image(&self, moment: OffsetsSnapshot, of_metadata: usize) -> io::Result<Image> {
         let mut dirs: Vec<DirImage> = (self.dirs.iter())
             .map(|files| DirImage {
                 dir: files.parent().unwrap_or(Path::new("/")).to_owned(),
@@ -250,7 +250,7 @@ impl Drop for Staging {
 }
 
 /// The offsets of all logs at one moment.
-struct Moment {
+struct OffsetsSnapshot {
     logs: Vec<(TopicPartition, usize)>,
     offsets: Vec<Offsets>,
     held: Duration,

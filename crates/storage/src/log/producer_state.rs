@@ -227,7 +227,7 @@ impl ProducerState {
     }
 
     /// Add batches from before the snapshot from which the state was restored, in offset order.
-    pub(crate) fn recall(&mut self, older: &[BatchHeader]) {
+    pub(crate) fn add_older_batches(&mut self, older: &[BatchHeader]) {
         for header in older.iter().rev() {
             let Some(entry) = self.producers.get_mut(&header.producer_id()) else {
                 continue;

@@ -29,7 +29,7 @@ pub use append_time::AppendedUntil;
 pub use batches::SliceBatch;
 pub use timestamp::TimestampMatch;
 
-use cut::Wanted;
+use cut::ReadLimits;
 
 /// Batches within this many bytes of the log end are likely to be in the page cache.
 const RECENT_BYTES: u64 = 64 << 20;
@@ -201,7 +201,7 @@ impl LogReader {
         max_bytes: u32,
         whole_first_batch: bool,
     ) -> Result<LogSlice, ReadError> {
-        let wanted = Wanted {
+        let wanted = ReadLimits {
             below,
             room: max_bytes,
             whole_first: whole_first_batch,
@@ -231,7 +231,7 @@ impl LogReader {
         &self,
         set: &Arc<SegmentSet>,
         from: Offset,
-        wanted: &Wanted,
+        wanted: &ReadLimits,
     ) -> Result<LogSlice, ReadError> {
         let source = wanted.source;
         let generation = self.cursors.generation();
@@ -252,7 +252,7 @@ impl LogReader {
         slice.first_batch_base_offset = at.base_offset;
         slice.segments = Some(Arc::clone(set));
         for segment in at.segments {
-            let wanted = Wanted {
+            let wanted = ReadLimits {
                 below,
                 room: wanted.room.saturating_sub(slice.len),
                 whole_first: wanted.whole_first && slice.ranges.is_empty(),

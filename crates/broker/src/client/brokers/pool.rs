@@ -33,7 +33,10 @@ impl<C> Default for Pool<C> {
 impl<C> Pool<C> {
     /// Run `exchange` with an idle connection, or with none if it has to open one. It returns the connection with the
     /// response. After an error, or if the caller gives up, the connection is not used again: a response may still come.
-    pub(super) async fn lend<T, E, F>(&self, exchange: impl FnOnce(Option<C>) -> F) -> Result<T, E>
+    pub(super) async fn with_connection<T, E, F>(
+        &self,
+        exchange: impl FnOnce(Option<C>) -> F,
+    ) -> Result<T, E>
     where
         F: Future<Output = Result<(C, T), E>>,
     {
@@ -79,7 +82,7 @@ mod tests {
         /// The connection of a request whose response takes so long, and after how many seconds it has come.
         async fn call(&self, seconds: u64) -> (usize, u64) {
             let start = Instant::now();
-            let answered = self.pool.lend(|idle| async move {
+            let answered = self.pool.with_connection(|idle| async move {
                 let number = idle.unwrap_or_else(|| self.opened.fetch_add(1, Ordering::Relaxed));
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
                 Ok::<_, ()>((number, number))
@@ -115,7 +118,9 @@ mod tests {
         let given_up = tokio::time::timeout(Duration::from_secs(1), broker.call(5));
         assert!(given_up.await.is_err());
         assert_eq!(broker.call(1).await, (1, 1));
-        let failed = broker.pool.lend(|_| async { Err::<(usize, ()), _>(()) });
+        let failed = broker
+            .pool
+            .with_connection(|_| async { Err::<(usize, ()), _>(()) });
         assert_eq!(failed.await, Err(()));
         assert_eq!(broker.call(1).await, (2, 1));
     }

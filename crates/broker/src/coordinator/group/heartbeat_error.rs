@@ -29,7 +29,7 @@ impl HeartbeatError {
 
     /// Pass the error on, unless it only says that memory is short and the member is not joining: then the group goes on
     /// as it is, and a later heartbeat tries again.
-    pub(super) fn unless_it_can_wait(self, is_joining: bool) -> Result<(), Self> {
+    pub(super) fn unless_deferrable(self, is_joining: bool) -> Result<(), Self> {
         match self.0 == ResponseError::GroupMaxSizeReached && !is_joining {
             true => Ok(()),
             false => Err(self),

@@ -93,7 +93,7 @@ impl GroupShard {
         }
         let id: &str = &request.group_id;
         if request.member_epoch == 0 {
-            self.shard.memory.doubt(id, &request.member_id);
+            self.shard.memory.recheck_member(id, &request.member_id);
         }
         let upgrades = request.member_epoch == 0
             && matches!(self.groups.get(id), Some(Group::Classic(group)) if !group.is_empty());

@@ -128,7 +128,7 @@ impl GroupMemory {
     }
 
     /// The member may not exist once the records are replayed.
-    pub(super) fn doubt(&mut self, id: &str, member: &str) {
+    pub(super) fn recheck_member(&mut self, id: &str, member: &str) {
         if self.is_loaded {
             self.doubtful.push((id.into(), member.into()));
         }

@@ -42,7 +42,7 @@ impl GroupShard {
         let id: &str = &request.group_id;
         let is_joining = request.member_epoch == 0;
         if is_joining {
-            self.shard.memory.doubt(id, &request.member_id);
+            self.shard.memory.recheck_member(id, &request.member_id);
         }
         let mut records = match self.groups.get_mut(id) {
             Some(Group::Streams(group)) => {

@@ -10,7 +10,7 @@ use ottla_protocol::messages::fetch_response::FetchableTopicResponse;
 
 use super::API;
 use super::fetch_context::SessionUpdate;
-use super::read::{Asked, AskedTopic, PartitionRead, Read};
+use super::read::{AskedTopic, PartitionRead, Read, RequestedPartitions};
 use crate::broker::Broker;
 use crate::handlers::current_leader::CurrentLeaders;
 use crate::partition::delayed_fetch::FetchedRecords;
@@ -41,7 +41,11 @@ impl Fetched {
     /// Build the response with the partitions in the order in which they were read, followed by those that do not exist or
     /// that the client may not read. Adjacent partitions of a topic share one topic entry, so a topic can have two entries
     /// (`KafkaApis.handleFetchRequest`, `FetchResponse.toMessage`).
-    pub(super) fn new(mut asked: Asked, mut read: Read, mut session: SessionUpdate) -> Self {
+    pub(super) fn new(
+        mut asked: RequestedPartitions,
+        mut read: Read,
+        mut session: SessionUpdate,
+    ) -> Self {
         let mut response =
             ResponseBuilder::with_capacity(asked.topics.len(), read.partitions.len());
         let mut refused = Vec::new();

@@ -19,7 +19,7 @@ use crate::partition::waiters::Wakeup;
 use crate::partition::{Partition, PartitionOffsets};
 
 /// The partitions to read.
-pub(super) struct Asked {
+pub(super) struct RequestedPartitions {
     pub(super) topics: Vec<AskedTopic>,
     /// For a session, one per partition in `topics`.
     marked: Vec<Marked>,
@@ -53,7 +53,7 @@ impl AskedTopic {
     }
 }
 
-impl Asked {
+impl RequestedPartitions {
     /// All partitions of a request.
     pub(super) fn new(fetch: &Fetch<'_>, topics: Vec<FetchTopic>) -> Self {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -134,7 +134,7 @@ pub(super) struct Read {
 
 /// The result of reading the marked partitions of a session.
 pub(super) struct MarkedRead {
-    pub(super) asked: Asked,
+    pub(super) asked: RequestedPartitions,
     pub(super) read: Read,
 }
 
@@ -211,7 +211,7 @@ impl Fetch<'_> {
     }
 
     /// Read all partitions.
-    pub(super) async fn read(&self, asked: &Asked) -> Read {
+    pub(super) async fn read(&self, asked: &RequestedPartitions) -> Read {
         let sizes = (asked.topics.iter()).map(|topic| topic.wanted.partitions.len());
         let mut read = Read {
             partitions: Vec::with_capacity(sizes.sum()),

@@ -83,7 +83,7 @@ impl PartitionManager {
         for (topic, registered) in topics {
             let replicas = self.misplaced_in(&topic, registered, image);
             for replica in (replicas.iter()).filter(|one| one.directory == DIRECTORY_LOST) {
-                self.give_way(&topic, registered, replica.partition);
+                self.note_lost_replica(&topic, registered, replica.partition);
             }
             misplaced.extend(replicas);
         }
@@ -91,7 +91,7 @@ impl PartitionManager {
     }
 
     /// A replica is about to be reported as lost.
-    fn give_way(&self, topic: &Topic, registered: &TopicImage, index: PartitionIndex) {
+    fn note_lost_replica(&self, topic: &Topic, registered: &TopicImage, index: PartitionIndex) {
         let registration = registered.partition(index);
         if registration.is_some_and(|known| known.is_directory_lost(self.config.node_id())) {
             if let Ok(partition) = topic.replica(index) {

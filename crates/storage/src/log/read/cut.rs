@@ -22,7 +22,7 @@ pub(super) struct Cut {
 }
 
 /// Limits of a read in one segment.
-pub(super) struct Wanted {
+pub(super) struct ReadLimits {
     /// All batches must end below this offset.
     pub(super) below: Offset,
     /// Maximum number of bytes.
@@ -39,9 +39,9 @@ pub(super) fn cut(
     segment: &Segment,
     start: u32,
     base_offset: Offset,
-    wanted: &Wanted,
+    wanted: &ReadLimits,
 ) -> Result<Cut, ReadError> {
-    let &Wanted {
+    let &ReadLimits {
         below,
         room,
         whole_first,

@@ -162,7 +162,7 @@ impl Rebuild<'_> {
             let index = &segment.offset_index;
             let from = index.position_before(end as u32, RECALL_ENTRIES)?;
             let batches = producer_batches(segment, from, end)?;
-            state.recall(&batches);
+            state.add_older_batches(&batches);
             seen += batches.len();
             if from > 0 {
                 break;

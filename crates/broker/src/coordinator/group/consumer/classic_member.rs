@@ -76,7 +76,7 @@ impl ConsumerGroup {
         let subscription = first.and_then(|protocol| Subscription::decode(&protocol.metadata));
         // Kafka also fails here, with an exception that has no error code.
         let subscription = subscription.ok_or(reject(ResponseError::UnknownServerError))?;
-        shard.memory.doubt(&self.id, &id);
+        shard.memory.recheck_member(&self.id, &id);
         let mut draft = Draft::new(self);
         let owned = by_id(&subscription, &*shard.topics);
         let member = find_member(&mut draft, &id, request, &owned).map_err(reject)?;

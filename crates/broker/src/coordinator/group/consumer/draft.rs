@@ -150,7 +150,7 @@ impl Draft {
         if self.group.needs_assignment() && self.group.may_assign(shard, interval_ms) {
             match self.group.target_records(shard) {
                 Ok(records) => records.into_iter().for_each(|record| self.push(record)),
-                Err(error) => error.unless_it_can_wait(is_joining)?,
+                Err(error) => error.unless_deferrable(is_joining)?,
             }
         }
         Ok(())

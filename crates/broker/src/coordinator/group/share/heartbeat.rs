@@ -161,7 +161,7 @@ impl ShareGroup {
                     draft.group = assigned;
                     draft.records.extend(records);
                 }
-                Err(reached) => HeartbeatError::from(reached).unless_it_can_wait(is_new)?,
+                Err(reached) => HeartbeatError::from(reached).unless_deferrable(is_new)?,
             }
         }
         let target_epoch = draft.group.target_epoch;
@@ -236,7 +236,7 @@ impl ShareGroup {
             progress.begin(&topic, indexes);
         }
         if let Err(reached) = shard.memory.admit(&self.id, self.footprint_with(&progress)) {
-            HeartbeatError::from(reached).unless_it_can_wait(is_first)?;
+            HeartbeatError::from(reached).unless_deferrable(is_first)?;
             return Ok((Vec::new(), None));
         }
         let initialize = InitializeState {

@@ -51,7 +51,7 @@ impl GroupShard {
         check(request)?;
         let id = request.group_id.as_str();
         if request.member_epoch == 0 {
-            self.shard.memory.doubt(id, &request.member_id);
+            self.shard.memory.recheck_member(id, &request.member_id);
         }
         match self.groups.get(id) {
             Some(Group::Share(group)) => group.heartbeat(&mut self.shard, origin, request),

@@ -30,7 +30,7 @@ pub(in crate::coordinator::group) struct Streams {
     /// The members that have each task.
     holders: HashMap<Arc<str>, BTreeMap<i32, Holders>>,
     /// What only this broker knows; lost when another one takes over.
-    pub(super) volatile: Volatile,
+    pub(super) volatile: TransientState,
 }
 
 impl GroupType for Streams {
@@ -93,7 +93,7 @@ impl GroupType for Streams {
 
 /// State of a group that is not in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Volatile {
+pub(super) struct TransientState {
     /// Increases whenever a member that answers interactive queries gets other tasks.
     pub(super) endpoint_epoch: i32,
     /// The member that asked all others to shut down.
@@ -171,7 +171,7 @@ impl StreamsGroup {
     #[cfg(test)]
     pub(in crate::coordinator::group) fn stored(&self) -> Self {
         let mut stored = self.clone();
-        stored.specific.volatile = Volatile::default();
+        stored.specific.volatile = TransientState::default();
         stored
     }
 

@@ -215,7 +215,7 @@ impl StreamsGroup {
             statuses.push(StatusCode::AssignmentDelayed.with(detail));
         } else if let Err(error) = draft.update_target(shard, settings, ready, &mut statuses) {
             statuses.push(StatusCode::AssignmentDelayed.with(error.1.as_str()));
-            error.unless_it_can_wait(!self.members.contains_key(&id))?;
+            error.unless_deferrable(!self.members.contains_key(&id))?;
         }
         let is_behind = !is_joining && request.member_epoch < member.epoch;
         let after = match is_behind {

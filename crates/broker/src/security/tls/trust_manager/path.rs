@@ -29,7 +29,7 @@ impl<'a> Validation<'a> {
     }
 
     /// The refusal for what is wrong with `certificate`.
-    pub(super) fn blame(&self, certificate: &X509, reason: Reason) -> Refusal {
+    pub(super) fn refusal_for(&self, certificate: &X509, reason: Reason) -> Refusal {
         let is_own = std::ptr::eq(certificate, self.own) || reason == Reason::TooMuchWork;
         Refusal {
             authority: (!is_own).then(|| certificate.label.clone()),
@@ -46,11 +46,11 @@ impl<'a> Validation<'a> {
             self.budget.signature()?;
             match certificate.check_signature(issuer) {
                 Ok(()) => issuer = certificate,
-                Err(reason @ Reason::WeakKey(_)) => return Err(self.blame(issuer, reason)),
-                Err(reason) => return Err(self.blame(certificate, reason)),
+                Err(reason @ Reason::WeakKey(_)) => return Err(self.refusal_for(issuer, reason)),
+                Err(reason) => return Err(self.refusal_for(certificate, reason)),
             }
         }
-        check_anchor(anchor).map_err(|reason| self.blame(anchor, reason))?;
+        check_anchor(anchor).map_err(|reason| self.refusal_for(anchor, reason))?;
         let (mut names, mut policies) = (Constraints::default(), PolicyState::new(path.len()));
         for (index, &certificate) in path.iter().enumerate().rev() {
             let is_own = index == 0;
@@ -73,7 +73,7 @@ impl<'a> Validation<'a> {
                 names.add(certificate, &mut self.budget)?;
                 policies.advance(certificate, is_own)
             };
-            check().map_err(|reason| self.blame(certificate, reason))?;
+            check().map_err(|reason| self.refusal_for(certificate, reason))?;
         }
         Ok(())
     }

@@ -158,7 +158,7 @@ impl<'a> Search<'a, '_> {
 
     /// Note why `path` cannot be continued.
     fn note(&mut self, path: &[&X509], certificate: &X509, reason: Reason) {
-        self.keep(self.validation.blame(certificate, reason), path.len());
+        self.keep(self.validation.refusal_for(certificate, reason), path.len());
     }
 
     /// The further a path has come, the more its fault says; that a certificate is not the issuer says least.
