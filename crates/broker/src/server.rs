@@ -27,7 +27,7 @@ use startup::Recovered;
 mod backup;
 mod data_dirs;
 mod directory_states;
-mod elections;
+mod election_metrics;
 mod embedded_controller;
 mod exposure;
 mod group_samples;

@@ -13,7 +13,7 @@ pub mod state_batches;
 
 mod lost_records;
 mod other_brokers;
-mod redundant;
+mod redundant_records;
 mod requests;
 
 use std::collections::{HashMap, VecDeque};
@@ -27,7 +27,7 @@ use self::lost_records::Unchecked;
 use self::message::{AfterAppend, SharePartitionKey, ShareRequest, ShareResponse};
 use self::partitions::Partitions;
 use self::records::{ShareRecord, ShareSnapshotValue, ShareStateKey, ShareUpdateValue};
-use self::redundant::Redundant;
+use self::redundant_records::Redundant;
 use self::state_batches::combine;
 use super::group::message::append_error;
 use super::shard::{AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard};

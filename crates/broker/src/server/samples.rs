@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::BrokerId;
 
-use super::elections::UncleanElections;
+use super::election_metrics::UncleanElections;
 use crate::broker::Broker;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};

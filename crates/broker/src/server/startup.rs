@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_storage::backup::MetadataLogFiles;
 use tokio::sync::mpsc::Receiver;
 
-use super::elections::UncleanElections;
+use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
 use super::listeners::BoundAddress;

@@ -24,8 +24,8 @@ use super::in_flight::{InFlight, Record, Settled};
 
 mod acknowledgement;
 mod acquisition;
+mod acquisition_locks;
 mod archiving;
-mod locks;
 mod stored_state;
 
 pub use acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgement};
