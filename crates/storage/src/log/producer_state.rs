@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, HashMap};
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use ottla_protocol::record::{BatchHeader, EndTxnMarker};
 
+use self::expiration::has_expired;
+
+mod expiration;
 pub mod snapshot;
 
 /// Number of batches kept for each producer (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
@@ -200,13 +203,6 @@ impl ProducerState {
             .retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// Remove the producers that have been idle for `expiration_ms` and have no open transaction.
-    pub(crate) fn remove_expired(&mut self, expiration_ms: i64, now: Timestamp) {
-        self.producers.retain(|_, entry| {
-            entry.txn_first_offset.is_some() || !has_expired(entry, expiration_ms, now)
-        });
-    }
-
     /// Apply a batch from the log. `marker` is the transaction marker of a control batch. Returns the transaction that
     /// the marker completes.
     pub(crate) fn apply(
@@ -284,8 +280,4 @@ impl ProducerState {
             last_stable_offset: next_open.unwrap_or(header.base_offset().plus(1)),
         })
     }
-}
-
-fn has_expired(entry: &ProducerEntry, expiration_ms: i64, now: Timestamp) -> bool {
-    now.0.saturating_sub(entry.last_timestamp.0) >= expiration_ms
 }
