@@ -26,6 +26,7 @@ mod acknowledgement;
 mod acquisition;
 mod acquisition_locks;
 mod archiving;
+mod delivery_count_limit;
 mod stored_state;
 
 pub use acknowledgement::{AcknowledgeError, AcknowledgeType, Acknowledgement};

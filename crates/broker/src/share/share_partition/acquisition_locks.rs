@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::{ShareLimits, SharePartition};
-use crate::share::dead_letters::Cause;
 use crate::share::in_flight::{Lock, Record, Settled, State};
 
 impl SharePartition {
@@ -26,12 +25,7 @@ impl SharePartition {
         let runs = runs.filter_map(|(first, end, record)| Some((first, end, locked(record)?)));
         let runs: Vec<_> = runs.collect();
         for (first, end, (lock, deliveries)) in &runs {
-            let to = match new_state {
-                Settled::Available if *deliveries >= limits.deliveries => {
-                    limits.archived(Cause::DeliveriesUsedUp)
-                }
-                state => state,
-            };
+            let to = limits.limit_deliveries(new_state, *deliveries);
             let lock = may_fail.then(|| lock.clone());
             self.settle_run((*first, *end), to, lock, *deliveries);
         }
