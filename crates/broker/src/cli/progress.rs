@@ -1,4 +1,6 @@
 //! A line on standard error that shows how far long work is. Only terminals get it.
+//!
+//! `indicatif` is not used, because this is a single line of output.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Writes HTML. Markup comes only from the source code; everything else is escaped, whoever chose it.
+//!
+//! A template crate such as `maud` is not used: the types here give the same safety without a procedural macro.
 
 use std::fmt::{self, Display, Write};
 

@@ -2,6 +2,8 @@
 //!
 //! Buckets are log-linear with eight per power of two, so values are accurate to 1/16. A histogram takes about 2 KiB,
 //! and twice that in addition once it is scraped.
+//!
+//! The histograms of `metrics-util` are not used, because they buffer every sample and need periodic upkeep.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

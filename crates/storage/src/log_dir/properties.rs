@@ -4,6 +4,8 @@
 //! of backslashes continues on the next one. `\t \n \r \f \uXXXX` are escape sequences, and any other escaped character
 //! is taken literally. Files that are not valid UTF-8 are read as ISO-8859-1; UTF-16 and UTF-32 are rejected. If a key
 //! occurs twice, both entries are returned, in order.
+//!
+//! The crate `java-properties` is not used, because it does not detect the encoding of a file.
 
 use thiserror::Error;
 

@@ -1,5 +1,7 @@
 //! Reads the metrics in a push: OpenTelemetry's `MetricsData` in protobuf encoding, as far as clients use it. Only
 //! numbers are read; histograms and unknown fields are skipped.
+//!
+//! `prost` is not used, because it would decode a whole push at once; this reader streams, and limits attributes.
 
 /// A number with the metric and the attributes it belongs to.
 #[derive(Clone, Debug, PartialEq)]

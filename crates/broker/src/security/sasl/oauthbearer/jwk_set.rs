@@ -1,4 +1,6 @@
 //! The public keys of an identity provider as a JWK set (RFC 7517), and signatures by them.
+//!
+//! aws-lc-rs verifies them; `jsonwebtoken` is not used, because it lacks ES512.
 
 use aws_lc_rs::signature::{
     self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,

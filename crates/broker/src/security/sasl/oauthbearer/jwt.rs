@@ -1,4 +1,6 @@
 //! JSON Web Tokens in their compact form: `HEADER.CLAIMS.SIGNATURE`, each part in Base64.
+//!
+//! `jsonwebtoken` is not used, because it lacks ES512 and reads the clock itself.
 
 use base64::Engine;
 use base64::alphabet::URL_SAFE;

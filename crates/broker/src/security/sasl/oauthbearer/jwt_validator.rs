@@ -1,4 +1,6 @@
 //! Validates signed tokens (`BrokerJwtValidator`), with the rules of the library that Kafka uses for it, jose4j.
+//!
+//! `jsonwebtoken` is not used, because it reads the clock itself, and here the time is an argument.
 
 use std::collections::HashSet;
 
