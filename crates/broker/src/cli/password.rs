@@ -43,7 +43,7 @@ fn clean(line: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The terminal without echo. It is set back at the end.
+/// The terminal without echo. It is restored at the end.
 struct Silent(Termios);
 
 impl Silent {

@@ -35,7 +35,7 @@ pub(super) fn printable_bytes(bytes: &[u8]) -> String {
     shown
 }
 
-/// Whether a terminal may do something else than show this character: control characters, and those that reverse the order
+/// Whether a terminal may do something other than show this character: control characters, and those that reverse the order
 /// of the text around them.
 fn is_control(character: char) -> bool {
     let is_direction = matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');

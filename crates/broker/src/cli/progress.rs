@@ -1,4 +1,4 @@
-//! A line on standard error that shows how far long work is. Only terminals get it.
+//! A line on standard error that shows the progress of long work. Only terminals get it.
 //!
 //! `indicatif` is not used, because this is a single line of output.
 

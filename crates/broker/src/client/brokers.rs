@@ -31,7 +31,7 @@ type ByLane<T> = Mutex<HashMap<(BrokerId, Lane), Arc<T>>>;
 /// connections than those that must not wait behind them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Requests to transaction coordinators. Each has a connection to itself until it is answered.
+    /// Requests to transaction coordinators. Each has a connection of its own until it is answered.
     Transactions,
     /// Writes that wait for replicas, on one of several connections.
     Writes(u8),

@@ -216,7 +216,7 @@ impl<'a> Producer<'a> {
         self.written
     }
 
-    /// Add a record. It is on its way once its batch is full or flushed.
+    /// Add a record. It is in flight once its batch is full or flushed.
     ///
     /// # Errors
     /// Fails when the topic does not have the partition, or a batch cannot be built.
@@ -355,7 +355,7 @@ impl<'a> Producer<'a> {
         self.send(index)
     }
 
-    /// Send the batches of a partition that can be on their way.
+    /// Send the batches of a partition that can be in flight.
     fn send(&mut self, index: usize) -> Result<(), ProducerError> {
         let partition = &mut self.partitions[index];
         let Some(leader) = partition.leader.clone() else {

@@ -28,7 +28,7 @@ impl Retry {
         }
     }
 
-    /// Run `attempt` until it succeeds, fails for good, or the deadline has come.
+    /// Run `attempt` until it succeeds, fails permanently, or the deadline has come.
     ///
     /// # Errors
     /// The error of the last attempt.

@@ -1,8 +1,8 @@
-//! The life of a broker in the eyes of the controllers: what to send them next, and when (`BrokerLifecycleManager`).
+//! The lifecycle of a broker as the controllers see it: what to send them next, and when (`BrokerLifecycleManager`).
 //!
 //! A broker registers and is fenced at first: it leads no partitions, and clients do not see it. Its heartbeats say how
 //! much of the metadata it has applied. Once it has caught up and has opened its logs, it asks to be unfenced. A broker
-//! whose heartbeats stay away for `broker.session.timeout.ms` is fenced again, until they return. One that is stopped asks
+//! whose heartbeats are missing for `broker.session.timeout.ms` is fenced again, until they return. One that is stopped asks
 //! the controller to move its leaderships away, and ends when it is allowed to.
 //!
 //! [`manager`] sends the messages.

@@ -48,7 +48,7 @@ impl Membership {
 }
 
 impl MemberStatus {
-    /// Set the state of the broker in the eyes of the controller.
+    /// Set the state of the broker as the controller sees it.
     pub(super) fn set_phase(&self, phase: Phase, is_fenced: bool) {
         let mut membership = lock(&self.membership);
         membership.phase = phase;

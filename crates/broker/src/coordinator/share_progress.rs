@@ -128,7 +128,7 @@ pub async fn delete(
     errors
 }
 
-/// Tell the group coordinator of a change. If that fails, it asks for the same again later. Returns the epoch of the group,
+/// Tell the group coordinator of a change. If that fails, it repeats its request later. Returns the epoch of the group,
 /// if there still is one.
 async fn report(
     groups: &GroupCoordinator,

@@ -136,7 +136,7 @@ pub enum MetadataLogError {
     /// This node is not the only voter.
     #[error(transparent)]
     NotSoleVoter(#[from] NotSoleVoter),
-    /// A broker that joins a cluster finds the log of a cluster that it was by itself.
+    /// A broker that joins a cluster finds the log that it wrote as a single node.
     #[error(
         "node {0} is itself the controller of this metadata log, and cannot join another cluster with it: set process.roles=broker,controller, let `ottla metadata export` hand it over to the controllers of a cluster, or use other data directories"
     )]

@@ -202,7 +202,7 @@ impl FetchSession {
         state.partitions.marked(name_of)
     }
 
-    /// Watch partitions that were read, so that the returned wakeup tells of any change in the session. Changes before
+    /// Watch partitions that were read, so that the returned wakeup signals any change in the session. Changes before
     /// this call may be missed.
     pub fn watch<'p>(
         &self,

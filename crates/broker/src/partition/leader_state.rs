@@ -180,7 +180,7 @@ impl LeaderState {
     }
 
     /// The leader appends to its log, which ended at `end` until `now`. Followers in the ISR that had everything were caught
-    /// up for as long, although they may not have asked for this partition: a fetch session leaves out what has not changed.
+    /// up until now, although they may not have asked for this partition: a fetch session leaves out what has not changed.
     pub(super) fn appended(&mut self, end: Offset, now: Duration) {
         let isr = &self.isr;
         let followers = self.followers.iter_mut();

@@ -31,7 +31,7 @@ pub(super) enum WriteHealth {
     Writable,
     /// The log is intact, but has refused records for a cause that passes: space, file descriptors or permissions.
     Refusing {
-        /// It leads, and a follower in the ISR lacks records that producers with acks=1 take for stored.
+        /// It leads, and a follower in the ISR lacks records that producers with acks=1 consider stored.
         is_ahead: bool,
         /// It follows, and has refused the next records: the leader's commits wait for it while it is in the ISR.
         is_stuck: bool,
@@ -49,7 +49,7 @@ pub(super) enum DirectoryReport {
     Own,
     /// `DirectoryId.LOST`, even if it has that already: each report takes the replica out of the ISR.
     Lost,
-    /// Whatever it has.
+    /// The one that it has recorded.
     Unchanged,
 }
 

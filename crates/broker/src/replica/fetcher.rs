@@ -44,7 +44,7 @@ mod truncation;
 
 /// The first Fetch version in which the follower's id has its own structure.
 const REPLICA_STATE_FROM: i16 = 15;
-/// How soon the leader hears of a log start offset that has changed while nothing was fetched.
+/// How soon the leader learns of a log start offset that has changed while nothing was fetched.
 const COMPARE_ALL_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause after the leader has said that the next records are in tiered storage, which only an operator can change.
 const TIERED_BACKOFF: Duration = Duration::from_secs(30);
@@ -57,7 +57,7 @@ pub struct Fetcher {
     settings: FetchSettings,
     partitions: BTreeMap<PartitionKey, Followed>,
     session: FetchSessionHandler,
-    /// Partitions that may want something else than in the last request. Only these cost time, however many are idle.
+    /// Partitions that may want something other than in the last request. Only these cost time, however many are idle.
     changed: BTreeSet<PartitionKey>,
     /// When all partitions are next considered: retention moves the start of a log without any record being fetched.
     compare_all_at: Duration,
@@ -276,7 +276,7 @@ impl Fetcher {
         })
     }
 
-    /// Find the partitions that may want something else than in the last request.
+    /// Find the partitions that may want something other than in the last request.
     fn take_changed(&mut self, now: Duration) -> Vec<PartitionKey> {
         while let Some((until, key)) = self.delayed.first().copied()
             && until <= now

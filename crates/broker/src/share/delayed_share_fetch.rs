@@ -74,7 +74,7 @@ struct Attempt {
     is_enough: bool,
     /// Other members have taken the records.
     was_late: bool,
-    /// Aborted transactions were passed over.
+    /// Aborted transactions were skipped.
     has_advanced: bool,
     /// The partitions that may have records later.
     shared: Vec<(usize, Arc<SharedPartition>)>,

@@ -48,7 +48,7 @@ impl<C> Pool<C> {
                 Ok(response)
             }
             Err(error) => {
-                // If the broker's host has gone without a word, each of them would fail in its turn.
+                // If the broker's host has vanished without closing them, they would fail one after the other.
                 lock(&self.idle).clear();
                 Err(error)
             }

@@ -1,7 +1,7 @@
 //! The batches of one partition that are not written yet, in order. No I/O.
 //!
-//! Several batches are on their way at a time. When one fails, those behind it fail too, because their sequence numbers do
-//! not follow what the log has. So the queue waits until every batch on its way is answered, and then sends again what is
+//! Several batches are in flight at a time. When one fails, those behind it fail too, because their sequence numbers do
+//! not follow what the log has. So the queue waits until every batch in flight is answered, and then sends again what is
 //! left, with the same sequence numbers: the broker recognises a batch that it has already.
 
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use ottla_protocol::ids::{Sequence, Timestamp};
 use ottla_protocol::record::builder::BuildError;
 use ottla_protocol::record::{BatchBuilder, RecordError, ValidBatch};
 
-/// Batches on their way; brokers remember as many of a producer (`max.in.flight.requests.per.connection`).
+/// Batches in flight; brokers remember as many of a producer (`max.in.flight.requests.per.connection`).
 const MAX_IN_FLIGHT: usize = 5;
 
 /// The unacknowledged batches of one partition, oldest first.
@@ -21,7 +21,7 @@ pub(super) struct SendQueue {
     /// Whether a batch has failed and those behind it are awaited.
     is_failing: bool,
     /// Whether the log has a batch of this producer. Before that it takes any sequence number for the first, so a second
-    /// batch on its way could get in front of one that has failed.
+    /// batch in flight could get in front of one that has failed.
     is_known: bool,
 }
 

@@ -47,7 +47,7 @@ const BINDINGS: [Binding; 2] = [
 pub enum OAuthBearerConfig {
     /// Those that an identity provider has signed.
     Signed(Box<JwtConfig>),
-    /// Those that nobody has signed, for trials.
+    /// Unsigned tokens, for testing.
     Unsecured(UnsecuredConfig),
 }
 

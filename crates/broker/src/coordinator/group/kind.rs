@@ -1,4 +1,4 @@
-//! A group of any protocol, and what they have in common.
+//! A group of any type: dispatches to the classic, consumer, share and streams groups.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Who fetches, and what it needs for that.
+//! Whether a consumer or a follower fetches, and the permissions that it needs.
 
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;

@@ -318,7 +318,7 @@ impl PartitionRead {
         }
     }
 
-    /// Whether the client must hear of it at once.
+    /// Whether the client must be told at once.
     pub(super) fn is_urgent(&self) -> bool {
         self.data.error_code != 0
             || self.data.diverging_epoch.epoch >= 0

@@ -92,7 +92,7 @@ impl HandOver {
             Some(_) => None,
             None => previous.and_then(|state| state.voters),
         };
-        // The leader of the previous voters must not be taken for one of the new voters.
+        // The leader of the previous voters must not be mistaken for one of the new voters.
         let state = QuorumState {
             leader: None,
             epoch: epoch.map_or(self.end.epoch, |epoch| epoch.max(self.end.epoch)),

@@ -25,7 +25,7 @@ const EVICTION_TIME: Duration = Duration::from_secs(120);
 const MAX_BYTES: i64 = 200 << 20;
 /// Maximum memory of one consumer's session, bytes. A request without changes can read all its partitions.
 const MAX_CONSUMER_BYTES: usize = 32 << 20;
-/// How long a refused session stands for others that are not worth more.
+/// How long after a refusal sessions of no higher priority are refused without a search.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
 
 /// The fetch sessions of a broker.

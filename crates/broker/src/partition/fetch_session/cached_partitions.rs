@@ -391,7 +391,7 @@ impl CachedPartitions {
         };
         cached.known = answer.offsets;
         if answer.is_error {
-            // So that the client hears of the partition when the error is gone.
+            // So that the client is told of the partition when the error is gone.
             cached.known.high_watermark = -1;
         }
         if answer.has_records {

@@ -20,7 +20,7 @@ use crate::partition::topic::Topic;
 use crate::partition::write_health::{DirectoryReport, WriteHealth, awaits_election};
 use crate::telemetry::log::Repeats;
 
-/// On a full disk, partitions give way one after the other.
+/// On a full disk, partitions hand over their leadership one after the other.
 static GIVING_WAY: Repeats = Repeats::new(10_000);
 
 /// A replica of this broker, and the id of the data directory that it is in.

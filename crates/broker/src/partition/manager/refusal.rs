@@ -22,7 +22,7 @@ const PROTECTING_KEYS: [&str; 9] = [
     "retention.ms",
 ];
 
-/// Why the logs of a topic with these configs of its own are left alone; `None` if they can be served.
+/// Why the logs of a topic with these configs of its own are not opened; `None` if they can be served.
 pub(super) fn refusal(topic: &str, configs: &BTreeMap<String, String>) -> Option<String> {
     // Apache Kafka never tiers its internal topics.
     if is_tiered(configs) && !topic_name::is_internal(topic) {

@@ -28,7 +28,7 @@ impl PartitionManager {
         self.trash.retention_ms > 0
     }
 
-    /// The topics in the trash, and when each of them is deleted for good.
+    /// The topics in the trash, and when each of them is deleted permanently.
     pub fn trashed(&self) -> Vec<(TrashedTopic, Timestamp)> {
         let topics = self.trash.topics();
         let topics = topics.values().filter(|topic| !topic.is_returning);
@@ -237,7 +237,7 @@ impl PartitionManager {
         Ok(())
     }
 
-    /// Delete the topics in the trash for good whose time is over.
+    /// Delete the topics in the trash permanently whose retention has ended.
     pub(super) fn empty_trash(&self) {
         for id in self.trash.expired(self.clock.now()) {
             self.discard_trashed(id, "its time in the trash is over");
@@ -245,7 +245,7 @@ impl PartitionManager {
         self.logs.measure_trash();
     }
 
-    /// Delete the oldest topics in the trash for good until the data directory has enough space.
+    /// Delete the oldest topics in the trash permanently until the data directory has enough space.
     pub(super) fn make_room(&self) {
         for (dir, log_dir) in self.logs.dirs().enumerate() {
             while log_dir

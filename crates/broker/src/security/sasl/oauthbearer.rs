@@ -8,7 +8,7 @@
 //! ```
 //!
 //! `jwt_validator.rs` checks signed tokens with the keys that `refreshing_jwks.rs` fetches. `unsecured_jws.rs` is for
-//! tokens that nobody has signed.
+//! unsigned tokens.
 
 use ottla_protocol::ids::Timestamp;
 

@@ -1,7 +1,7 @@
 //! Moves logs to other data directories while they are read and written (KIP-113).
 //!
 //! The copy of a log is its *future log*, in a directory `TOPIC-PARTITION.UUID-future`. When it has caught up, the log is
-//! locked for a moment: the rest is copied, and the log goes on with the copy.
+//! locked for a moment: the rest is copied, and the log continues in the copy.
 //!
 //! If the broker is killed after one of these steps, the next start does this, and Apache Kafka on the same directories that:
 //!

@@ -1,6 +1,6 @@
 //! Deletes logs: renames their directories, and deletes the files after `file.delete.delay.ms`.
 //!
-//! The directory of a deleted log is renamed immediately, so that it is not taken for the log of a new topic with the
+//! The directory of a deleted log is renamed immediately, so that it is not mistaken for the log of a new topic with the
 //! same name. If the directory is a symbolic link, the link is renamed; later the log's files in the target directory
 //! are deleted and other files are kept, as in Apache Kafka. If a directory cannot be renamed, for example because it
 //! is a mount point, its files are moved to a new subdirectory. Apache Kafka takes the whole data directory offline
@@ -176,7 +176,7 @@ impl LogManager {
         }
         let to = from.join(name);
         self.fs.create_dir(&to)?;
-        // `partition.metadata` is moved last: after a crash, records without a topic id would be taken for those of a
+        // `partition.metadata` is moved last: after a crash, records without a topic id would be mistaken for those of a
         // new topic with the same name.
         files.sort_by_key(|file| *file == partition_metadata::FILE_NAME);
         for file in files {

@@ -16,7 +16,7 @@ pub enum KeyStoreError {
     /// It does not begin as a store does.
     #[error("is neither a JKS, a JCEKS nor a PKCS#12 file")]
     Format,
-    /// It begins as a store does, but does not go on like one.
+    /// It begins as a store does, but does not continue like one.
     #[error("is damaged or cut off")]
     Damaged,
     /// The checksum or the decrypted contents are not right with this password.

@@ -39,7 +39,7 @@ impl Policies {
                 self.require_explicit = constraints.require_explicit_policy;
                 self.inhibit_mapping = constraints.inhibit_policy_mapping;
             }
-            // RFC 5280 demands that it is critical, and Java passes over it otherwise.
+            // RFC 5280 demands that it is critical, and Java ignores it otherwise.
             ParsedExtension::InhibitAnyPolicy(inhibit) if is_critical => {
                 self.inhibit_any = Some(inhibit.skip_certs);
             }

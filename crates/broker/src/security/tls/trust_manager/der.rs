@@ -6,7 +6,7 @@ use x509_parser::der_parser::asn1_rs::{Any, FromDer, Oid};
 pub(in crate::security::tls) const SEQUENCE: u8 = 0x30;
 /// The most bytes of an object identifier, as in Java.
 const MAX_ID: usize = 4096;
-/// The bit of a byte which says that its number goes on.
+/// The bit of a byte which says that its number continues.
 const CONTINUES: u8 = 0x80;
 
 /// The encoded elements of `der`, which must be one value that begins with `tag`.

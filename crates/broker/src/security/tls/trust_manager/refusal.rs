@@ -12,7 +12,7 @@ pub enum Reason {
     /// It, or one that came with it, is not a well-formed certificate.
     #[error("is damaged, or comes with one that is: it {0}")]
     Damaged(&'static str),
-    /// An extension that restricts it cannot be read. Java passes over it unless it is critical.
+    /// An extension that restricts it cannot be read. Java ignores it unless it is critical.
     #[error("has an extension that cannot be read ({0}): issue it again")]
     DamagedExtension(String),
     /// The peer has sent more certificates than this.

@@ -35,7 +35,7 @@ const SUPPORTED: [(&str, &str); 9] = [
     ("2.5.29.37", "extendedKeyUsage"),
     ("2.5.29.54", "inhibitAnyPolicy"),
 ];
-/// Server-gated cryptography of Microsoft and Netscape, which Java takes for `serverAuth`.
+/// Server-gated cryptography of Microsoft and Netscape, which Java treats as `serverAuth`.
 const OLD_SERVER_USAGES: [&str; 2] = ["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
 
 /// What the owner of a certificate is in a connection.
@@ -241,7 +241,7 @@ impl Extensions {
             return None;
         }
         match extension.parsed_extension() {
-            // x509-parser passes over the parts of this one that it cannot read.
+            // x509-parser skips the parts of this one that it cannot read.
             _ if id == NAME_CONSTRAINTS => {
                 self.name_constraints = Some(NameConstraints::parse(extension.value)?);
             }
