@@ -17,6 +17,7 @@ pub mod inspect;
 mod lock;
 mod log;
 pub mod log_dir;
+pub mod platform;
 mod segment;
 
 pub use checkpoint::partition_metadata;

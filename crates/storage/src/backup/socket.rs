@@ -1,19 +1,19 @@
 //! The socket through which `ottla backup` asks a running broker for an image. It is in the first of
 //! the data directories.
 
-use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-const FILE_NAME: &str = "backup.sock";
-/// Maximum length of a socket's path on Linux.
-const MAX_PATH: usize = 107;
+use crate::platform::{self, ShortPath};
 
-/// Path of the socket in a data directory. If the directory has a long path, this one leads through its open descriptor.
+const FILE_NAME: &str = "backup.sock";
+/// Maximum length of a socket's path on macOS. Linux allows four bytes more.
+const MAX_PATH: usize = 103;
+
+/// Path of the socket in a data directory. If the directory has a long path, this one takes a shorter way to it.
 pub struct SocketPath {
     path: PathBuf,
-    _dir: Option<File>,
+    _dir: Option<ShortPath>,
 }
 
 impl SocketPath {
@@ -23,10 +23,9 @@ impl SocketPath {
         if path.as_os_str().len() <= MAX_PATH {
             return Ok(Self { path, _dir: None });
         }
-        let dir = File::open(dir)?;
-        let path = format!("/proc/self/fd/{}/{FILE_NAME}", dir.as_raw_fd());
+        let dir = platform::current().short_path(dir)?;
         Ok(Self {
-            path: path.into(),
+            path: dir.as_ref().join(FILE_NAME),
             _dir: Some(dir),
         })
     }

@@ -12,11 +12,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use ottla_protocol::ids::Timestamp;
-use rustix::fs::{Advice, AtFlags, CWD, FallocateFlags};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::fs::{AtFlags, CWD};
+use rustix::io::Errno;
 
 use super::error::at_path;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
+use crate::platform::{self, FileSystem};
 
 /// Permissions of new files.
 pub(super) const FILE_MODE: u32 = 0o600;
@@ -105,8 +106,8 @@ impl Fs for OsFs {
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
         let linked = rustix::fs::linkat(CWD, from, CWD, to, AtFlags::SYMLINK_FOLLOW);
         linked.map_err(|errno| match errno {
-            // Also the answer of file systems without hard links.
-            Errno::PERM => io::ErrorKind::Unsupported.into(),
+            // The answers of file systems without hard links.
+            Errno::PERM | Errno::NOTSUP => io::ErrorKind::Unsupported.into(),
             errno => at_path(errno.into(), to),
         })
     }
@@ -134,8 +135,8 @@ impl Fs for OsFs {
                 bytes => copied += bytes,
             }
             if len > COPY_CHUNK {
-                copy.sync_data().map_err(|error| at_path(error, to))?;
-                rustix::fs::fadvise(&copy, 0, None, Advice::DontNeed)?;
+                platform::sync_data(&copy).map_err(|error| at_path(error, to))?;
+                platform::current().drop_pages(copy.as_fd(), 0, None);
             }
         }
         copy.set_modified(modified)
@@ -166,7 +167,7 @@ impl Fs for OsFs {
             dir
         };
         let opened = fs::File::open(dir).map_err(|error| at_path(error, dir))?;
-        opened.sync_all()
+        platform::sync_all(&opened)
     }
 
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
@@ -179,13 +180,8 @@ impl Fs for OsFs {
     }
 
     fn whole(&self, path: &Path) -> io::Result<Option<Box<dyn WholeFs>>> {
-        let release = rustix::system::uname();
-        if !syncfs_reports_errors(&release.release().to_string_lossy()) {
-            return Ok(None);
-        }
         let dir = fs::File::open(path).map_err(|error| at_path(error, path))?;
-        let kind = rustix::fs::fstatfs(&dir)?.f_type;
-        let known = SYNCED_AS_A_WHOLE.contains(&(kind as u64));
+        let known = platform::current().syncs_file_system(&dir);
         Ok(known.then(|| Box::new(OsWholeFs(dir)) as _))
     }
 
@@ -204,22 +200,12 @@ fn target_kind(link: &Path) -> EntryKind {
     }
 }
 
-/// Types of local file systems on which `syncfs` syncs all data and directories: ext2 to ext4, XFS, Btrfs, F2FS.
-const SYNCED_AS_A_WHOLE: [u64; 4] = [0xEF53, 0x5846_5342, 0x9123_683E, 0xF2F5_2010];
-
-/// Since Linux 5.8, `syncfs` returns an error if a write to the file system has failed since the descriptor was opened.
-fn syncfs_reports_errors(release: &str) -> bool {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    let mut next = || numbers.next().and_then(|text| text.parse::<u32>().ok());
-    matches!((next(), next()), (Some(major), Some(minor)) if (major, minor) >= (5, 8))
-}
-
 /// A whole file system, represented by any open file on it.
 struct OsWholeFs(fs::File);
 
 impl WholeFs for OsWholeFs {
     fn sync_all(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(&self.0)?)
+        platform::current().sync_file_system(&self.0)
     }
 
     fn holds(&self, path: &Path) -> io::Result<bool> {
@@ -228,13 +214,10 @@ impl WholeFs for OsWholeFs {
     }
 }
 
-/// Types of in-memory file systems: tmpfs, ramfs.
-const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58F6];
-
 struct OsFile {
     file: fs::File,
-    /// Set if the file system does not support `RWF_NOWAIT`, such as overlayfs and tmpfs: whether it is an in-memory
-    /// file system.
+    /// Set if reads from the page cache only are not supported, as on overlayfs, tmpfs and macOS: whether it is an
+    /// in-memory file system.
     without_nowait: OnceLock<bool>,
 }
 
@@ -252,8 +235,7 @@ impl OsFile {
     }
 
     fn is_in_memory(&self) -> bool {
-        let stat = rustix::fs::fstatfs(&self.file);
-        stat.is_ok_and(|stat| IN_MEMORY.contains(&(stat.f_type as u64)))
+        platform::current().file_system(&self.file) == FileSystem::Memory
     }
 }
 
@@ -275,15 +257,12 @@ impl File for OsFile {
         if let Some(in_memory) = self.without_nowait.get() {
             return self.read_without_nowait(*in_memory, bufs, at);
         }
-        loop {
-            match rustix::io::preadv2(&self.file, bufs, at, ReadWriteFlags::NOWAIT) {
-                Err(Errno::INTR) => {}
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    let in_memory = *self.without_nowait.get_or_init(|| self.is_in_memory());
-                    return self.read_without_nowait(in_memory, bufs, at);
-                }
-                result => return Ok(result?),
+        match platform::current().read_cached(&self.file, bufs, at) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                let in_memory = *self.without_nowait.get_or_init(|| self.is_in_memory());
+                self.read_without_nowait(in_memory, bufs, at)
             }
+            result => result,
         }
     }
 
@@ -301,7 +280,7 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        platform::sync_data(&self.file)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -318,12 +297,7 @@ impl File for OsFile {
     }
 
     fn reserve(&self, at: u64, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(
-            &self.file,
-            FallocateFlags::KEEP_SIZE,
-            at,
-            len,
-        )?)
+        platform::current().reserve(&self.file, at, len)
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -338,9 +312,11 @@ mod tests {
     #[test]
     fn cached_reads_do_not_block_if_the_file_system_does_not_support_them() {
         // Like overlayfs, procfs does not support `RWF_NOWAIT`.
-        let file = OsFs
-            .open(Path::new("/proc/self/stat"), OpenMode::Read)
-            .unwrap();
+        let path = match platform::is_portable() {
+            true => "/etc/hosts",
+            false => "/proc/self/stat",
+        };
+        let file = OsFs.open(Path::new(path), OpenMode::Read).unwrap();
         for _ in 0..2 {
             let error = file.read_cached_at(&mut [0], 0).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
@@ -371,8 +347,8 @@ mod tests {
 
     #[test]
     fn files_of_a_tmpfs_are_in_memory() {
-        let Ok(dir) = tempfile::tempdir_in("/dev/shm") else {
-            return; // There is no tmpfs.
+        let (Ok(dir), false) = (tempfile::tempdir_in("/dev/shm"), platform::is_portable()) else {
+            return; // There is no tmpfs, or it is not recognized.
         };
         let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_vectored_at(&[IoSlice::new(b"abc")], 0).unwrap();
@@ -380,26 +356,6 @@ mod tests {
         assert_eq!(file.read_cached_at(&mut read, 0).unwrap(), 3);
         assert!(file.tells_cached());
         assert_eq!(&read, b"abc");
-    }
-
-    #[test]
-    fn syncfs_reports_errors_since_linux_5_8() {
-        let table = [
-            ("5.7.19", false),
-            ("4.18.0-553.el8", false),
-            ("5.8.0", true),
-            ("5.15.0-1-cloud", true),
-            ("6.1", true),
-            ("10.0.0", true),
-            ("linux", false),
-            ("", false),
-        ];
-        for (release, trusted) in table {
-            assert_eq!(syncfs_reports_errors(release), trusted, "{release}");
-        }
-        if let Some(whole) = OsFs.whole(tempfile::tempdir().unwrap().path()).unwrap() {
-            whole.sync_all().unwrap();
-        }
     }
 
     #[test]

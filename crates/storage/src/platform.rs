@@ -1,0 +1,191 @@
+//! What only Linux can do with files, each with a portable way beside it.
+//!
+//! The methods of [`Platform`] are the portable ways, which macOS uses, and `linux.rs` replaces them. With
+//! `OTTLA_PORTABLE=1` in the environment Linux uses the portable ways too, so that they can be tested there.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+#[cfg(target_os = "linux")]
+mod linux;
+
+/// The environment variable that makes Linux use the portable ways, if it is `1`.
+pub const PORTABLE_VARIABLE: &str = "OTTLA_PORTABLE";
+
+/// Whether this process does without what only Linux has.
+pub fn is_portable() -> bool {
+    static SWITCH: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os(PORTABLE_VARIABLE).is_some_and(|value| value == "1"));
+    !cfg!(target_os = "linux") || *SWITCH
+}
+
+/// The platform of this process.
+pub fn current() -> &'static dyn Platform {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        return &linux::Linux;
+    }
+    &Portable
+}
+
+/// The kinds of file systems that are treated differently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileSystem {
+    /// On a local disk: ext2 to ext4, XFS, Btrfs, F2FS.
+    Local,
+    /// In memory: tmpfs, ramfs.
+    Memory,
+    /// The writable layer of a container.
+    Overlay,
+    /// NFS.
+    Nfs,
+    /// Any other, or an unknown one.
+    Other,
+}
+
+/// The calls that differ between operating systems.
+pub trait Platform: Sync {
+    /// The file system that contains a file or directory.
+    fn file_system(&self, _file: &File) -> FileSystem {
+        FileSystem::Other
+    }
+
+    /// Read from the page cache only.
+    ///
+    /// # Errors
+    /// `WouldBlock` if the data is not there, `Unsupported` if the system cannot tell.
+    fn read_cached(
+        &self,
+        _file: &File,
+        _bufs: &mut [IoSliceMut<'_>],
+        _at: u64,
+    ) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Advise the kernel to drop `len` bytes at position `at` from the page cache, or all from there on. If it does not,
+    /// memory is wasted, but nothing breaks.
+    fn drop_pages(&self, _file: BorrowedFd<'_>, _at: u64, _len: Option<NonZeroU64>) {}
+
+    /// Preallocate disk space without changing the length of the file.
+    ///
+    /// # Errors
+    /// Callers write without preallocation after any error.
+    fn reserve(&self, _file: &File, _at: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Whether [`Self::sync_file_system`] syncs all of the file system of `file`, and reports failed writes. If not,
+    /// each file has to be synced.
+    fn syncs_file_system(&self, _file: &File) -> bool {
+        false
+    }
+
+    /// Sync the whole file system that contains `file`.
+    fn sync_file_system(&self, _file: &File) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Open a file whose writes bypass the page cache and are durable when they return. Their positions, lengths and
+    /// memory must be aligned to the blocks of the disk. `None` if there are no such files here: write as usual, and
+    /// call [`sync_data`].
+    fn open_direct(&self, _options: &OpenOptions, _path: &Path) -> io::Result<Option<File>> {
+        Ok(None)
+    }
+
+    /// A short path to the directory `dir`, for a socket in it.
+    fn short_path(&self, dir: &Path) -> io::Result<ShortPath> {
+        // Not in `TMPDIR`, which is long on macOS. Only its owner can replace a link in `/tmp`.
+        let path = PathBuf::from(format!("/tmp/ottla-{}", uuid::Uuid::new_v4().simple()));
+        std::os::unix::fs::symlink(std::path::absolute(dir)?, &path)?;
+        Ok(ShortPath { path, dir: None })
+    }
+}
+
+/// Has only the portable ways.
+#[derive(Debug)]
+pub struct Portable;
+
+impl Platform for Portable {}
+
+/// Another path to a directory, which ends when this is dropped.
+#[derive(Debug)]
+pub struct ShortPath {
+    path: PathBuf,
+    /// The descriptor that the path leads through. Without one the path is a link.
+    dir: Option<File>,
+}
+
+impl AsRef<Path> for ShortPath {
+    fn as_ref(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for ShortPath {
+    fn drop(&mut self) {
+        if self.dir.is_none() {
+            // A link that is left behind does no harm.
+            drop(std::fs::remove_file(&self.path));
+        }
+    }
+}
+
+/// Make the data and the length of a file durable.
+pub fn sync_data(file: &File) -> io::Result<()> {
+    match cfg!(target_os = "macos") {
+        true => sync_all(file),
+        false => file.sync_data(),
+    }
+}
+
+/// Make a file with all its metadata durable, or the entries of a directory.
+#[cfg(not(target_os = "macos"))]
+pub fn sync_all(file: &File) -> io::Result<()> {
+    file.sync_all()
+}
+
+/// Make a file with all its metadata durable, or the entries of a directory. The `fsync` of macOS leaves the data in the
+/// cache of the drive, so it is used only where there is no `F_FULLFSYNC`, as on network shares.
+#[cfg(target_os = "macos")]
+pub fn sync_all(file: &File) -> io::Result<()> {
+    use rustix::io::{Errno, retry_on_intr};
+
+    match retry_on_intr(|| rustix::fs::fcntl_fullfsync(file)) {
+        Err(Errno::NOTSUP | Errno::NOTTY) => Ok(retry_on_intr(|| rustix::fs::fsync(file))?),
+        result => Ok(result?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_path_leads_to_its_directory_until_it_is_dropped() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("d".repeat(200));
+        std::fs::create_dir(&dir).unwrap();
+        std::fs::write(dir.join("file"), "text").unwrap();
+        for platform in [current(), &Portable] {
+            let short = platform.short_path(&dir).unwrap();
+            let file = short.as_ref().join("file");
+            assert!(file.as_os_str().len() < 60, "{}", file.display());
+            assert_eq!(std::fs::read(&file).unwrap(), b"text");
+            drop(short);
+            assert!(!file.exists());
+            assert!(dir.join("file").exists());
+        }
+    }
+
+    #[test]
+    fn the_switch_chooses_the_platform() {
+        let dir = tempfile::tempdir().unwrap();
+        let short = current().short_path(dir.path()).unwrap();
+        assert_eq!(short.as_ref().starts_with("/proc"), !is_portable());
+    }
+}

@@ -1,0 +1,102 @@
+//! The calls for files that only Linux has.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use nix::libc::{EINVAL, O_DIRECT, O_DSYNC};
+use rustix::fs::{Advice, FallocateFlags};
+use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
+
+use super::{FileSystem, Platform, ShortPath};
+
+pub(super) struct Linux;
+
+impl Platform for Linux {
+    fn file_system(&self, file: &File) -> FileSystem {
+        // The numbers are those of `linux/magic.h`.
+        match rustix::fs::fstatfs(file).map(|stat| stat.f_type as u32) {
+            Ok(0xEF53 | 0x5846_5342 | 0x9123_683E | 0xF2F5_2010) => FileSystem::Local,
+            Ok(0x0102_1994 | 0x8584_58F6) => FileSystem::Memory,
+            Ok(0x794C_7630) => FileSystem::Overlay,
+            Ok(0x6969) => FileSystem::Nfs,
+            _ => FileSystem::Other,
+        }
+    }
+
+    fn read_cached(&self, file: &File, bufs: &mut [IoSliceMut<'_>], at: u64) -> io::Result<usize> {
+        match retry_on_intr(|| rustix::io::preadv2(file, bufs, at, ReadWriteFlags::NOWAIT)) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Err(io::ErrorKind::Unsupported.into()),
+            result => Ok(result?),
+        }
+    }
+
+    fn drop_pages(&self, file: BorrowedFd<'_>, at: u64, len: Option<NonZeroU64>) {
+        let _ = rustix::fs::fadvise(file, at, len, Advice::DontNeed);
+    }
+
+    fn reserve(&self, file: &File, at: u64, len: u64) -> io::Result<()> {
+        let flags = FallocateFlags::KEEP_SIZE;
+        Ok(rustix::fs::fallocate(file, flags, at, len)?)
+    }
+
+    fn syncs_file_system(&self, file: &File) -> bool {
+        syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
+            && self.file_system(file) == FileSystem::Local
+    }
+
+    fn sync_file_system(&self, file: &File) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(file)?)
+    }
+
+    fn open_direct(&self, options: &OpenOptions, path: &Path) -> io::Result<Option<File>> {
+        match options.clone().custom_flags(O_DIRECT | O_DSYNC).open(path) {
+            Err(error) if error.raw_os_error() == Some(EINVAL) => Ok(None),
+            opened => opened.map(Some),
+        }
+    }
+
+    fn short_path(&self, dir: &Path) -> io::Result<ShortPath> {
+        let dir = File::open(dir)?;
+        Ok(ShortPath {
+            path: format!("/proc/self/fd/{}", dir.as_raw_fd()).into(),
+            dir: Some(dir),
+        })
+    }
+}
+
+/// Since Linux 5.8, `syncfs` returns an error if a write to the file system has failed since the descriptor was opened.
+fn syncfs_reports_errors(release: &str) -> bool {
+    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
+    let mut next = || numbers.next().and_then(|text| text.parse::<u32>().ok());
+    matches!((next(), next()), (Some(major), Some(minor)) if (major, minor) >= (5, 8))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn syncfs_reports_errors_since_linux_5_8() {
+        let table = [
+            ("5.7.19", false),
+            ("4.18.0-553.el8", false),
+            ("5.8.0", true),
+            ("5.15.0-1-cloud", true),
+            ("6.1", true),
+            ("10.0.0", true),
+            ("linux", false),
+            ("", false),
+        ];
+        for (release, trusted) in table {
+            assert_eq!(syncfs_reports_errors(release), trusted, "{release}");
+        }
+        let dir = tempfile::tempdir().unwrap();
+        Linux
+            .sync_file_system(&File::open(dir.path()).unwrap())
+            .unwrap();
+    }
+}
