@@ -258,6 +258,10 @@ impl LogManager {
         }
         let is_new = found.is_none();
         let created = self.create_at(&mut found, partition, topic_id, config, now);
+        if is_new && matches!(created, Err(OpenError::TopicId { .. })) {
+            // Otherwise the directory would count as this log's, and be deleted with it.
+            self.check_case(partition)?;
+        }
         if let Some(found) = found {
             let exists = created.is_ok() || self.keep_if_created(partition, found);
             if is_new && exists {
@@ -265,6 +269,24 @@ impl LogManager {
             }
         }
         created
+    }
+
+    /// Fails if another log has the same name but for its case, which the file systems of macOS and Windows ignore.
+    fn check_case(&self, partition: &TopicPartition) -> Result<(), OpenError> {
+        let mut known = self.unopened.waiting();
+        known.extend(self.read().keys().cloned());
+        let other = known.iter().find(|other| {
+            other.partition == partition.partition
+                && other.topic.eq_ignore_ascii_case(&partition.topic)
+        });
+        other.map_or(Ok(()), |other| {
+            Err(OpenError::Io {
+                dir: partition.to_string().into(),
+                error: io::Error::other(format!(
+                    "this file system ignores case, and the directory is that of {other}"
+                )),
+            })
+        })
     }
 
     /// Open the log at `found`, or create one in the directory with the fewest logs and set `found` to it.

@@ -51,6 +51,24 @@ fn logs_in(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+fn a_name_that_differs_only_in_case_never_takes_the_directory_of_another_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, end) = stopped(dir.path());
+    let (manager, _) = start(&[dir.path()]);
+    let (other, alias) = (tp("T", 0), dir.path().join("T-0"));
+    if !alias.exists() {
+        // As if the file system ignored case.
+        symlink(&path, &alias).unwrap();
+    }
+    let created = manager.create(&other, Some(id(2)), small_config(), Timestamp(0));
+    let error = created.map(drop).unwrap_err().to_string();
+    assert!(error.ends_with("the directory is that of t-0"), "{error}");
+    assert!(!manager.delete(&other, Timestamp(0)).unwrap());
+    assert!(alias.join("partition.metadata").exists());
+    assert_eq!(create(&manager, 1), (Offset(7), end));
+}
+
+#[test]
 fn the_files_of_a_linked_log_are_deleted_with_its_topic() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let disk = tempfile::tempdir().unwrap();
