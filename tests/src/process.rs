@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use ottla_storage::platform::PORTABLE_VARIABLE;
+
 /// A running broker process. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct BrokerProcess {
@@ -103,6 +105,7 @@ fn command(mut command: Command, data_dir: &Path, properties: &[&str]) -> Comman
     }
     command
         .env_clear()
+        .envs(std::env::var_os(PORTABLE_VARIABLE).map(|value| (PORTABLE_VARIABLE, value)))
         .stdin(Stdio::null())
         .stdout(Stdio::null());
     command

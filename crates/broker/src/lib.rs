@@ -18,6 +18,7 @@ mod memory_limit;
 pub mod metadata;
 pub mod network;
 pub mod partition;
+mod platform;
 mod preflight;
 pub mod quota;
 pub mod replica;

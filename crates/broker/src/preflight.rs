@@ -1,16 +1,17 @@
 //! Checks before the broker starts: volatile file systems, nearly full disks, and container volumes that are not used.
 
+use std::fs::File;
 use std::path::Path;
 
-use nix::sys::statfs::{FsType, NFS_SUPER_MAGIC, OVERLAYFS_SUPER_MAGIC, TMPFS_MAGIC, statfs};
 use ottla_storage::meta_properties;
+use ottla_storage::platform::{self, FileSystem as Kind};
 
 use crate::config::{BrokerConfig, Origin};
 
 /// The file system of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileSystem {
-    kind: FsType,
+    kind: Kind,
     free: u64,
     total: u64,
 }
@@ -21,32 +22,26 @@ pub(crate) fn warnings(dir: &Path) -> Vec<String> {
     let Some(existing) = absolute.ancestors().find(|ancestor| ancestor.is_dir()) else {
         return Vec::new();
     };
-    match statfs(existing) {
-        Ok(found) => {
-            let block = u64::try_from(found.block_size()).unwrap_or(0);
-            let (free, total) = (found.blocks_available() * block, found.blocks() * block);
-            file_system_warnings(
-                dir,
-                FileSystem {
-                    kind: found.filesystem_type(),
-                    free,
-                    total,
-                },
-            )
-        }
-        Err(_) => Vec::new(),
-    }
+    let Ok(space) = rustix::fs::statvfs(existing) else {
+        return Vec::new();
+    };
+    let fs = FileSystem {
+        kind: File::open(existing).map_or(Kind::Other, |dir| platform::current().file_system(&dir)),
+        free: space.f_bavail.saturating_mul(space.f_frsize),
+        total: space.f_blocks.saturating_mul(space.f_frsize),
+    };
+    file_system_warnings(dir, fs)
 }
 
 fn file_system_warnings(dir: &Path, fs: FileSystem) -> Vec<String> {
     let dir = dir.display();
     let mut lines = Vec::new();
     match fs.kind {
-        TMPFS_MAGIC => lines.push(format!("{dir} is on tmpfs: all data is lost at a reboot")),
-        OVERLAYFS_SUPER_MAGIC => {
+        Kind::Memory => lines.push(format!("{dir} is on tmpfs: all data is lost at a reboot")),
+        Kind::Overlay => {
             lines.push(format!("{dir} is in the container's writable layer (overlayfs): all data is lost when the container is removed; mount a volume"));
         }
-        NFS_SUPER_MAGIC => lines.push(format!(
+        Kind::Nfs => lines.push(format!(
             "{dir} is on NFS: file locks and fsync depend on the NFS server"
         )),
         _ => {}
@@ -109,7 +104,6 @@ pub(crate) fn unused_volume(config: &BrokerConfig, volume: &Path) -> Option<Stri
 mod tests {
     use super::*;
     use crate::config::load::{Input, load};
-    use nix::sys::statfs::EXT4_SUPER_MAGIC;
 
     fn config(file: &str, variables: &[(&str, &Path)]) -> BrokerConfig {
         let pair = |(name, path): &(&str, &Path)| ((*name).to_owned(), path.display().to_string());
@@ -164,11 +158,11 @@ mod tests {
     #[test]
     fn volatile_file_systems_and_full_disks_give_warnings() {
         let table = [
-            (EXT4_SUPER_MAGIC, 50, 0),
-            (EXT4_SUPER_MAGIC, 4, 1),
-            (TMPFS_MAGIC, 50, 1),
-            (OVERLAYFS_SUPER_MAGIC, 4, 2),
-            (NFS_SUPER_MAGIC, 50, 1),
+            (Kind::Local, 50, 0),
+            (Kind::Local, 4, 1),
+            (Kind::Memory, 50, 1),
+            (Kind::Overlay, 4, 2),
+            (Kind::Nfs, 50, 1),
         ];
         for (kind, free, lines) in table {
             let found = file_system_warnings(

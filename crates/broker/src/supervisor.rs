@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+use crate::platform;
+
 /// Interval at which a long start or shutdown extends the supervisor's timeout, each time to three intervals from then.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -81,9 +83,8 @@ fn send(socket: &OsStr, state: State) -> io::Result<()> {
 /// A path, or, after an `@`, a name in the abstract namespace.
 fn address(socket: &OsStr) -> io::Result<SocketAddr> {
     match socket.as_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
-        _ => SocketAddr::from_pathname(socket),
+        Some(name) => platform::current().abstract_address(name),
+        None => SocketAddr::from_pathname(socket),
     }
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn json() -> String {
         "arch": std::env::consts::ARCH,
         "debug": cfg!(debug_assertions),
         "allocator": if cfg!(feature = "mimalloc") { "mimalloc" } else { "system" },
-        "sendfile": cfg!(target_os = "linux"),
+        "sendfile": true,
         "ktls": false,
     });
     format!("{value:#}\n")

@@ -4,6 +4,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use rustix::process::geteuid;
+
 use super::exit::Exit;
 
 /// Refuses to go on if `dir` belongs to another user.
@@ -17,17 +19,14 @@ pub(super) fn check(dir: &Path) -> Result<(), (Exit, String)> {
     let seen = dir.ancestors().find(|path| !is_hidden(path));
     let dir = seen.unwrap_or(dir);
     let expected = owner(dir).map_err(|error| (Exit::Io, format!("{}: {error}", dir.display())))?;
-    // The owner of a process is its effective user.
-    match owner(Path::new("/proc/self")) {
-        Ok(own) if own != expected => {
-            let what = format!(
-                "{} belongs to another user: run this command as that user, for example with: sudo -u '#{expected}'",
-                dir.display()
-            );
-            Err((Exit::Failure, what))
-        }
-        _ => Ok(()),
+    if geteuid().as_raw() == expected {
+        return Ok(());
     }
+    let what = format!(
+        "{} belongs to another user: run this command as that user, for example with: sudo -u '#{expected}'",
+        dir.display()
+    );
+    Err((Exit::Failure, what))
 }
 
 #[cfg(test)]

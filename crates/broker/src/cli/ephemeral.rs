@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
-use nix::sys::statvfs::statvfs;
 use ottla_storage::log_dir::in_use;
 use tempfile::TempDir;
+
+use crate::platform;
+use crate::telemetry::disk::Space;
 
 /// Settings that a file, `KAFKA_*` variables and `--override` can replace.
 pub(super) const DEFAULTS: [(&str, &str); 4] = [
@@ -18,9 +20,7 @@ pub(super) const DEFAULTS: [(&str, &str); 4] = [
     ("OTTLA_DEFAULT_GROUP_INITIAL_REBALANCE_DELAY_MS", "0"),
 ];
 
-/// A file system in memory, on every Linux.
-const MEMORY: &str = "/dev/shm";
-/// Free space that it must have. Containers often get 64 MiB.
+/// Free space that a file system in memory must have. Containers often get 64 MiB.
 const MIN_FREE: u64 = 1 << 30;
 const PREFIX: &str = "ottla-ephemeral-";
 /// A younger directory may belong to a broker that has not locked it yet.
@@ -28,10 +28,9 @@ const MIN_AGE: Duration = Duration::from_secs(60);
 
 /// Create a data directory, in memory if there is room. It is removed when the result is dropped.
 pub(super) fn data_dir() -> io::Result<TempDir> {
-    let parent = match statvfs(MEMORY) {
-        Ok(found) if found.blocks_available() * found.fragment_size() >= MIN_FREE => MEMORY.into(),
-        _ => std::env::temp_dir(),
-    };
+    let has_room = |dir: &&Path| Space::of(dir).is_ok_and(|space| space.free >= MIN_FREE);
+    let memory = platform::current().memory_dir().filter(has_room);
+    let parent = memory.map_or_else(std::env::temp_dir, Path::to_owned);
     remove_abandoned(&parent);
     let create = |parent: &Path| tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent);
     create(&parent).or_else(|_| create(&std::env::temp_dir()))

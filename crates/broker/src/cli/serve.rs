@@ -119,12 +119,13 @@ fn log_findings(loaded: &LoadedConfig) {
     }
 }
 
-/// Raises the soft limit of open files to the hard limit: every connection and every segment takes a file descriptor.
+/// Raises the soft limit of open files as far as possible: every connection and every segment takes a file descriptor.
 fn raise_file_limit() {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
-        if soft < hard {
-            setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
+        let wanted = crate::platform::current().max_open_files(hard);
+        if soft < wanted {
+            setrlimit(Resource::RLIMIT_NOFILE, wanted, hard)
         } else {
             Ok(())
         }

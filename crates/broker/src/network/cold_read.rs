@@ -2,14 +2,13 @@
 //!
 //! `sendfile` blocks its thread when the bytes are not in the page cache, even on a non-blocking socket. Before a window
 //! is sent, one byte in every 128 KiB is therefore probed with `RWF_NOWAIT`. If one is missing, a thread of the blocking
-//! pool loads the window by sending it to `/dev/null`, which copies nothing.
+//! pool loads the window.
 //!
-//! Some file systems, overlayfs among them, cannot report what is cached. On those, every window is loaded this way,
-//! except for the newest of a log.
+//! macOS and some file systems, overlayfs among them, cannot report what is cached. There, every window is loaded this
+//! way, except for the newest of a log.
 
 use std::fs::File as StdFile;
 use std::io;
-use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 use ottla_storage::fs::File;
@@ -17,6 +16,7 @@ use ottla_storage::read::FileRange;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::platform;
 use crate::telemetry::Telemetry;
 use recent_hits::RecentHits;
 
@@ -106,7 +106,7 @@ impl ColdReads {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let (file, null) = (Arc::clone(file), Arc::clone(&self.null));
         tokio::task::spawn_blocking(move || match file.fd() {
-            Some(fd) => send_to_null(fd, &null, position, len),
+            Some(fd) => platform::current().load(fd, position, len, &null),
             None => Ok(()),
         })
         .await
@@ -132,22 +132,10 @@ fn is_resident(file: &dyn File, position: u64, len: u64) -> io::Result<bool> {
     }
 }
 
-fn send_to_null(fd: BorrowedFd<'_>, null: &StdFile, position: u64, len: u64) -> io::Result<()> {
-    let mut at =
-        i64::try_from(position).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    let end = at + len as i64;
-    while at < end {
-        let left = (end - at) as usize;
-        if nix::sys::sendfile::sendfile64(null, fd, Some(&mut at), left)? == 0 {
-            return Ok(());
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::IoSlice;
+    use std::os::fd::BorrowedFd;
 
     use ottla_storage::fs::{Fs, OpenMode, OsFs};
 

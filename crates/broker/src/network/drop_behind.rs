@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use ottla_storage::fs::File;
+use ottla_storage::platform;
 
 /// Number of runs tracked per connection, for a consumer that reads several partitions in turn. The least recently used
 /// run is replaced.
@@ -140,8 +141,7 @@ impl Stale {
         let (Some(fd), Some(len)) = (self.file.fd(), std::num::NonZeroU64::new(self.len)) else {
             return;
         };
-        // This is only advice: if the kernel does not follow it, memory is wasted, but nothing breaks.
-        let _ = rustix::fs::fadvise(fd, self.position, Some(len), rustix::fs::Advice::DontNeed);
+        platform::current().drop_pages(fd, self.position, Some(len));
     }
 }
 
@@ -195,6 +195,9 @@ mod tests {
 
     #[test]
     fn a_run_ends_where_pages_were_cached_before() {
+        if platform::is_portable() {
+            return ottla_protocol::testing::skip("a system that tells what is cached");
+        }
         let dir = tempfile::tempdir().unwrap();
         let file = file(&dir, "a");
         let cached = [std::io::IoSlice::new(b"x")];

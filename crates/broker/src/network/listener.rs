@@ -122,6 +122,8 @@ impl Acceptor {
                     self.refuse_without_descriptor();
                 }
                 Ok((stream, peer)) => self.admit(stream, peer).await,
+                // macOS reports a client that has given up before it was accepted.
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) if descriptors::ran_out(&error) => {
                     let is_refused = self.spare.refuse_next(&self.listener.socket);
                     self.refuse_without_descriptor();

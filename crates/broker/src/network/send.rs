@@ -1,9 +1,9 @@
 //! Writes responses to the socket: bytes in memory with `send`, stored records with `sendfile`. On TLS connections that
 //! the kernel does not encrypt, both are encrypted first (`encrypted.rs`).
 //!
-//! Every part except the last of a response is sent with `MSG_MORE`, so that a small header does not become its own
-//! packet. `sendfile` has no such flag, so for most responses the socket is corked: it sends only full packets until the
-//! response is complete. A consumer that does not read its responses costs one suspended task and a few hundred bytes.
+//! On Linux every part except the last of a response is sent with `MSG_MORE`, so that a small header does not become its
+//! own packet. `sendfile` has no such flag, so for most responses the socket is corked: it sends only full packets until
+//! the response is complete. A consumer that does not read its responses costs one suspended task and a few hundred bytes.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -13,14 +13,13 @@ use std::time::Duration;
 
 use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
-use rustix::net::SendFlags;
-use socket2::SockRef;
 use tokio::io::Interest;
 
 use crate::network::cold_read::ColdReads;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::drop_behind::DropBehind;
 use crate::network::transport::Transport;
+use crate::platform;
 use crate::request::response::Part;
 
 mod encrypted;
@@ -75,7 +74,7 @@ impl<'a> Sender<'a> {
     pub async fn send_bytes(&self, bytes: &[u8]) -> io::Result<()> {
         match self.stream {
             Transport::Tls(stream) => self.encrypt_bytes(stream, bytes).await,
-            _ => self.send(bytes, SendFlags::NOSIGNAL).await,
+            _ => self.send(bytes, false).await,
         }
     }
 
@@ -91,30 +90,27 @@ impl<'a> Sender<'a> {
         let len: u64 = parts.iter().map(Part::size).sum();
         let is_held = !NOT_HELD.contains(&len) && matches!(self.stream, Transport::Tcp(_));
         if is_held {
-            SockRef::from(self.stream).set_tcp_cork(true)?;
+            platform::current().cork(self.stream.socket().as_fd(), true)?;
         }
         let mut parts = parts.into_iter().peekable();
         while let Some(part) = parts.next() {
-            let more = if parts.peek().is_some() {
-                SendFlags::MORE
-            } else {
-                SendFlags::empty()
-            };
+            let more = parts.peek().is_some();
             match part {
-                Part::Bytes(bytes) => self.send(&bytes, SendFlags::NOSIGNAL | more).await?,
+                Part::Bytes(bytes) => self.send(&bytes, more).await?,
                 Part::File(range) => self.send_file(&range, &mut sent).await?,
             }
         }
         if is_held {
-            SockRef::from(self.stream).set_tcp_cork(false)?;
+            platform::current().cork(self.stream.socket().as_fd(), false)?;
         }
         Ok(sent)
     }
 
-    async fn send(&self, mut bytes: &[u8], flags: SendFlags) -> io::Result<()> {
+    /// `more` says that these are not the last bytes of the response.
+    async fn send(&self, mut bytes: &[u8], more: bool) -> io::Result<()> {
         while !bytes.is_empty() {
             let sent = self
-                .when_writable(|socket| Ok(rustix::net::send(socket, bytes, flags)?))
+                .when_writable(|socket| platform::current().send(socket, bytes, more))
                 .await?;
             bytes = &bytes[sent..];
         }
@@ -134,7 +130,7 @@ impl<'a> Sender<'a> {
             let missed = self.cold_reads.make_resident(range, at, quantum).await?;
             while at < stop {
                 at += self
-                    .when_writable(|socket| sendfile(socket, file, at, stop - at))
+                    .when_writable(|socket| platform::send_file(socket, file, at, stop - at))
                     .await? as u64;
             }
             if !range.recently_written {
@@ -165,7 +161,7 @@ impl<'a> Sender<'a> {
             if read == 0 {
                 return Err(range_cut_short());
             }
-            self.send(&chunk[..read], SendFlags::NOSIGNAL).await?;
+            self.send(&chunk[..read], false).await?;
             at += read as u64;
         }
         Ok(())
@@ -219,14 +215,4 @@ fn range_cut_short() -> io::Error {
         io::ErrorKind::UnexpectedEof,
         "a segment file ended before the range to send",
     )
-}
-
-fn sendfile(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, at: u64, len: u64) -> io::Result<usize> {
-    let mut at = i64::try_from(at).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-    Ok(nix::sys::sendfile::sendfile64(
-        socket,
-        file,
-        Some(&mut at),
-        len as usize,
-    )?)
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use nix::sys::statvfs::statvfs;
+use rustix::fs::statvfs;
 
 use super::Collect;
 use super::page::Page;
@@ -38,10 +38,9 @@ impl Space {
     /// If the path does not exist or the file system cannot be queried.
     pub fn of(path: &Path) -> io::Result<Self> {
         let space = statvfs(path)?;
-        let block = space.fragment_size();
         Ok(Self {
-            free: space.blocks_available() * block,
-            total: space.blocks() * block,
+            free: space.f_bavail.saturating_mul(space.f_frsize),
+            total: space.f_blocks.saturating_mul(space.f_frsize),
         })
     }
 }

@@ -9,6 +9,7 @@ use super::Collect;
 use super::catalogue::Name;
 use super::page::Page;
 use super::rate::Rates;
+use crate::platform;
 
 /// Queries the operating system at each scrape.
 #[derive(Debug, Default)]
@@ -20,11 +21,7 @@ pub struct ProcessMetrics {
 impl Collect for ProcessMetrics {
     fn collect(&self, page: &mut Page) {
         write_process(&collector::collect(), page);
-        if let Some((read, written)) = std::fs::read_to_string("/proc/self/io")
-            .ok()
-            .as_deref()
-            .and_then(disk_bytes)
-        {
+        if let Some((read, written)) = platform::current().disk_bytes() {
             page.integer(Name::DiskReadBytes, &[], read);
             page.integer(Name::DiskWriteBytes, &[], written);
         }
@@ -51,15 +48,6 @@ impl ProcessMetrics {
 /// The idle fraction of `workers` threads that together are busy for `busy_nanos` per second.
 fn idle(busy_nanos: f64, workers: usize) -> f64 {
     (1.0 - busy_nanos / 1e9 / workers.max(1) as f64).clamp(0.0, 1.0)
-}
-
-/// `read_bytes` and `write_bytes` of `/proc/self/io`.
-fn disk_bytes(text: &str) -> Option<(u64, u64)> {
-    let field = |name: &str| {
-        text.lines()
-            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-    };
-    Some((field("read_bytes:")?, field("write_bytes:")?))
 }
 
 /// Values that the operating system does not provide have no series.
@@ -115,14 +103,6 @@ mod tests {
             let value: u64 = value.unwrap().parse().unwrap();
             assert!(value > 0, "{name}");
         }
-    }
-
-    #[test]
-    fn disk_io_is_parsed_from_proc() {
-        let text =
-            "rchar: 1\nwchar: 2\nread_bytes: 4096\nwrite_bytes: 8192\ncancelled_write_bytes: 0\n";
-        assert_eq!(disk_bytes(text), Some((4096, 8192)));
-        assert_eq!(disk_bytes("rchar: 1"), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
 const LAYERS: [&[&str]; 18] = [
-    &["clock", "computation"],
+    &["clock", "computation", "platform"],
     &[
         "config",
         "error_code",

@@ -137,6 +137,8 @@ fn locked() -> MutexGuard<'static, BTreeSet<FileId>> {
     lock(&LOCKED)
 }
 
+// Only Linux lists the locks of a file.
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -307,6 +307,8 @@ impl File for OsFile {
 
 #[cfg(test)]
 mod tests {
+    use ottla_protocol::testing::skip;
+
     use super::*;
 
     #[test]
@@ -348,7 +350,7 @@ mod tests {
     #[test]
     fn files_of_a_tmpfs_are_in_memory() {
         let (Ok(dir), false) = (tempfile::tempdir_in("/dev/shm"), platform::is_portable()) else {
-            return; // There is no tmpfs, or it is not recognized.
+            return skip("Linux with a tmpfs at /dev/shm");
         };
         let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         file.write_vectored_at(&[IoSlice::new(b"abc")], 0).unwrap();
@@ -363,7 +365,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         if file.reserve(0, 1 << 20).is_err() {
-            return; // The file system does not support preallocation, which is optional.
+            return skip("a file system that preallocates");
         }
         assert_eq!(file.len().unwrap(), 0);
         file.set_len(0).unwrap();

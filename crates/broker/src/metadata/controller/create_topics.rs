@@ -19,6 +19,7 @@ use crate::config::{TOPIC_KEYS, topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
 use crate::metadata::topic_name;
+use crate::platform;
 
 /// A topic that passed validation.
 pub(super) struct NewTopic {
@@ -48,8 +49,11 @@ impl Controller<'_> {
         {
             let result = self.create_topic(topic).and_then(|new| {
                 // Names that collide within one request are rejected here; Kafka creates both topics.
-                let key = topic.name.replace('.', "_");
-                if !collision_keys.insert(key.clone()) {
+                let mut key = topic.name.replace('.', "_");
+                if platform::is_portable() {
+                    key.make_ascii_lowercase();
+                }
+                if !collision_keys.insert(key) {
                     let message = format!(
                         "Topic '{}' collides with another topic in the request.",
                         topic.name.as_str()
@@ -106,12 +110,27 @@ impl Controller<'_> {
         }
         let invalid = |message| ApiError::new(ResponseError::InvalidTopicException, message);
         topic_name::validate(name).map_err(invalid)?;
+        if let Some(other) = self.name_in_other_case(name) {
+            return Err(invalid(format!(
+                "Topic '{name}' collides with existing topic: {other} (on macOS the case of directory names does not \
+                 count)"
+            )));
+        }
         match self.image.topics.collision(name) {
             None => Ok(()),
             Some(other) => Err(invalid(format!(
                 "Topic '{name}' collides with existing topic: {other}"
             ))),
         }
+    }
+
+    /// The topic whose directories a topic with this name would share on macOS.
+    fn name_in_other_case(&self, name: &str) -> Option<&str> {
+        if !platform::is_portable() {
+            return None;
+        }
+        let mut names = self.image.topics.iter().map(|topic| &**topic.name());
+        names.find(|other| other.eq_ignore_ascii_case(name))
     }
 
     fn check_configs(

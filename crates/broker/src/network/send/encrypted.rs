@@ -6,7 +6,6 @@ use std::io::{self, IoSliceMut};
 
 use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
-use rustix::net::SendFlags;
 
 use super::{QUANTUM, Sender, Sent, range_cut_short};
 use crate::network::transport::tls::TlsStream;
@@ -92,8 +91,7 @@ impl Sender<'_> {
         }
         unsent.seal()?;
         if unsent.sealed + RECORD_BYTES > unsent.bytes.len() {
-            let flags = SendFlags::NOSIGNAL | SendFlags::MORE;
-            self.send(&unsent.bytes[..unsent.sealed], flags).await?;
+            self.send(&unsent.bytes[..unsent.sealed], true).await?;
             unsent.sealed = 0;
             tokio::task::consume_budget().await;
         }
@@ -103,8 +101,7 @@ impl Sender<'_> {
     /// Send what is left of a response.
     async fn flush(&self, mut unsent: Unsent<'_>) -> io::Result<()> {
         unsent.seal()?;
-        self.send(&unsent.bytes[..unsent.sealed], SendFlags::NOSIGNAL)
-            .await
+        self.send(&unsent.bytes[..unsent.sealed], false).await
     }
 }
 

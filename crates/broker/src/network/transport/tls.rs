@@ -7,13 +7,13 @@
 
 use std::future::Future;
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
-use rustix::net::SendFlags;
 use rustls::kernel::KernelConnection;
 use rustls::server::ServerConnectionData;
 use rustls::{AlertDescription, ContentType, Error as TlsError, SupportedCipherSuite};
@@ -21,8 +21,9 @@ use tokio::io::{AsyncReadExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::network::expected_bytes::ExpectedBytes;
+use crate::platform;
 use crate::security::Principal;
-use control::{KeyUpdate, send_control};
+use control::KeyUpdate;
 use record_writer::{CONTENT_BYTES, RECORD_BYTES, RecordWriter};
 use records::RecordReader;
 use session::Session;
@@ -90,9 +91,9 @@ impl TlsStream {
         let (keys, secrets) = (session.tls.dangerous_into_kernel_connection()).map_err(invalid)?;
         let suite = secrets.negotiated_cipher_suite();
         let writer = if KernelTls::of_this_machine().encrypts() {
-            keys::enable(&socket)?;
+            platform::current().enable_tls(socket.as_fd())?;
             let (sequence, key) = keys.tx;
-            keys::set_send_key(&socket, suite, sequence, &key)?;
+            platform::current().set_tls_key(socket.as_fd(), suite, sequence, &key)?;
             None
         } else {
             Some(Mutex::new(RecordWriter::new(suite, keys.tx)?))
@@ -152,19 +153,18 @@ impl TlsStream {
     /// Send `message` as a record of the type `kind`, without waiting.
     fn send_record(&self, kind: ContentType, message: &[u8]) -> io::Result<()> {
         let Some(mut writer) = self.writer() else {
-            return send_control(&self.socket, kind, message);
+            return platform::current().send_tls_record(self.socket.as_fd(), kind, message);
         };
         let mut record = vec![0; message.len() + RECORD_BYTES - CONTENT_BYTES];
         let start = writer.content_at();
         record[start..start + message.len()].copy_from_slice(message);
         let length = writer.seal(&mut record, message.len(), kind)?;
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        match rustix::net::send(&self.socket, &record[..length], flags) {
+        match platform::current().send(self.socket.as_fd(), &record[..length], false) {
             Ok(sent) if sent == length => Ok(()),
             Ok(_) => Err(io::ErrorKind::WriteZero.into()),
             Err(error) => {
                 writer.take_back();
-                Err(error.into())
+                Err(error)
             }
         }
     }
@@ -296,7 +296,9 @@ impl TlsStream {
         let (sequence, key) = self.secrets.update_tx_secret().map_err(invalid)?;
         match &mut self.writer {
             Some(writer) => *writer = Mutex::new(RecordWriter::new(self.suite, (sequence, key))?),
-            None => keys::set_send_key(&self.socket, self.suite, sequence, &key)?,
+            None => {
+                platform::current().set_tls_key(self.socket.as_fd(), self.suite, sequence, &key)?
+            }
         }
         self.new_key_due = false;
         self.sent.store(0, Relaxed);

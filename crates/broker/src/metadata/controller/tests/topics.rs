@@ -285,6 +285,23 @@ fn duplicate_topic_has_one_result_and_is_not_created() {
 }
 
 #[test]
+fn names_that_differ_only_in_case_collide_on_the_portable_platform() {
+    let mut cluster = Cluster::new();
+    let second = if crate::platform::is_portable() {
+        17
+    } else {
+        0
+    };
+    let both = create(
+        &mut cluster,
+        vec![new_topic("ab", 1, 1), new_topic("Ab", 1, 1)],
+    );
+    assert_eq!([both[0].error_code, both[1].error_code], [0, second]);
+    let later = create(&mut cluster, vec![new_topic("aB", 1, 1)]);
+    assert_eq!(later[0].error_code, second);
+}
+
+#[test]
 fn only_one_of_two_colliding_names_in_a_request_is_created() {
     let mut cluster = Cluster::new();
     let results = create(

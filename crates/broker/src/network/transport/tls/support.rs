@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
 use rustls::crypto::aws_lc_rs::cipher_suite::{
@@ -10,7 +11,7 @@ use rustls::crypto::aws_lc_rs::cipher_suite::{
 use rustls::crypto::cipher::{AeadKey, Iv};
 use rustls::{ConnectionTrafficSecrets as Secrets, SupportedCipherSuite};
 
-use super::keys;
+use crate::platform;
 
 /// What the kernel can do with the connections of TLS listeners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +40,7 @@ impl KernelTls {
     /// Tell the operator who encrypts, and what would be faster.
     pub fn log(self) {
         match self {
+            Self::Missing if platform::is_portable() => tracing::info!("TLS: the broker encrypts"),
             Self::Missing => tracing::info!(
                 "TLS: the broker encrypts; if the kernel has the module `tls` (modprobe tls), stored records are sent \
                  without copies"
@@ -68,9 +70,10 @@ fn probe() -> io::Result<KernelTls> {
     let mut support = KernelTls::Missing;
     for (suite, secrets) in ciphers() {
         let socket = TcpStream::connect(address)?;
-        keys::enable(&socket)?;
-        keys::set_send_key(&socket, suite, 0, &secrets)?;
-        support = match keys::set_send_key(&socket, suite, 0, &secrets) {
+        let (socket, platform) = (socket.as_fd(), platform::current());
+        platform.enable_tls(socket)?;
+        platform.set_tls_key(socket, suite, 0, &secrets)?;
+        support = match platform.set_tls_key(socket, suite, 0, &secrets) {
             Ok(()) => KernelTls::NewKeys,
             Err(_) => KernelTls::FixedKey,
         };

@@ -1,7 +1,6 @@
 //! The kernel encrypts where it has the module `tls`; `tests/ktls/run` runs these tests in a virtual machine that has it.
 
 use std::io::{self, Read, Write};
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -241,20 +240,12 @@ async fn files_leave_by_sendfile() {
         for round in 0..rounds {
             write(&stream, &(round as u32).to_be_bytes()).await;
             let mut at = 0;
-            while at < block.len() as i64 {
-                let left = block.len() - at as usize;
-                let sent = socket
-                    .async_io(Interest::WRITABLE, || {
-                        let (socket, file) = (socket.as_fd(), file.as_fd());
-                        Ok(nix::sys::sendfile::sendfile64(
-                            socket,
-                            file,
-                            Some(&mut at),
-                            left,
-                        )?)
-                    })
-                    .await;
-                assert_ne!(sent.unwrap(), 0);
+            while at < block.len() {
+                let (from, left) = (at as u64, (block.len() - at) as u64);
+                let send = || platform::send_file(socket.as_fd(), file.as_fd(), from, left);
+                let sent = socket.async_io(Interest::WRITABLE, send).await.unwrap();
+                assert_ne!(sent, 0);
+                at += sent;
             }
         }
         drop(stream);
