@@ -59,6 +59,22 @@ class Block:
         return found
 
 
+def anchor(heading: str) -> str:
+    """The name by which a link refers to a heading."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def broken_links(page: Path) -> list[str]:
+    """The links of a page to files of the repository, or to headings in them, that do not exist."""
+    broken = []
+    for link in re.findall(r"\]\((?!\w+:)([^)\s]+)\)", page.read_text()):
+        path, _, heading = link.partition("#")
+        target = page.parent / path if path else page
+        if not target.exists() or heading and heading not in map(anchor, re.findall(r"^#+ (.*)", target.read_text(), re.MULTILINE)):
+            broken.append(link)
+    return broken
+
+
 def blocks(page: Path) -> Iterator[Block]:
     """All fenced blocks. A block that is only indented has `INDENTED` as its language, and no lines."""
     section, inside, counts, last = "", None, Counter[tuple[str, bool]](), ""
@@ -75,7 +91,7 @@ def blocks(page: Path) -> Iterator[Block]:
         elif inside:
             inside.lines.append(line)
         elif heading := re.match(r"#+ (.*)", line):
-            section = re.sub(r"[^\w -]", "", heading.group(1).lower()).replace(" ", "-")
+            section = anchor(heading.group(1))
         elif line.startswith("    ") and not last:
             yield Block(number, INDENTED, section)
         last = line

@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from documentation import programs
-from documentation.page import COMMANDS, INDENTED, WIDTH, Block, blocks, is_shown, long_lines
+from documentation.page import COMMANDS, INDENTED, WIDTH, Block, blocks, broken_links, is_shown, long_lines
 from documentation.shell import Shell
 from harness import catalogue, readme
 from harness.context import Context
@@ -120,6 +120,16 @@ def prose_is_wrapped(_context: Context) -> None:
     assert long_lines("\n".join(sample)) == [1, 10]
     wrong = [f"{page.relative_to(REPOSITORY)}:{number}" for page in PAGES for number in long_lines(page.read_text())]
     assert not wrong, f"wider than {WIDTH} characters: {', '.join(wrong)}"
+
+
+@SUITE.case
+def links_exist(context: Context) -> None:
+    """Links lead to files and headings that exist."""
+    sample = context.temp() / "links.md"
+    sample.write_text("# A `b`\n[1](#a-b) [2](#c) [3](links.md#a-b) [4](none.md) [5](https://example.com/x)\n")
+    assert broken_links(sample) == ["#c", "none.md"]
+    wrong = [f"{page.relative_to(REPOSITORY)}: {link}" for page in PAGES for link in broken_links(page)]
+    assert not wrong, wrong
 
 
 @SUITE.case

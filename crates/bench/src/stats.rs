@@ -1,5 +1,7 @@
 //! Medians and percentiles, and the random order of measurements.
 
+use ottla_protocol::testing::Random;
+
 /// The median, or NaN if there are no values. For an even count it is the mean of the two middle values.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut sorted: Vec<f64> = values.into_iter().collect();
@@ -29,30 +31,20 @@ pub(crate) fn percentile(values: &mut [u32], percent: usize) -> u32 {
     }
 }
 
-/// A small random number generator (xorshift64*) for the order of measurements. The seed is printed, so that a run can
-/// be repeated.
-pub(crate) struct Shuffler(u64);
+/// Chooses the order of measurements. The seed is printed, so that a run can be repeated.
+pub(crate) struct Shuffler(Random);
 
 impl Shuffler {
     /// A generator with `seed`.
     pub(crate) fn new(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+        Self(Random(seed))
     }
 
     /// The numbers below `count` in random order.
     pub(crate) fn order(&mut self, count: usize) -> Vec<usize> {
         let mut order: Vec<usize> = (0..count).collect();
-        for last in (1..count).rev() {
-            order.swap(last, (self.next() % (last as u64 + 1)) as usize);
-        }
+        self.0.shuffle(&mut order);
         order
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 16
     }
 }
 
