@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
-use ottla_tests::groups::committed;
+use ottla_tests::groups::{GroupMember, committed};
 use ottla_tests::records;
 use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
 use tempfile::TempDir;
@@ -119,6 +119,8 @@ async fn transactions_and_group_offsets_agree_in_every_backup() {
     for topic in ["t", "one", "two"] {
         client.create_topic(topic, 1, &[]).await;
     }
+    // This creates the topic of offsets, so that even the first backup has a coordinator to ask.
+    GroupMember::new(broker.client().await, "one", TIMEOUT_MS).await;
     let stop = Arc::new(AtomicBool::new(false));
     let mut copying = Vec::new();
     for (id, version) in copies {

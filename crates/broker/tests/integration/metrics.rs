@@ -262,7 +262,8 @@ async fn client_requests_are_counted() {
             true => metric.name.starts_with(*name),
             false => metric.name == *name,
         };
-        !elsewhere.iter().any(is_elsewhere)
+        let is_unknown = ottla_storage::platform::is_portable() && metric.name.contains("_linux_");
+        !is_unknown && !elsewhere.iter().any(is_elsewhere)
     });
     for name in exported.flat_map(|metric| metric.names()) {
         assert!(
