@@ -24,6 +24,7 @@ pub mod handshakes;
 mod linger;
 pub mod listener;
 mod pace;
+mod relay;
 pub mod request_memory;
 pub mod send;
 pub mod transport;

@@ -24,7 +24,7 @@ pub fn read_u32(bytes: &mut &[u8]) -> Option<u32> {
             *bytes = rest;
             Some(u32::from(first & 0x7f) | u32::from(*second) << 7)
         }
-        _ => read_long(bytes, MAX_LEN_32).map(|value| value as u32),
+        _ => read_copied(bytes, MAX_LEN_32).map(|value| value as u32),
     }
 }
 
@@ -40,8 +40,17 @@ pub(crate) fn read_u64(bytes: &mut &[u8]) -> Option<u64> {
             *bytes = rest;
             Some(u64::from(first & 0x7f) | u64::from(*second) << 7)
         }
-        _ => read_long(bytes, MAX_LEN_64),
+        _ => read_copied(bytes, MAX_LEN_64),
     }
+}
+
+/// Reads from a copy of the slice, so that the caller's can stay in registers.
+#[inline(always)]
+fn read_copied(bytes: &mut &[u8], max_len: usize) -> Option<u64> {
+    let mut copy = *bytes;
+    let value = read_long(&mut copy, max_len);
+    *bytes = copy;
+    value
 }
 
 /// Read a zig-zag encoded 32-bit value.

@@ -4,8 +4,8 @@
 //! that starts a producer for each record fills the memory within a day. While there are few, every batch counts as a new
 //! producer, and no log is looked at. When that estimate gets near the limit, the producers are counted.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ottla_protocol::ids::ProducerId;
@@ -22,6 +22,8 @@ use crate::partition::manager::PartitionManager;
 const PRODUCER_BYTES: usize = 448;
 /// While producers are refused, they are counted again after this time, because some may have expired.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
+/// Number of producers that are remembered as known to a partition.
+const RECENT: usize = 4096;
 
 /// Counts the producers of all partitions.
 #[derive(Debug)]
@@ -34,6 +36,9 @@ pub(crate) struct ProducerLimit {
     is_exact: AtomicBool,
     /// When they were last counted; `None` before the first time.
     counted: Mutex<Option<Duration>>,
+    /// Hashes of partition and producer that were found since the last count, so that their next batches need not lock
+    /// the log for that.
+    recent: OnceLock<Box<[AtomicU64]>>,
 }
 
 impl ProducerLimit {
@@ -51,6 +56,7 @@ impl ProducerLimit {
             estimate: AtomicUsize::new(max),
             is_exact: AtomicBool::new(false),
             counted: Mutex::default(),
+            recent: OnceLock::new(),
         }
     }
 
@@ -79,11 +85,31 @@ impl ProducerLimit {
         let now = now();
         if !is_exact || counted.is_none_or(|at| now >= at + RECOUNT_INTERVAL) {
             let producers = count();
+            for slot in self.recent.get().into_iter().flatten() {
+                slot.store(0, Ordering::Relaxed);
+            }
             self.estimate.store(producers, Ordering::Relaxed);
             (self.is_exact).store(producers > self.max / 2, Ordering::Relaxed);
             *counted = Some(now);
         }
         is_known() || self.take()
+    }
+
+    /// Whether the producer `id` is known to the partition at the address `partition`; `look_up` tells if it is not among
+    /// the recent ones. One that has expired since is admitted until the next count.
+    fn is_known(&self, partition: usize, id: ProducerId, look_up: impl FnOnce() -> bool) -> bool {
+        const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+        let hash = ((partition as u64).wrapping_mul(MIX) ^ id.0 as u64).wrapping_mul(MIX);
+        let slots = (self.recent).get_or_init(|| (0..RECENT).map(|_| AtomicU64::new(0)).collect());
+        let slot = &slots[(hash >> 32) as usize % RECENT];
+        if hash != 0 && slot.load(Ordering::Relaxed) == hash {
+            return true;
+        }
+        let is_known = look_up();
+        if is_known {
+            slot.store(hash, Ordering::Relaxed);
+        }
+        is_known
     }
 
     /// Count a new producer, if there is room for it.
@@ -107,7 +133,9 @@ impl Broker {
         let limit = &self.producer_limit;
         let now = || self.clock.monotonic();
         let count = || computation::run_long(|| count_producers(&self.partitions));
-        match id.0 < 0 || limit.admits(now, || partition.has_producer(id), count) {
+        let address = std::ptr::from_ref(partition).addr();
+        let is_known = || limit.is_known(address, id, || partition.has_producer(id));
+        match id.0 < 0 || limit.admits(now, is_known, count) {
             true => Ok(()),
             false => {
                 // For the log line.
@@ -190,5 +218,17 @@ mod tests {
         let limit = limit(100);
         let admits = |is_known| limit.admits(Duration::default, || is_known, || 500);
         assert!(admits(true) && !admits(false) && admits(true));
+    }
+
+    #[test]
+    fn a_known_producer_is_looked_up_once_until_the_next_count() {
+        let limit = limit(100);
+        assert!(!limit.is_known(64, ProducerId(1), || false));
+        assert!(limit.is_known(64, ProducerId(1), || true));
+        assert!(limit.is_known(64, ProducerId(1), || false));
+        assert!(!limit.is_known(64, ProducerId(2), || false));
+        assert!(!limit.is_known(128, ProducerId(1), || false));
+        assert!(limit.admits(|| Duration::ZERO, || false, || 10));
+        assert!(!limit.is_known(64, ProducerId(1), || false));
     }
 }

@@ -76,7 +76,10 @@ impl<'a> CurrentLeaders<'a> {
 
     /// The endpoints of the leaders that were named.
     pub(super) fn into_endpoints<E: From<Node>>(self) -> Vec<E> {
-        self.nodes.into_values().map(E::from).collect()
+        match self.nodes.is_empty() {
+            true => Vec::new(),
+            false => self.nodes.into_values().map(E::from).collect(),
+        }
     }
 }
 

@@ -35,7 +35,7 @@ use crate::network::send::Sender;
 use crate::network::transport::Transport;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
 use crate::request::repeats_by_peer::RepeatsByPeer;
-use crate::request::response::{DeferredReply, Reply, RequestError};
+use crate::request::response::{DeferredReply, Part, Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
 use crate::request::{ConnectionContext, RequestContext, Waited};
 use crate::security::sasl::AuthenticationError;
@@ -117,6 +117,8 @@ pub struct Connection {
     parked: VecDeque<Parked>,
     /// No request is read before this time.
     muted_until: Option<Instant>,
+    /// When a response was sent, if the connection has waited for nothing since. It saves reading the clock.
+    just_answered: Option<Instant>,
     behind: Mutex<DropBehind>,
     /// Client id of a request that was refused because its API or version is not supported.
     refused_client: Option<String>,
@@ -193,6 +195,7 @@ impl Connection {
             reader,
             parked: VecDeque::new(),
             muted_until: None,
+            just_answered: None,
             behind: Mutex::default(),
             refused_client: None,
         })
@@ -201,7 +204,14 @@ impl Connection {
     /// Serve requests until either side closes the connection. `self` is boxed, because a future has room for each argument
     /// twice.
     pub async fn run(mut self: Box<Self>) {
-        let closed = self.serve().await;
+        let closed = {
+            let relay = self.network.slots.relay();
+            let serving = std::pin::pin!(self.serve());
+            match relay {
+                Some(relay) => relay.run(serving).await,
+                None => serving.await,
+            }
+        };
         let peer = self.context.peer_addr;
         if matches!(closed, Closed::Idle) {
             self.metrics.idle_connection_closed();
@@ -278,6 +288,7 @@ impl Connection {
             self.answer_parked().await?;
         }
         if let Some(until) = self.muted_until.take() {
+            self.just_answered = None;
             self.stay_muted(until).await?;
         }
         self.next_frame(idle).await
@@ -299,7 +310,7 @@ impl Connection {
 
     async fn next_frame(&mut self, mut idle: std::pin::Pin<&mut Sleep>) -> Result<Frame, Closed> {
         // The deadline is moved only when it fires, so that a busy connection never touches the timer wheel.
-        let mut waiting_since = Instant::now();
+        let mut waiting_since = self.just_answered.take().unwrap_or_else(Instant::now);
         self.reader.resume(waiting_since);
         loop {
             tokio::select! {
@@ -333,6 +344,7 @@ impl Connection {
         if api.key != ApiKey::Produce as i16 {
             self.answer_all_parked().await?;
         }
+        self.just_answered = None;
         let handled = self.dispatch(api, prefix, &frame).await?;
         let Handled {
             reply,
@@ -360,14 +372,16 @@ impl Connection {
                 self.broker.telemetry().waiting.produce_begun();
                 self.parked.push_back(Parked { pending, request });
             }
-            Reply::None => self.count(&request, handled),
+            Reply::None => self.count(&request, Duration::ZERO),
             reply => {
                 if !self.parked.is_empty() {
                     self.answer_all_parked().await?;
                     handled = Instant::now();
                 }
                 self.send_within_quota(reply, api, client_id).await?;
-                self.count(&request, handled);
+                let sent = Instant::now();
+                self.just_answered = Some(sent);
+                self.count(&request, sent - handled);
             }
         }
         Ok(())
@@ -400,25 +414,27 @@ impl Connection {
             requests.push(request);
             answers.push(bytes);
         }
-        let answers = match answers.as_slice() {
-            [one] => one.clone(),
-            several => several.concat().into(),
+        let answers = match answers.len() {
+            1 => answers.swap_remove(0),
+            _ => answers.concat().into(),
         };
         self.send(Reply::Bytes(answers))
             .await
             .map_err(Closed::Send)?;
-        requests
-            .iter()
-            .for_each(|request| self.count(request, handled));
+        let sent = Instant::now();
+        for request in &requests {
+            self.count(request, sent - handled);
+        }
+        self.just_answered = Some(sent);
         Ok(())
     }
 
-    fn count(&self, request: &Request, handled: Instant) {
+    fn count(&self, request: &Request, response_send: Duration) {
         let times = RequestTimes {
             local: request.local,
             remote: request.remote,
             throttle: request.throttle,
-            response_send: handled.elapsed(),
+            response_send,
             ..RequestTimes::default()
         };
         let metrics = &self.broker.telemetry().requests;
@@ -462,6 +478,10 @@ impl Connection {
             Reply::None | Reply::Deferred(_) => Ok(()),
             Reply::Bytes(bytes) => sender.send_bytes(&bytes).await,
             Reply::Parts(parts) => {
+                // A fetch without records needs no cork.
+                if let [Part::Bytes(bytes)] = &parts[..] {
+                    return sender.send_bytes(bytes).await;
+                }
                 let sent = sender.send_parts(parts).await?;
                 let network = &self.broker.telemetry().network;
                 let is_tls = matches!(self.stream, Transport::KernelTls(_));

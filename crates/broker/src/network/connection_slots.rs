@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
@@ -19,6 +19,7 @@ use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_rate::ConnectionRates;
+use crate::network::relay::Relay;
 use crate::quota::rate::Windows;
 
 /// A connection that waits for a slot asks again after this time, because unauthenticated ones then make room for it.
@@ -41,6 +42,7 @@ pub struct ConnectionSlots {
     /// Notified when a connection has closed or the limits have changed.
     changed: Notify,
     started: Instant,
+    relay: OnceLock<Arc<Relay>>,
 }
 
 #[derive(Debug, Default)]
@@ -86,6 +88,7 @@ impl ConnectionSlots {
             config: Arc::clone(config),
             counts: Mutex::new(counts),
             changed: Notify::new(),
+            relay: OnceLock::new(),
             started: Instant::now(),
         }
     }
@@ -145,6 +148,15 @@ impl ConnectionSlots {
     pub fn wake_all(&self) {
         let counts = self.lock();
         counts.open.values().for_each(|open| open.handle.wake());
+    }
+
+    /// What wakes the connections for other threads. `None` if there are no descriptors for it yet.
+    pub(super) fn relay(&self) -> Option<Arc<Relay>> {
+        if self.relay.get().is_none() {
+            let started = Relay::start().ok()?;
+            self.relay.get_or_init(|| started);
+        }
+        self.relay.get().cloned()
     }
 
     /// Number of open connections.

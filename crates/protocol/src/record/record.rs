@@ -163,6 +163,36 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
+/// What validation needs to know of all records of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Summary {
+    pub(super) min_timestamp_delta: i64,
+    pub(super) max_timestamp_delta: i64,
+    pub(super) has_all_keys: bool,
+}
+
+impl Summary {
+    /// Reads an uncompressed `body`. `None` unless it is exactly `count` well-formed records with the offset deltas 0, 1,
+    /// 2, ... With nothing to report, this takes a fraction of the instructions of a [`RecordReader`].
+    pub(super) fn of_plain(mut body: &[u8], count: i32) -> Option<Self> {
+        let mut summary = Self {
+            min_timestamp_delta: i64::MAX,
+            max_timestamp_delta: i64::MIN,
+            has_all_keys: true,
+        };
+        for index in 0..count {
+            let record = Record::parse(take_record(&mut body).ok()?).ok()?;
+            if record.offset_delta != index {
+                return None;
+            }
+            summary.min_timestamp_delta = summary.min_timestamp_delta.min(record.timestamp_delta);
+            summary.max_timestamp_delta = summary.max_timestamp_delta.max(record.timestamp_delta);
+            summary.has_all_keys &= record.key.is_some();
+        }
+        body.is_empty().then_some(summary)
+    }
+}
+
 /// Reads the records of a batch: `while let Some(record) = reader.next()? { .. }`.
 pub struct RecordReader<'a> {
     count: i32,
@@ -266,7 +296,7 @@ impl Fault {
 /// Maximum size of a length in bytes.
 const MAX_LENGTH_LEN: usize = 5;
 
-#[inline]
+#[inline(always)]
 fn take_record<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Fault> {
     let mut rest = *bytes;
     let Some(len) = varint::read_i32(&mut rest) else {
@@ -396,7 +426,7 @@ impl Drop for Window<'_> {
 }
 
 /// Read nullable bytes with their length. Any negative length is null, as in `Utils.readBytes`.
-#[inline]
+#[inline(always)]
 fn read_nullable<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let Ok(len) = usize::try_from(varint::read_i32(bytes)?) else {
         return Some(None);

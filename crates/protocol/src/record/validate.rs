@@ -21,7 +21,7 @@ use super::batch::{
 };
 use super::builder::BatchBuilder;
 use super::invalid_batch::InvalidBatch;
-use super::record::{Record, RecordReader};
+use super::record::{Record, RecordReader, Summary};
 use super::valid_batch::ValidBatch;
 use crate::compression::{Codec, Compression};
 use crate::ids::{Offset, ProducerId, Timestamp};
@@ -154,7 +154,10 @@ impl ValidBatch {
                 max_timestamp: header.max_timestamp(),
                 offsets_in_order: true,
             },
-            false => check_records(&header, &body, rules)?,
+            false => match usual_records(&header, &body, rules) {
+                Some(seen) => seen,
+                None => check_records(&header, &body, rules)?,
+            },
         };
         if target.compression() != source || !seen.offsets_in_order {
             return rebuild(&header, &body, target, rules);
@@ -301,9 +304,32 @@ fn is_doubtful(header: &BatchHeader, body_len: usize, rules: &BatchRules) -> boo
 }
 
 /// Result of reading the records.
+#[derive(Debug, PartialEq, Eq)]
 struct Seen {
     max_timestamp: Timestamp,
     offsets_in_order: bool,
+}
+
+/// The result of [`check_records`] for an uncompressed batch with nothing wrong or unusual, in less time; otherwise `None`.
+fn usual_records(header: &BatchHeader, body: &[u8], rules: &BatchRules) -> Option<Seen> {
+    if header.codec_id() != Compression::None.id() || header.is_log_append_time() {
+        return None;
+    }
+    let summary = Summary::of_plain(body, header.records_count())?;
+    let at = |delta| header.base_timestamp().0.checked_add(delta).map(Timestamp);
+    let (min, max) = (
+        at(summary.min_timestamp_delta)?,
+        at(summary.max_timestamp_delta)?,
+    );
+    let is_usual = min.0 >= 0
+        && (summary.has_all_keys || !rules.require_keys)
+        && [min, max]
+            .iter()
+            .all(|at| timestamp_fault(*at, header, rules).is_none());
+    is_usual.then_some(Seen {
+        max_timestamp: max,
+        offsets_in_order: true,
+    })
 }
 
 fn check_records(

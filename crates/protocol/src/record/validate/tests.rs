@@ -626,6 +626,28 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
+    fn the_short_check_of_records_agrees_with_the_long_one(
+        changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+        (before, after, require_keys) in (-3..20_i64, 0..20_i64, any::<bool>()),
+    ) {
+        let bytes = altered(&batch(), |bytes| for (at, value) in &changes {
+            let at = at.index(bytes.len());
+            bytes[at] = *value;
+        });
+        let rules = BatchRules {
+            timestamp_before_max_ms: before,
+            timestamp_after_max_ms: after,
+            require_keys,
+            ..rules()
+        };
+        let (header, body) = (BatchHeader::read(&bytes).unwrap(), &bytes[HEADER_LEN..]);
+        let (short, long) = (usual_records(&header, body, &rules), check_records(&header, body, &rules));
+        if short.is_some() || changes.is_empty() {
+            prop_assert_eq!(short, long.ok());
+        }
+    }
+
+    #[test]
     fn arbitrary_changes_do_not_panic(
         codec in 0usize..5,
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..6),
