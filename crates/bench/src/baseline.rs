@@ -6,6 +6,9 @@ use crate::report::aligned;
 use crate::sample::{Metric, Sample, ratios};
 use crate::stats::{median, spread};
 
+/// Marks a row that takes more CPU time or more time than the baseline.
+const SLOWER: &str = "SLOWER";
+
 /// Cases that also measure the baseline.
 pub(crate) struct Baseline {
     /// Number of sides per case that do not belong to the baseline.
@@ -17,7 +20,12 @@ impl Path {
     const fn begins_with_raw_server(self) -> bool {
         matches!(
             self,
-            Self::Consume | Self::Produce | Self::Durability | Self::Latency | Self::Tls
+            Self::Consume
+                | Self::Produce
+                | Self::Durability
+                | Self::Journal
+                | Self::Latency
+                | Self::Tls
         )
     }
 }
@@ -40,10 +48,23 @@ impl Baseline {
         let rows: Vec<_> = cases
             .flat_map(|(outcome, own)| rows(outcome, *own))
             .collect();
-        let head = ["case", "side", "CPU", "(min-max)", "time", "p50", "p99"];
+        let head = ["case", "side", "CPU", "(min-max)", "time", "p50", "p99", ""];
         let title = "COMPARED WITH THE BASELINE (per request, x baseline: below 1 is less)";
-        format!("\n{title}\n\n{}", aligned(&head, &rows))
+        let slower = rows
+            .iter()
+            .filter(|row| row.last().is_some_and(|word| word == SLOWER));
+        let verdict = match slower.count() {
+            0 => "met".to_owned(),
+            count => format!("MISSED in {count} of {} rows", rows.len()),
+        };
+        let table = aligned(&head, &rows);
+        format!("\n{title}\n\n{table}\nno slower than the baseline: {verdict}")
     }
+}
+
+/// Whether ratios are above 1 by more than noise: in every repeat, and by a twentieth in the median.
+fn is_more(ratios: &[f64]) -> bool {
+    ratios.iter().all(|ratio| *ratio > 1.0) && median(ratios.iter().copied()) > 1.05
 }
 
 fn rows(outcome: &mut Outcome, own: usize) -> Vec<Vec<String>> {
@@ -58,7 +79,8 @@ fn rows(outcome: &mut Outcome, own: usize) -> Vec<Vec<String>> {
             ratio if ratio.is_finite() => format!("{ratio:.2}"),
             _ => String::new(),
         };
-        let time = match median(ratios(samples, before, Metric::RequestRate)) {
+        let times = ratios(samples, before, Metric::RequestRate);
+        let time = match median(times.iter().copied()) {
             ratio if ratio.is_finite() => format!("{ratio:.2}"),
             _ => ratio(Metric::Millis),
         };
@@ -73,6 +95,12 @@ fn rows(outcome: &mut Outcome, own: usize) -> Vec<Vec<String>> {
             time,
             ratio(Metric::P50),
             ratio(Metric::P99),
+            if is_more(&cpu) || is_more(&times) {
+                SLOWER
+            } else {
+                ""
+            }
+            .to_owned(),
         ]
     };
     pairs.zip(&baseline).map(row).collect()
@@ -122,6 +150,7 @@ mod tests {
         for (side, ratio) in [("ottla", "1.50"), ("full", "0.50"), ("session", "0.25")] {
             let line = table.lines().find(|line| line.contains(side)).unwrap();
             assert!(line.contains(ratio), "{line}");
+            assert_eq!(line.ends_with(SLOWER), side == "ottla", "{line}");
         }
         assert!(outcomes.iter().all(|outcome| outcome.samples.len() == 2));
         assert!(outcomes.iter().all(|outcome| outcome.sides.len() == 2));

@@ -7,6 +7,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2};
 
+use crate::error::{BenchError, Result};
+
 /// Attributes of an uncompressed batch.
 const UNCOMPRESSED: i16 = 0;
 /// Size of a record's value. The last record of a batch fills the remaining space.
@@ -29,6 +31,17 @@ pub(crate) fn of_size(size: usize, timestamp_ms: i64) -> Option<Bytes> {
         .find(|value| record_len(records - 1, *value) == left)?;
     put_record(&mut body, records - 1, last);
     seal(&body, records, timestamp_ms, UNCOMPRESSED)
+}
+
+/// As [`of_size`], with an error.
+pub(crate) fn sized(size: usize, timestamp_ms: i64) -> Result<Bytes> {
+    let batch = of_size(size, timestamp_ms);
+    batch.ok_or_else(|| BenchError::Usage(format!("no batch has {size} bytes")))
+}
+
+/// The number of records in a batch.
+pub(crate) fn records_in(batch: &[u8]) -> usize {
+    BatchHeader::read(batch).map_or(0, |header| header.records_count() as usize)
 }
 
 /// A batch of one record with a value of `value_len` bytes.

@@ -16,6 +16,11 @@ pub(crate) enum Path {
     Produce,
     /// acks=all, which waits for the disk, against a loop of group-committed writes, and against acks=1.
     Durability,
+    /// acks=all to many partitions at once against the bare system calls of a journal; with `--kafka` also against
+    /// Apache Kafka with `flush.messages=1`.
+    Journal,
+    /// Compressed batches with `ottla.produce.validation=header` against uncompressed ones.
+    Validation,
     /// Idempotent and transactional against plain producers, and read_committed against read_uncommitted.
     Transactions,
     /// Small requests against an echo server.
@@ -34,13 +39,17 @@ pub(crate) enum Path {
     Recovery,
     /// 10,000 connections, 10,000 groups and 100,000 partitions, against a tenth of each; only if it is named.
     Scale,
+    /// A scrape of `/metrics` with 20,000 partitions; only if it is named.
+    Scrape,
     /// An unmodified librdkafka producer.
     Librdkafka,
+    /// Apache Kafka's own tools and librdkafka with their defaults; only with `--kafka`.
+    VersusTools,
     /// The same requests to another broker; only with `--kafka` or `--other`.
     Versus,
     /// Share groups and streams groups compared with Apache Kafka; only with `--kafka` and version 4.2 or later.
     VersusGroups,
-    /// Three replicas compared with three replicas on Apache Kafka's brokers; only with `--kafka`.
+    /// Apache Kafka's producer with three replicas on each kind of broker; only with `--kafka`.
     VersusReplicas,
     /// The time until a topic with three replicas has another leader, compared with Apache Kafka; only with `--kafka`.
     VersusFailOver,
@@ -120,7 +129,8 @@ impl Outcome {
     pub(crate) fn evaluated_targets(&self) -> impl Iterator<Item = (Target, f64)> + '_ {
         self.targets.iter().filter_map(|target| {
             let side = self.samples.get(1).or(self.samples.first())?;
-            Some((*target, target.measured(self.samples.first()?, side)))
+            let reference = self.samples.get(target.reference())?;
+            Some((*target, target.measured(reference, side)))
         })
     }
 }

@@ -17,6 +17,7 @@ use ottla_protocol::messages::{
     MetadataRequest, MetadataResponse,
 };
 
+use crate::clock::now;
 use crate::error::{BenchError, Context, Result};
 use crate::request::{CLIENT_ID, topic_name, unencodable};
 
@@ -126,7 +127,8 @@ impl Client {
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![topics]);
-        for _ in 0..1000 {
+        let start = now();
+        while now() - start < TIMEOUT {
             let response = self.call(5, &request)?;
             let led = response.topics.iter().flat_map(|topic| &topic.partitions);
             if led.filter(|partition| partition.error_code == 0).count() == partitions {
@@ -135,7 +137,7 @@ impl Client {
             std::thread::sleep(Duration::from_millis(5));
         }
         Err(BenchError::Server(format!(
-            "topic {topic} has no leaders after 5 s"
+            "topic {topic} has no leaders after {TIMEOUT:?}"
         )))
     }
 

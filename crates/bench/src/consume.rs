@@ -131,8 +131,7 @@ impl DataSet {
             &format!("bench-consume-{batch_len}-{partitions}"),
             partitions,
         )?;
-        let batch = batch::of_size(batch_len, timestamp_ms())
-            .ok_or_else(|| BenchError::Usage(format!("no batch has {batch_len} bytes")))?;
+        let batch = batch::sized(batch_len, timestamp_ms())?;
         Self::filled(testbed, topic, &batch, partitions)
     }
 
@@ -154,8 +153,7 @@ impl DataSet {
             .max(4 << 20)
             .next_multiple_of(1 << 20)
             / batch_len;
-        let records_per_batch =
-            BatchHeader::read(batch).map_or(0, |header| header.records_count() as usize);
+        let records_per_batch = batch::records_in(batch);
         fill(testbed, &topic, partitions, batch, batches)?;
         let files = (0..partitions)
             .map(|partition| match testbed.segment(&topic, partition) {

@@ -4,15 +4,13 @@
 //! With `ottla.flush.on.acks.all=false` acks=all takes the same code path as acks=1, so that side also shows this setting.
 //! Each side has its own files and begins without dirty pages, so that none flushes what another one wrote.
 
-use std::fs::File;
-
 use bytes::Bytes;
 
 use crate::batch;
 use crate::case::{Case, Measure, Path};
 use crate::clock::CpuClock;
 use crate::drive::{Conversation, Until, drive};
-use crate::error::{BenchError, Context, Result};
+use crate::error::Result;
 use crate::produce::{RESPONSE_LEN, ToBroker, ToRaw};
 use crate::raw::{Job, Writing};
 use crate::request::Template;
@@ -31,8 +29,7 @@ const ACKS_LEADER: i16 = 1;
 
 /// Cases with 1, 16, 64 and 1000 partitions.
 pub(crate) fn cases<'a>(testbed: &'a Testbed, broker_name: &'static str) -> Result<Vec<Case<'a>>> {
-    let batch = batch::of_size(BATCH_LEN, timestamp_ms())
-        .ok_or_else(|| BenchError::Usage(format!("no batch has {BATCH_LEN} bytes")))?;
+    let batch = batch::sized(BATCH_LEN, timestamp_ms())?;
     [1, 16, 64, 1000]
         .into_iter()
         .filter(|partitions| !testbed.settings.quick || *partitions <= 64)
@@ -115,8 +112,7 @@ fn measure(
     clock: CpuClock,
     conversations: Vec<Box<dyn Conversation>>,
 ) -> Result<Sample> {
-    let synced = File::open(&testbed.scratch).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
-    synced.context("syncing the file system")?;
+    testbed.sync()?;
     drive(
         clock,
         conversations,

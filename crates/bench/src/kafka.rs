@@ -91,10 +91,11 @@ impl Kafka {
     /// Writes the properties and formats the data directory.
     fn formatted(self, properties: &str, options: &[&str]) -> Result<Self> {
         let file = self.properties_file();
+        // Without any delay, Apache Kafka would look for deleted topics a thousand times a second.
         let common = format!(
             "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL\n\
              log.dirs={}\n\
-             log.segment.delete.delay.ms=0\n",
+             log.segment.delete.delay.ms=200\n",
             self.data().display()
         );
         std::fs::write(&file, common + properties)
@@ -183,19 +184,13 @@ impl Kafka {
     }
 
     fn java(&self, class: &str) -> Command {
-        let mut command = Command::new("java");
-        let classes = self.jars.join("*");
-        command
-            .args(JAVA_OPTIONS)
-            .arg(QUIET)
-            .arg("-cp")
-            .arg(classes)
-            .arg(class);
+        let mut command = java(&self.jars);
+        command.arg(class);
         command
     }
 
-    /// Apache Kafka's defaults, except that deleted topics are removed at once, as on the other side, and that the topics of
-    /// the coordinators have one replica, since there is only one broker.
+    /// Apache Kafka's defaults, except that deleted topics are removed soon and groups start at once, as on the
+    /// other side, and that the topics of the coordinators have one replica, since there is only one broker.
     fn properties(&self, controller: SocketAddr) -> String {
         let mut listeners = format!("PLAINTEXT://{}", self.address);
         let mut keystore = String::new();
@@ -212,11 +207,22 @@ impl Kafka {
              controller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers={controller}\n\
              offsets.topic.replication.factor=1\n\
+             group.initial.rebalance.delay.ms=0\n\
              share.coordinator.state.topic.replication.factor=1\n\
              share.coordinator.state.topic.min.isr=1\n\
              {keystore}"
         )
     }
+}
+
+/// Java with the options of the start script, and the jars in the directory `jars`.
+pub(crate) fn java(jars: &Path) -> Command {
+    let mut command = Command::new("java");
+    command
+        .args(JAVA_OPTIONS)
+        .args([QUIET, "-cp"])
+        .arg(jars.join("*"));
+    command
 }
 
 /// Copies a directory recursively.

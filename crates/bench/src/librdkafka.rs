@@ -15,42 +15,60 @@ use crate::testbed::Testbed;
 
 /// Length of a line without the line break.
 const LINE_LEN: usize = 200;
+const OPTIONS: &str =
+    "-p 0 -X acks=1 -X batch.size=16384 -X linger.ms=50 -X compression.codec=none";
 
 /// A single case; none, with a message, if kcat is not installed.
 pub(crate) fn cases<'a>(testbed: &'a Testbed, broker_name: &'static str) -> Result<Vec<Case<'a>>> {
-    if Command::new("kcat")
-        .arg("-V")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_err()
-    {
-        eprintln!("SKIPPED librdkafka: kcat is not in the PATH");
+    if !is_installed() {
         return Ok(Vec::new());
     }
-    let lines = write_lines(&testbed.scratch, testbed.settings.stock)?;
+    let lines = write_lines(
+        &testbed.scratch,
+        LINE_LEN,
+        testbed.settings.stock / (LINE_LEN + 1),
+    )?;
     let topic = testbed.create_topic("bench-librdkafka", 1)?;
     Ok(vec![Case {
         path: Path::Librdkafka,
         label: format!("kcat -P, {LINE_LEN} B lines, 16 KiB batches, acks=1"),
         sides: vec![(
             broker_name,
-            Box::new(move || produce(testbed, &topic, &lines)),
+            Box::new(move || produce(testbed, &topic, &lines, OPTIONS)),
         )],
         targets: vec![STOCK_LIMIT],
     }])
 }
 
-fn write_lines(scratch: &FilePath, bytes: usize) -> Result<PathBuf> {
-    let path = scratch.join("lines");
+/// Whether kcat is there; says so if not.
+pub(crate) fn is_installed() -> bool {
+    let mut kcat = Command::new("kcat");
+    let is_there = kcat
+        .arg("-V")
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .status()
+        .is_ok();
+    if !is_there {
+        eprintln!("SKIPPED librdkafka: kcat is not in the PATH");
+    }
+    is_there
+}
+
+/// Writes a file with `count` lines of `len` bytes, unless it is there already.
+pub(crate) fn write_lines(scratch: &FilePath, len: usize, count: usize) -> Result<PathBuf> {
+    let path = scratch.join(format!("lines-{len}-{count}"));
+    if path.exists() {
+        return Ok(path);
+    }
     let context = || format!("writing {}", path.display());
     let mut file = BufWriter::new(File::create(&path).context(context())?);
-    let alphabet: Vec<u8> = (0..LINE_LEN * 2)
+    let alphabet: Vec<u8> = (0..len * 2)
         .map(|at| b'a' + ((at * 7 + at / 13) % 26) as u8)
         .collect();
-    for line in 0..bytes / (LINE_LEN + 1) {
-        let start = line % LINE_LEN;
-        file.write_all(&alphabet[start..start + LINE_LEN])
+    for line in 0..count {
+        let start = line % len;
+        file.write_all(&alphabet[start..start + len])
             .context(context())?;
         file.write_all(b"\n").context(context())?;
     }
@@ -58,30 +76,19 @@ fn write_lines(scratch: &FilePath, bytes: usize) -> Result<PathBuf> {
     Ok(path)
 }
 
-fn produce(testbed: &Testbed, topic: &str, lines: &FilePath) -> Result<Sample> {
+/// Sends the lines with these options of kcat.
+pub(crate) fn produce(
+    testbed: &Testbed,
+    topic: &str,
+    lines: &FilePath,
+    options: &str,
+) -> Result<Sample> {
     let bytes = lines.metadata().context("looking at the lines")?.len();
     let before = testbed.broker.clock.read()?;
     let start = now();
     let output = Command::new("kcat")
-        .args([
-            "-P",
-            "-b",
-            &testbed.broker.address.to_string(),
-            "-t",
-            topic,
-            "-p",
-            "0",
-        ])
-        .args([
-            "-X",
-            "acks=1",
-            "-X",
-            "batch.size=16384",
-            "-X",
-            "linger.ms=50",
-            "-X",
-            "compression.codec=none",
-        ])
+        .args(["-P", "-b", &testbed.broker.address.to_string(), "-t", topic])
+        .args(options.split_whitespace())
         .arg("-l")
         .arg(lines)
         .output()

@@ -7,11 +7,12 @@ use crate::consume::DataSet;
 use crate::error::Result;
 use crate::kafka::Kafka;
 use crate::testbed::Testbed;
+use crate::tools::ToolHost;
 use crate::versus::Versus;
 use crate::versus::replicas::Replicas;
 use crate::{
-    cold, consume, durability, groups, latency, librdkafka, produce, recovery, scale, sessions,
-    startup, tls, transactions, versus,
+    cold, consume, durability, groups, journal, latency, librdkafka, produce, recovery, scale,
+    scrape, sessions, startup, tls, tools, transactions, validation, versus,
 };
 
 /// The data for the selected cases.
@@ -23,15 +24,21 @@ pub(crate) struct Plan<'a> {
     cold: Option<cold::Topics>,
     versus: Option<Versus<'a>>,
     replicas: Option<Replicas>,
+    /// A broker that checks only the headers of batches.
+    by_header: Option<Testbed>,
 }
 
 /// The brokers to measure.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Subject<'a> {
     /// The executable of the broker; `None` if the broker is already running.
     pub(crate) program: Option<&'a FilePath>,
-    /// Apache Kafka for comparison, with its environment and its jars.
-    pub(crate) kafka: Option<(&'a Testbed, &'a FilePath)>,
+    /// A single node of Apache Kafka for comparison.
+    pub(crate) kafka: Option<&'a Testbed>,
+    /// The directory with Apache Kafka's jars.
+    pub(crate) jars: Option<&'a FilePath>,
+    /// Runs its tools.
+    pub(crate) tools: Option<&'a ToolHost>,
     /// Any other broker for comparison, with its name.
     pub(crate) other: Option<(&'a Testbed, &'static str)>,
 }
@@ -52,18 +59,21 @@ impl<'a> Plan<'a> {
             cold = cold::Topics::create(testbed)?;
         }
         let mut versus = None;
-        let kafka = subject.kafka.map(|(kafka, _)| (kafka, versus::KAFKA));
+        let kafka = subject.kafka.map(|kafka| (kafka, versus::KAFKA));
         if let Some((other, name)) = kafka.or(subject.other).filter(|_| wanted(Path::Versus)) {
             versus = Some(Versus::prepare(testbed, other, name)?);
         }
         let mut replicas = None;
-        if let (true, Some(program), Some((_, jars))) = (
+        if let (true, Some(program), Some(jars)) = (
             wanted(Path::VersusReplicas) || wanted(Path::VersusFailOver),
             subject.program,
-            subject.kafka,
+            subject.jars,
         ) {
-            replicas = Some(Replicas::start(testbed, program, jars)?);
+            let fails_over = wanted(Path::VersusFailOver);
+            replicas = Some(Replicas::start(testbed, program, jars, fails_over)?);
         }
+        let program = subject.program.filter(|_| wanted(Path::Validation));
+        let by_header = program.map(|program| validation::start(testbed, program));
         let all = <Path as clap::ValueEnum>::value_variants();
         Ok(Self {
             testbed,
@@ -73,6 +83,7 @@ impl<'a> Plan<'a> {
             cold,
             versus,
             replicas,
+            by_header: by_header.transpose()?,
         })
     }
 
@@ -93,6 +104,16 @@ impl<'a> Plan<'a> {
             (Path::Consume, _) => consume::cases(testbed, &self.sets, name),
             (Path::Produce, _) => produce::cases(testbed, name)?,
             (Path::Durability, _) => durability::cases(testbed, name)?,
+            (Path::Journal, _) => journal::cases(testbed, name, self.subject.kafka)?,
+            (Path::Validation, _) => match &self.by_header {
+                Some(by_header) => validation::cases(testbed, by_header)?,
+                None => Vec::new(),
+            },
+            (Path::Scrape, Some(program)) => scrape::cases(program, testbed),
+            (Path::VersusTools, _) => match self.subject.tools.zip(self.subject.kafka) {
+                Some((host, kafka)) => tools::cases(path, host, testbed, kafka),
+                None => Vec::new(),
+            },
             (Path::Transactions, _) => transactions::cases(testbed)?,
             (Path::Latency, _) => latency::cases(testbed, name)?,
             (Path::Sessions, _) => sessions::cases(testbed)?,
@@ -111,22 +132,22 @@ impl<'a> Plan<'a> {
             (Path::Scale, Some(program)) => scale::cases(program, testbed),
             (Path::Librdkafka, _) => librdkafka::cases(testbed, name)?,
             (Path::Versus, _) => self.versus.as_ref().map(Versus::cases).unwrap_or_default(),
-            (Path::VersusGroups, _) => match self.subject.kafka {
+            (Path::VersusGroups, _) => match self.subject.kafka.zip(self.subject.jars) {
                 Some((kafka, jars)) if versus::groups::are_in(&Kafka::version(jars)?) => {
                     versus::groups::cases(testbed, kafka)
                 }
                 _ => Vec::new(),
             },
-            (Path::VersusReplicas, _) => match &self.replicas {
-                Some(replicas) => replicas.cases()?,
+            (Path::VersusReplicas, _) => match self.subject.tools.zip(self.replicas.as_ref()) {
+                Some((host, replicas)) => replicas.cases(host),
                 None => Vec::new(),
             },
             (Path::VersusFailOver, _) => {
                 let replicas = self.replicas.as_ref();
                 replicas.map(Replicas::fail_over).unwrap_or_default()
             }
-            (Path::VersusStart, Some(program)) => match self.subject.kafka {
-                Some((_, jars)) => versus::start_up(program, jars, testbed),
+            (Path::VersusStart, Some(program)) => match self.subject.jars {
+                Some(jars) => versus::start_up(program, jars, testbed),
                 None => Vec::new(),
             },
             // These cases need to start the broker themselves.
@@ -136,6 +157,7 @@ impl<'a> Plan<'a> {
                 | Path::Groups
                 | Path::Recovery
                 | Path::Scale
+                | Path::Scrape
                 | Path::VersusStart,
                 None,
             ) => Vec::new(),

@@ -25,8 +25,6 @@ use crate::testbed::{Testbed, timestamp_ms};
 
 /// Maximum number of requests in flight per connection, as in the Java producer and in librdkafka with idempotence.
 pub(crate) const IN_FLIGHT: usize = 5;
-/// Fraction of the usual load that is sent if every batch is flushed.
-const FLUSHED_FRACTION: usize = 16;
 /// Bytes that the raw server reserves at a time with `fallocate`.
 const RESERVE: usize = 16 << 20;
 /// Size of the raw server's response, which is that of a Produce response for one partition.
@@ -135,8 +133,6 @@ pub(crate) struct Load {
     partitions: usize,
     connections: usize,
     turns: usize,
-    /// Topic configs.
-    configs: &'static [(&'static str, &'static str)],
     security: Security,
 }
 
@@ -147,9 +143,7 @@ impl Load {
         partitions: usize,
         connections: usize,
     ) -> Result<Self> {
-        let batch = batch::of_size(batch_len, timestamp_ms());
-        let batch =
-            batch.ok_or_else(|| BenchError::Usage(format!("no batch has {batch_len} bytes")))?;
+        let batch = batch::sized(batch_len, timestamp_ms())?;
         Ok(Self::of(testbed, batch, partitions, connections))
     }
 
@@ -167,7 +161,6 @@ impl Load {
             partitions,
             connections,
             turns,
-            configs: &[],
             security: Security::Plaintext,
         }
     }
@@ -180,11 +173,10 @@ impl Load {
         }
     }
 
-    /// The same with a flush after every batch. Sends fewer batches, because disks are slower than the page cache.
-    pub(crate) fn flushed(self) -> Self {
+    /// The same with this fraction of the batches.
+    pub(crate) fn fraction(self, fraction: usize) -> Self {
         Self {
-            turns: self.turns.div_ceil(FLUSHED_FRACTION),
-            configs: &[("flush.messages", "1")],
+            turns: self.turns.div_ceil(fraction),
             ..self
         }
     }
@@ -198,9 +190,8 @@ impl Load {
     pub(crate) fn with_broker(&self, testbed: &Testbed) -> Result<Sample> {
         let topic = next_name(self);
         let mut client = testbed.client()?;
-        client.create_topic_with(&topic, self.partitions, self.configs, &testbed.replicas)?;
-        let acks = if testbed.replicas.is_empty() { 1 } else { -1 };
-        let template = Template::produce_to(&topic, 0..self.partitions, &self.batch, acks)?;
+        client.create_topic(&topic, self.partitions)?;
+        let template = Template::produce(&topic, self.partitions, &self.batch)?;
         let conversations = (0..self.connections)
             .map(|_| {
                 let stream = testbed.connect(self.security)?;
@@ -213,7 +204,7 @@ impl Load {
             Until::Turns(self.turns),
         )?;
         client.delete_topic(&topic)?;
-        await_removal(testbed, &topic);
+        testbed.await_removal(&topic);
         Ok(sample)
     }
 
@@ -239,21 +230,6 @@ impl Load {
             std::fs::remove_file(file).ok();
         }
         sample
-    }
-}
-
-/// Waits until the broker has deleted the files, so that this is not counted in the next measurement.
-pub(crate) fn await_removal(testbed: &Testbed, topic: &str) {
-    let Some(dir) = &testbed.log_dir else { return };
-    for _ in 0..400 {
-        let names = std::fs::read_dir(dir).into_iter().flatten().flatten();
-        if !names
-            .map(|entry| entry.file_name())
-            .any(|name| name.to_string_lossy().starts_with(topic))
-        {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }
 

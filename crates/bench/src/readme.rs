@@ -1,4 +1,4 @@
-//! Writes the figures in `docs/performance.md`, and checks that the page matches the code.
+//! Writes the figures in `docs/performance.md` and the main ones in the README, and checks that the page matches the code.
 //!
 //! The figures are between two markers. Apart from the figures and the machine, that section only depends on the code:
 //! cases, columns, conditions, versions and command. A test compares these parts, so that the page cannot become
@@ -8,24 +8,26 @@ use std::path::Path as FilePath;
 
 use crate::case::{Case, Outcome, Path};
 use crate::error::{BenchError, Context, Result};
-use crate::kafka::Kafka;
+use crate::kafka::{JAVA_OPTIONS, Kafka};
 use crate::sample::{Metric, Sample, ratios};
+use crate::stage::Stage;
 use crate::stats::{median, spread};
-use crate::testbed::Settings;
-use crate::{consume, latency, produce, startup, tls, versus};
+use crate::{consume, journal, latency, produce, tls, tools, validation, versus};
+
+mod defaults;
 
 const BEGIN: &str = "<!-- performance: begin -->";
 const END: &str = "<!-- performance: end -->";
 /// The command that writes the section.
-const COMMAND: &str = "cargo build --release && cargo run --release -p ottla-bench -- --kafka \"$(compat-tests/jars)\" --readme docs/performance.md";
+const COMMAND: &str = "cargo run --release -p ottla-bench -- --kafka \"$(compat-tests/jars)\" --readme docs/performance.md";
+/// Maximum length of a line of prose.
+const WIDTH: usize = 120;
 /// The start of the line about the machine.
 const MACHINE: &str = "Measured on ";
 /// The columns of the comparison with Apache Kafka.
-const VERSUS_COLUMNS: [(&str, Metric); 4] = [
+const VERSUS_COLUMNS: [(&str, Metric); 2] = [
     ("CPU s/GiB", Metric::CpuPerGib),
     ("MB/s", Metric::Throughput),
-    ("p50 us", Metric::P50),
-    ("p99 us", Metric::P99),
 ];
 
 /// A row of the comparison with raw loops.
@@ -36,15 +38,18 @@ struct RawRow {
     metric: Metric,
 }
 
-/// Selects the cases and sides that the page shows. Fails if a case is missing.
-pub(crate) fn choose(cases: &mut Vec<Case<'_>>) -> Result<()> {
-    let wanted = wanted();
+/// Selects the cases and sides of a stage that the page shows. Fails if a case is missing.
+pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage) -> Result<()> {
+    let mut wanted = wanted();
+    wanted.retain(|(path, _)| Stage::of(*path) == stage);
     let is_it = |case: &Case<'_>, (path, label): &(Path, String)| {
         case.path == *path && case.label == *label
     };
     cases.retain(|case| wanted.iter().any(|one| is_it(case, one)));
     for case in cases.iter_mut() {
-        case.sides.truncate(2);
+        if matches!(case.path, Path::Consume | Path::Produce | Path::Tls) {
+            case.sides.truncate(2);
+        }
     }
     let lacks = |one: &&(Path, String)| !cases.iter().any(|case| is_it(case, one));
     match wanted.iter().find(lacks) {
@@ -59,7 +64,11 @@ fn wanted() -> Vec<(Path, String)> {
     let loads = versus::labels().into_iter();
     let loads = loads.map(|label| (Path::Versus, label));
     let start = (Path::VersusStart, versus::START.to_owned());
-    raw.chain(loads).chain([start]).collect()
+    let tools = tools::loads().map(|load| (load.path, load.label()));
+    let rounds = journal::rounds().map(|round| (Path::Journal, round.label()));
+    let codecs = validation::CODECS.map(|codec| (Path::Validation, codec.name().to_owned()));
+    let all = raw.chain(loads).chain(tools).chain(rounds).chain(codecs);
+    all.chain([start]).collect()
 }
 
 fn missing(label: &str) -> BenchError {
@@ -82,10 +91,22 @@ pub(crate) fn writable(file: &FilePath) -> Result<()> {
     rewritten(&read(file)?, "").map(drop)
 }
 
-/// Writes `section` to `file`.
-pub(crate) fn write(file: &FilePath, section: &str) -> Result<()> {
-    let text = rewritten(&read(file)?, section)?;
-    std::fs::write(file, text).context(format!("writing {}", file.display()))
+/// Writes the figures to the page `file`, and the main ones to the README in the directory above it, if that has a
+/// section for them.
+pub(crate) fn write(file: &FilePath, outcomes: &[Outcome], machine: &str) -> Result<()> {
+    let replace = |file: &FilePath, section: &str| {
+        let text = rewritten(&read(file)?, section)?;
+        std::fs::write(file, text).context(format!("writing {}", file.display()))
+    };
+    replace(file, &section(outcomes, machine)?)?;
+    let readme = file.with_file_name("../README.md");
+    if read(&readme).is_ok_and(|text| text.contains(BEGIN)) {
+        replace(
+            &readme,
+            &format!("{BEGIN}\n\n{}\n\n{END}", defaults::headline(outcomes)?),
+        )?;
+    }
+    Ok(())
 }
 
 fn read(file: &FilePath) -> Result<String> {
@@ -104,46 +125,152 @@ fn rewritten(text: &str, section: &str) -> Result<String> {
     Ok(format!("{before}{section}{after}"))
 }
 
+fn found<'a>(outcomes: &'a [Outcome], path: Path, label: &str) -> Result<&'a Outcome> {
+    let mut all = outcomes.iter();
+    let outcome = all.find(|outcome| outcome.path == path && outcome.label == label);
+    outcome.ok_or_else(|| missing(label))
+}
+
 /// The section with its markers. Fails if `outcomes` lacks a case.
-pub(crate) fn section(outcomes: &[Outcome], settings: &Settings, machine: &str) -> Result<String> {
-    let found = |path: Path, label: &str| {
-        let outcome = outcomes
-            .iter()
-            .find(|outcome| outcome.path == path && outcome.label == label);
-        outcome.ok_or_else(|| missing(label))
-    };
+fn section(outcomes: &[Outcome], machine: &str) -> Result<String> {
     for label in versus::labels() {
-        found(Path::Versus, &label)?;
+        found(outcomes, Path::Versus, &label)?;
     }
-    let start = found(Path::VersusStart, versus::START)?;
+    let start = found(outcomes, Path::VersusStart, versus::START)?;
     let mut raw = Vec::new();
     for row in raw_rows() {
-        raw.push(raw_row(&row, found(row.path, &row.label)?));
+        raw.push(raw_row(&row, found(outcomes, row.path, &row.label)?));
     }
-    let repeats = start.samples[0].len();
+    let repeats = outcomes
+        .iter()
+        .map(|outcome| outcome.samples[0].len())
+        .min();
     let paragraphs = [
         BEGIN.to_owned(),
-        format!(
-            "Ottla {} and Apache Kafka {}, measured alternately in a single run on the same machine. The first figure is Ottla's. All are medians of \
-             several repeats, with the range of the ratios. CPU is the CPU time of the broker process per GiB of stored batches. \
-             Broker and clients share one CPU, so the clients' work affects MB/s. Latency is the time from request to response \
-             under full load.",
+        "## The clients' defaults".to_owned(),
+        wrapped(&format!(
+            "Ottla {} and Apache Kafka {} share all CPUs with the client. With acks=all, Ottla has each record on disk \
+             before it answers, on every replica. Apache Kafka has it in the page cache, unless it is flushing: with \
+             `flush.messages=1`.",
             env!("CARGO_PKG_VERSION"),
             Kafka::pinned_version(),
+        )),
+        defaults::tables(outcomes)?,
+        wrapped(&format!(
+            "Apache Kafka has its default configuration and the options of its start script: `{}`. Before the \
+             measurements it gets all loads in turn, for a minute at least, until its CPU time per GiB no longer falls.",
+            JAVA_OPTIONS[..5].join(" "),
+        )),
+        "## Many partitions on disk".to_owned(),
+        wrapped(
+            "One client sends requests with acks=all and a batch for each of many partitions. The bare loop has no \
+             socket and no broker: it writes the batches to their files, and once more to a journal, directly and \
+             synchronously. Each side ends with a sync of the file system, which counts.",
         ),
+        journal_table(outcomes)?,
+        "## Compression and TLS".to_owned(),
+        wrapped(&versus::conditions()),
         versus_table(versus::KAFKA, outcomes),
-        table(&["", "Ottla", "Apache Kafka"], &process_rows(start, outcomes)),
-        versus::conditions(settings),
-        "Compared with raw loops of system calls that only move the same bytes: `sendfile` for a fetch; receive, CRC check and \
-         write for a produce; an echo server for a small request; rustls and a blocking socket for TLS; a process that only \
-         listens for the startup."
-            .to_owned(),
+        wrapped(
+            "With [`ottla.produce.validation=header`](#checking-only-headers), a compressed batch is compared with an \
+             uncompressed one of the same stored size. Each request has one batch with 64 KiB of records.",
+        ),
+        validation_table(outcomes)?,
+        "## Start and memory".to_owned(),
+        table(
+            &["", "Ottla", "Apache Kafka"],
+            &process_rows(start, outcomes),
+        ),
+        "## Raw loops".to_owned(),
+        wrapped(
+            "These loops of system calls only move the same bytes: `sendfile` for a fetch; receive, CRC check and write \
+             for a produce; an echo server for a small request; rustls and a blocking socket for TLS. Server and clients \
+             share one CPU.",
+        ),
         table(&["", "raw loop", "Ottla", "ratio (range)"], &raw),
-        format!("{MACHINE}{machine}; {repeats} repeats."),
+        // Its length varies, so it has a paragraph of its own.
+        wrapped(&format!(
+            "{MACHINE}{machine}; {} repeats.",
+            repeats.unwrap_or(0)
+        )),
         format!("Written by `{COMMAND}`."),
         END.to_owned(),
     ];
     Ok(paragraphs.join("\n\n"))
+}
+
+fn journal_table(outcomes: &[Outcome]) -> Result<String> {
+    let row = |round: journal::Round| {
+        let outcome = found(outcomes, Path::Journal, &round.label())?;
+        let [bare, ottla, kafka] = &outcome.samples[..] else {
+            return Err(missing(&outcome.label));
+        };
+        let rate = |samples: &[Sample]| short(middle(samples, Metric::Throughput));
+        let times = |other: &[Sample]| ratio(other, ottla, Metric::Throughput);
+        let label = outcome.label.clone();
+        Ok(vec![
+            label,
+            rate(ottla),
+            rate(bare),
+            times(bare),
+            rate(kafka),
+            times(kafka),
+        ])
+    };
+    let rows = journal::rounds().map(row).collect::<Result<Vec<_>>>()?;
+    let head = [
+        "MB/s",
+        "Ottla",
+        "bare loop",
+        "ratio (range)",
+        "Kafka, flushing",
+        "ratio (range)",
+    ];
+    Ok(table(&head, &rows))
+}
+
+fn validation_table(outcomes: &[Outcome]) -> Result<String> {
+    let mut rows = Vec::new();
+    for codec in validation::CODECS {
+        let outcome = found(outcomes, Path::Validation, codec.name())?;
+        let [plain, header, records] = &outcome.samples[..] else {
+            return Err(missing(&outcome.label));
+        };
+        let cpu = |samples: &[Sample]| short(middle(samples, Metric::CpuPerGib));
+        let times = ratio(plain, header, Metric::CpuPerGib);
+        rows.push(vec![
+            outcome.label.clone(),
+            cpu(records),
+            cpu(header),
+            cpu(plain),
+            times,
+        ]);
+    }
+    let head = [
+        "CPU s/GiB",
+        "`records`",
+        "`header`",
+        "uncompressed",
+        "`header` to uncompressed (range)",
+    ];
+    Ok(table(&head, &rows))
+}
+
+/// Breaks prose into lines.
+fn wrapped(text: &str) -> String {
+    let (mut lines, mut width) = (String::new(), 0);
+    for word in text.split_whitespace() {
+        if width + 1 + word.len() > WIDTH {
+            lines.push('\n');
+            width = 0;
+        } else if width > 0 {
+            lines.push(' ');
+            width += 1;
+        }
+        lines += word;
+        width += word.len();
+    }
+    lines
 }
 
 fn raw_rows() -> Vec<RawRow> {
@@ -155,7 +282,6 @@ fn raw_rows() -> Vec<RawRow> {
     };
     let fetch = |len: usize, consumers| consume::label(len, len, 1, consumers);
     let (kib_64, mib) = (64 << 10, 1 << 20);
-    let start = || startup::EMPTY_START.to_owned();
     vec![
         row(
             "fetch of 1 MiB, 1 consumer: CPU s/GiB",
@@ -229,13 +355,6 @@ fn raw_rows() -> Vec<RawRow> {
             tls::HANDSHAKE.to_owned(),
             Metric::CpuPerRequest,
         ),
-        row(
-            "startup until the first response: ms",
-            Path::Startup,
-            start(),
-            Metric::Millis,
-        ),
-        row("idle memory: MiB", Path::Startup, start(), Metric::Rss),
     ]
 }
 
@@ -281,7 +400,7 @@ fn process_rows(start: &Outcome, outcomes: &[Outcome]) -> Vec<Vec<String>> {
     };
     let started = |metric| move |side: usize| middle(&start.samples[side], metric);
     let largest = |side: usize| {
-        let loads = outcomes.iter().filter(|one| one.path == Path::Versus);
+        let loads = outcomes.iter().filter(|one| one.path == Path::VersusTools);
         let samples = loads.flat_map(|one| &one.samples[side]);
         samples
             .map(|sample| sample.get(Metric::Rss))
@@ -298,7 +417,7 @@ fn process_rows(start: &Outcome, outcomes: &[Outcome]) -> Vec<Vec<String>> {
         }),
         both("resident memory, idle", "MiB", &started(Metric::Rss)),
         both(
-            "resident memory, maximum after the loads above",
+            "resident memory, maximum under the clients' defaults",
             "MiB",
             &largest,
         ),
@@ -319,6 +438,9 @@ fn ratio(first: &[Sample], second: &[Sample], metric: Metric) -> String {
     let all = ratios(first, second, metric);
     let (low, high) = spread(&all);
     let middle = median(all);
+    if !middle.is_finite() {
+        return short(middle);
+    }
     format!("{} ({} to {})", short(middle), short(low), short(high))
 }
 
@@ -329,6 +451,7 @@ fn middle(samples: &[Sample], metric: Metric) -> f64 {
 /// Formats a figure with three significant digits, or two decimals if it is small.
 fn short(value: f64) -> String {
     match value {
+        value if !value.is_finite() => "-".to_owned(),
         value if value >= 99.95 => format!("{value:.0}"),
         value if value >= 9.995 => format!("{value:.1}"),
         value => format!("{value:.2}"),
@@ -358,16 +481,20 @@ mod tests {
 
     /// The section as a run would write it now, with meaningless figures.
     fn now() -> String {
+        section(&outcomes(), "some machine").unwrap()
+    }
+
+    /// All cases of the page, with samples of nothing.
+    pub(super) fn outcomes() -> Vec<Outcome> {
         let outcome = |path, label: String| Outcome {
             path,
             label,
-            sides: vec!["one", "other"],
+            sides: vec!["one", "other", "third"],
             targets: Vec::new(),
-            samples: vec![vec![Sample::default()], vec![Sample::default()]],
+            samples: vec![vec![Sample::default()]; 3],
         };
         let all = wanted().into_iter();
-        let outcomes: Vec<Outcome> = all.map(|(path, label)| outcome(path, label)).collect();
-        section(&outcomes, &Settings::readme(), "some machine").unwrap()
+        all.map(|(path, label)| outcome(path, label)).collect()
     }
 
     /// The lines of the section without figures and machine.
@@ -375,7 +502,9 @@ mod tests {
         let inside = readme
             .split_once(BEGIN)
             .and_then(|(_, rest)| rest.split_once(END));
-        let lines: Vec<&str> = inside.map_or("", |inside| inside.0).lines().collect();
+        let paragraphs = inside.map_or("", |inside| inside.0).split("\n\n");
+        let paragraphs = paragraphs.filter(|paragraph| !paragraph.starts_with(MACHINE));
+        let lines: Vec<&str> = paragraphs.flat_map(str::lines).collect();
         let is_head = |at: usize| {
             lines
                 .get(at + 1)
@@ -384,7 +513,6 @@ mod tests {
         let kept = lines.iter().enumerate().map(|(at, line)| {
             let text = match line.strip_prefix("| ") {
                 Some(row) if !is_head(at) => row.split(" | ").next().unwrap_or_default(),
-                _ if line.starts_with(MACHINE) => MACHINE,
                 _ => line,
             };
             text.to_owned()
@@ -397,7 +525,8 @@ mod tests {
         let (has, wanted) = (without_figures(PAGE), without_figures(&now()));
         assert!(
             !has.is_empty(),
-            "docs/performance.md has no section of figures"
+            "docs/performance.md has no section of figures like\n{}",
+            now()
         );
         for (has, wanted) in has.iter().zip(&wanted) {
             assert_eq!(
@@ -422,7 +551,7 @@ mod tests {
         for (from, to) in [
             (concat!("Ottla ", env!("CARGO_PKG_VERSION")), "Ottla 0.0.1"),
             (Kafka::pinned_version(), "3.9.0"),
-            ("16 partitions", "8 partitions"),
+            ("24 partitions", "8 partitions"),
             ("p99", "p95"),
             ("-Xmx1G", "-Xmx64M"),
             ("acks=1", "acks=0"),
@@ -431,7 +560,7 @@ mod tests {
         ] {
             assert!(is_detected(from, to), "{from:?} -> {to:?} was not detected");
         }
-        assert!(!is_detected("NaN", "12.5"));
+        assert!(!is_detected("| - |", "| 12.5 |"));
         assert!(!is_detected("some machine", "another"));
     }
 

@@ -1,5 +1,6 @@
 //! Formats the results of a run as tables and as JSON.
 
+use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use crate::case::{Outcome, Path};
@@ -9,27 +10,7 @@ use crate::stats::{median, spread};
 /// All tables, one per group of cases.
 pub(crate) fn tables(outcomes: &[Outcome]) -> String {
     let mut text = String::new();
-    let paths = [
-        Path::Consume,
-        Path::Produce,
-        Path::Transactions,
-        Path::Durability,
-        Path::Latency,
-        Path::Sessions,
-        Path::Tls,
-        Path::Startup,
-        Path::Groups,
-        Path::Cold,
-        Path::Recovery,
-        Path::Scale,
-        Path::Librdkafka,
-        Path::Versus,
-        Path::VersusGroups,
-        Path::VersusReplicas,
-        Path::VersusFailOver,
-        Path::VersusStart,
-    ];
-    for path in paths {
+    for &path in Path::value_variants() {
         let rows: Vec<Vec<String>> = outcomes
             .iter()
             .filter(|outcome| outcome.path == path)
@@ -41,6 +22,36 @@ pub(crate) fn tables(outcomes: &[Outcome]) -> String {
         }
     }
     text
+}
+
+/// Each target with what was measured, and whether it is met.
+pub(crate) fn marks(outcomes: &[Outcome]) -> String {
+    let mut rows = Vec::new();
+    for outcome in outcomes {
+        let group = outcome.path.to_possible_value();
+        let group = group.as_ref().map_or("", |value| value.get_name());
+        for (target, measured) in outcome.evaluated_targets() {
+            let reference = match target {
+                Target::AtMost(..) => "",
+                _ => outcome.sides[target.reference()],
+            };
+            rows.push(vec![
+                group.to_owned(),
+                outcome.label.clone(),
+                target_text(&target),
+                reference.to_owned(),
+                format!("{measured:.2}"),
+                if target.is_met_by(measured) {
+                    "met"
+                } else {
+                    "MISSED"
+                }
+                .to_owned(),
+            ]);
+        }
+    }
+    let head = ["group", "case", "target", "against", "measured", ""];
+    format!("\nTARGETS\n\n{}", aligned(&head, &rows))
 }
 
 /// All results as JSON, including every sample.
@@ -151,14 +162,35 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
-        Path::Versus | Path::VersusReplicas => (
+        Path::VersusTools | Path::VersusReplicas => (
+            match path {
+                Path::VersusTools => "THE CLIENTS' DEFAULTS COMPARED WITH APACHE KAFKA",
+                _ => {
+                    "THREE REPLICAS COMPARED WITH APACHE KAFKA (CPU of all three brokers, RSS of the leader)"
+                }
+            },
+            vec![
+                "case",
+                "side",
+                "records/s",
+                "x first",
+                "CPU s/GiB",
+                "x first",
+                "(min-max)",
+                "mean ms",
+                "p99 ms",
+                "RSS MiB",
+                "target",
+                "",
+            ],
+        ),
+        Path::Versus | Path::Journal | Path::Validation => (
             match path {
                 Path::Versus => {
                     "COMPARED WITH ANOTHER BROKER (64 KiB of records per partition and request, acks=1)"
                 }
-                _ => {
-                    "THREE REPLICAS COMPARED WITH APACHE KAFKA (64 KiB requests, acks=all; CPU of all three brokers, RSS of the leader)"
-                }
+                Path::Journal => "JOURNAL (acks=all, 5 in flight; MB/s includes a final sync)",
+                _ => "VALIDATION (64 KiB of records in a batch, acks=1; CPU per stored GiB)",
             },
             vec![
                 "case",
@@ -193,9 +225,10 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
-        Path::Startup | Path::Recovery | Path::VersusStart => (
+        Path::Startup | Path::Recovery | Path::Scrape | Path::VersusStart => (
             match path {
                 Path::Startup => "STARTUP TIME AND IDLE MEMORY",
+                Path::Scrape => "A SCRAPE OF THE METRICS",
                 Path::Recovery => {
                     "STARTUP WITH EXISTING DATA (time until all partitions respond, nothing pinned)"
                 }
@@ -314,7 +347,21 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
                 format!("{:.0}", figure(Metric::RequestRate)),
             ]
         }
-        Path::Versus | Path::VersusReplicas => {
+        Path::VersusTools | Path::VersusReplicas => {
+            let compared = |text: String| if side == 0 { String::new() } else { text };
+            let times = |metric| compared(format!("{:.2}", median(ratios(first, samples, metric))));
+            vec![
+                format!("{:.0}", figure(Metric::RequestRate)),
+                times(Metric::RequestRate),
+                format!("{:.2}", figure(Metric::CpuPerGib)),
+                times(Metric::CpuPerGib),
+                compared(range(&ratios(first, samples, Metric::CpuPerGib))),
+                format!("{:.2}", figure(Metric::Mean) / 1e3),
+                format!("{:.0}", figure(Metric::P99) / 1e3),
+                format!("{:.0}", figure(Metric::Rss)),
+            ]
+        }
+        Path::Versus | Path::Journal | Path::Validation => {
             let times = ratios(first, samples, Metric::CpuPerGib);
             let compared = |text: String| if side == 0 { String::new() } else { text };
             vec![
@@ -381,7 +428,7 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
         ]
         .map(|metric| format!("{:.1}", figure(metric)))
         .into(),
-        Path::Startup | Path::Groups | Path::Recovery | Path::VersusStart => [
+        Path::Startup | Path::Groups | Path::Recovery | Path::Scrape | Path::VersusStart => [
             Metric::Millis,
             Metric::CpuPerRequest,
             Metric::Rss,
@@ -444,9 +491,11 @@ fn target_result(outcome: &Outcome) -> [String; 2] {
 
 fn target_text(target: &Target) -> String {
     match target {
-        Target::TimesRaw(limit) | Target::RequestTimesRaw(limit) => format!("<= {limit}x"),
-        Target::P99TimesRaw(limit) => format!("p99 <= {limit}x"),
-        Target::ThroughputTimesRaw(limit) => format!("MB/s >= {limit}x"),
+        Target::TimesRaw(limit) | Target::RequestTimesRaw(limit) => format!("CPU <= {limit}x"),
+        Target::P99NotAboveRaw => "p99 <= +0 ms".to_owned(),
+        Target::ThroughputTimesRaw(limit) | Target::ThroughputTimesThird(limit) => {
+            format!("MB/s >= {limit}x")
+        }
         Target::MicrosAboveRaw(limit) => format!("<= raw + {limit} us"),
         Target::AtMost(metric, limit) => {
             let unit = match metric {
@@ -454,6 +503,7 @@ fn target_text(target: &Target) -> String {
                 Metric::CpuPerRequest => "us CPU",
                 Metric::Throughput => "MB/s",
                 Metric::RequestRate => "req/s",
+                Metric::Mean => "us mean",
                 Metric::P50 => "us p50",
                 Metric::P99 => "us p99",
                 Metric::Millis => "ms",
@@ -519,6 +569,7 @@ fn sample_json(sample: &Sample) -> Value {
         "wall_ns": sample.wall.as_nanos() as u64,
         "bytes": sample.bytes,
         "requests": sample.requests,
+        "mean_ns": sample.mean,
         "p50_ns": sample.p50,
         "p99_ns": sample.p99,
         "open_files": sample.open_files,
@@ -558,6 +609,8 @@ mod tests {
             assert!(row.contains(part), "{part:?} in {row:?}");
         }
         assert!(tables(&[outcome(130)]).contains("MISSED"));
+        assert!(marks(&[outcome(120)]).ends_with("1.20  met\n"));
+        assert!(marks(&[outcome(130)]).ends_with("1.30  MISSED\n"));
         assert_eq!((missed(&[outcome(120)]), missed(&[outcome(130)])), (0, 1));
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct Sample {
     pub(crate) bytes: u64,
     /// Number of completed requests.
     pub(crate) requests: u64,
+    /// Mean latency, ns; 0 if not measured.
+    pub(crate) mean: u32,
     /// Median latency, ns.
     pub(crate) p50: u32,
     /// 99th percentile of latency, ns.
@@ -44,6 +46,8 @@ pub(crate) enum Metric {
     Throughput,
     /// Requests per second.
     RequestRate,
+    /// Mean latency, microseconds.
+    Mean,
     /// Median latency, microseconds.
     P50,
     /// 99th percentile of latency, microseconds.
@@ -69,6 +73,7 @@ impl Sample {
             Metric::CpuPerRequest => micros / self.requests as f64,
             Metric::Throughput => self.bytes as f64 / 1e6 / self.wall.as_secs_f64(),
             Metric::RequestRate => self.requests as f64 / self.wall.as_secs_f64(),
+            Metric::Mean => f64::from(self.mean) / 1e3,
             Metric::P50 => f64::from(self.p50) / 1e3,
             Metric::P99 => f64::from(self.p99) / 1e3,
             Metric::Millis => self.wall.as_secs_f64() * 1e3,
@@ -89,8 +94,10 @@ pub(crate) enum Target {
     RequestTimesRaw(f64),
     /// Maximum additional CPU time per request compared with the raw side, microseconds.
     MicrosAboveRaw(f64),
-    /// Maximum ratio of the 99th percentile of latency to that of the first side.
-    P99TimesRaw(f64),
+    /// The 99th percentile of latency is not above that of the first side; the measure is the difference in ms.
+    P99NotAboveRaw,
+    /// Minimum ratio of throughput to that of the third side.
+    ThroughputTimesThird(f64),
     /// Minimum ratio of throughput to that of the first side.
     ThroughputTimesRaw(f64),
     /// Maximum value of a metric.
@@ -103,16 +110,25 @@ impl Target {
             Self::TimesRaw(limit)
             | Self::RequestTimesRaw(limit)
             | Self::MicrosAboveRaw(limit)
-            | Self::P99TimesRaw(limit)
             | Self::ThroughputTimesRaw(limit)
+            | Self::ThroughputTimesThird(limit)
             | Self::AtMost(_, limit) => *limit,
+            Self::P99NotAboveRaw => 0.0,
+        }
+    }
+
+    /// The side that the second one is compared with.
+    pub(crate) fn reference(&self) -> usize {
+        match self {
+            Self::ThroughputTimesThird(_) => 2,
+            _ => 0,
         }
     }
 
     /// Whether `measured` is within the limit. False if there is no value.
     pub(crate) fn is_met_by(&self, measured: f64) -> bool {
         match self {
-            Self::ThroughputTimesRaw(_) => measured >= self.limit(),
+            Self::ThroughputTimesRaw(_) | Self::ThroughputTimesThird(_) => measured >= self.limit(),
             _ => measured <= self.limit(),
         }
     }
@@ -125,8 +141,12 @@ impl Target {
             Self::MicrosAboveRaw(_) => {
                 median(pairs(raw, side, Metric::CpuPerRequest).map(|(raw, side)| side - raw))
             }
-            Self::P99TimesRaw(_) => median(ratios(raw, side, Metric::P99)),
-            Self::ThroughputTimesRaw(_) => median(ratios(raw, side, Metric::Throughput)),
+            Self::P99NotAboveRaw => {
+                median(pairs(raw, side, Metric::P99).map(|(raw, side)| (side - raw) / 1e3))
+            }
+            Self::ThroughputTimesRaw(_) | Self::ThroughputTimesThird(_) => {
+                median(ratios(raw, side, Metric::Throughput))
+            }
             Self::AtMost(metric, _) => median(side.iter().map(|sample| sample.get(*metric))),
         }
     }

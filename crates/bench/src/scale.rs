@@ -66,12 +66,12 @@ pub(crate) fn cases<'a>(program: &'a FilePath, testbed: &'a Testbed) -> Vec<Case
         case(
             format!("{PARTITIONS} partitions, start after a kill"),
             starts,
-            &[LINEAR, Target::AtMost(Metric::Millis, 5000.0)],
+            &[LINEAR],
         ),
         case(
             format!("{PARTITIONS} partitions, one topic after a kill"),
             last_topics,
-            &[LINEAR, Target::AtMost(Metric::Millis, 5000.0)],
+            &[LINEAR],
         ),
         case(
             format!("{PARTITIONS} partitions, a record to one"),

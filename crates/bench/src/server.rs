@@ -80,6 +80,7 @@ impl Server {
         let properties = vec![
             format!("listeners=PLAINTEXT://{address},SSL://{tls_address}"),
             "ssl.keystore.type=PEM".into(),
+            "group.initial.rebalance.delay.ms=0".into(),
             format!("ssl.keystore.location={}", keystore.display()),
         ];
         let mut server = Self::broker_with(properties, address, program, data, placement)?;
@@ -89,7 +90,7 @@ impl Server {
 
     /// Starts the broker with more properties, and waits until it responds at `address`.
     pub(crate) fn broker_with(
-        mut properties: Vec<String>,
+        properties: Vec<String>,
         address: SocketAddr,
         program: &Path,
         data: &Path,
@@ -97,13 +98,13 @@ impl Server {
     ) -> Result<Self> {
         let mut command = Command::new(program);
         command.arg("serve");
-        properties.extend([
+        let common = [
             format!("log.dirs={}", data.display()),
             "ottla.http.listener=".into(),
             // Deleted topics are removed at once, so that dirty pages do not fill the page cache during the run.
             "log.segment.delete.delay.ms=0".into(),
-        ]);
-        for property in properties {
+        ];
+        for property in common.into_iter().chain(properties) {
             command.arg("--override").arg(property);
         }
         Self::spawn(command, address, &data.with_extension("output"), placement)

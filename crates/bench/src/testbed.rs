@@ -1,18 +1,27 @@
 //! The state shared by all measurements of a run: servers, scratch directory and settings.
 
 use std::cell::RefCell;
+use std::fs::File;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
 use crate::affinity::Placement;
 use crate::certificates::Certificates;
 use crate::client::{Client, connect};
-use crate::error::{BenchError, Result};
+use crate::error::{BenchError, Context, Result};
 use crate::raw::{self, Job};
+use crate::sample::Sample;
 use crate::server::Server;
 use crate::stream::{Security, Stream};
+
+/// Topics with more partitions take so long to create that they are kept for the next measurement.
+const FEW_PARTITIONS: usize = 100;
+
+/// The configs of a topic.
+pub(crate) type Configs = &'static [(&'static str, &'static str)];
 
 /// The environment of a run.
 pub(crate) struct Testbed {
@@ -54,9 +63,11 @@ pub(crate) struct Settings {
     pub(crate) stock: usize,
     /// Number of idle members in all groups of a kind.
     pub(crate) members: usize,
-    /// Time limit for the run. No repeat starts that would exceed it.
+    /// Records that Apache Kafka's producer sends in a measurement under full load.
+    pub(crate) records: usize,
+    /// Time limit for the repeats of a stage. None starts that would exceed it.
     pub(crate) limit: Duration,
-    /// CPU time that Apache Kafka uses for each load before the measurement.
+    /// Minimum duration of the warm-up of Apache Kafka. It ends after five times as much.
     pub(crate) warm_up: Duration,
 }
 
@@ -71,16 +82,17 @@ impl Settings {
             produced: 128 << 20,
             stock: 256 << 20,
             members: 1000,
-            warm_up: Duration::from_secs(2),
+            records: 200_000,
+            warm_up: Duration::from_secs(60),
             limit: Duration::from_secs(24 * 3600),
         }
     }
 
-    /// The run for the published figures, which takes less than a quarter of an hour even on a busy machine.
+    /// The run for the published figures.
     pub(crate) fn readme() -> Self {
         Self {
             repeats: 5,
-            limit: Duration::from_secs(14 * 60),
+            limit: Duration::from_secs(8 * 60),
             ..Self::full()
         }
     }
@@ -95,13 +107,83 @@ impl Settings {
             produced: 64 << 20,
             stock: 128 << 20,
             members: 100,
-            warm_up: Duration::from_secs(1),
+            records: 100_000,
+            warm_up: Duration::from_secs(15),
             limit: Duration::from_secs(24 * 3600),
         }
     }
 }
 
 impl Testbed {
+    /// The same environment for another broker, which keeps its logs in `data`.
+    pub(crate) fn beside(&self, broker: Server, data: PathBuf) -> Result<Self> {
+        Ok(Self {
+            placement: self.placement,
+            broker,
+            raw: Server::raw(&self.placement)?,
+            certificates: self.certificates.clone(),
+            log_dir: Some(data),
+            scratch: self.scratch.clone(),
+            settings: self.settings,
+            topics: RefCell::default(),
+            replicas: Vec::new(),
+        })
+    }
+
+    /// Measures `work` with a topic, once the disk has nothing left to write. The topic is new if it is small.
+    pub(crate) fn with_topic(
+        &self,
+        partitions: usize,
+        configs: Configs,
+        work: &dyn Fn(&str) -> Result<Sample>,
+    ) -> Result<Sample> {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        let (is_new, run) = (partitions <= FEW_PARTITIONS, std::process::id());
+        let topic = match is_new {
+            true => format!("bench-new-{}-{run}", NEXT.fetch_add(1, Ordering::Relaxed)),
+            false => {
+                let configs = configs.iter().map(|(key, value)| format!("-{key}-{value}"));
+                format!(
+                    "bench-kept-{partitions}{}-{run}",
+                    configs.collect::<String>()
+                )
+            }
+        };
+        let mut client = self.client()?;
+        if !self.topics.borrow().contains(&topic) {
+            client.create_topic_with(&topic, partitions, configs, &self.replicas)?;
+            self.topics
+                .borrow_mut()
+                .extend((!is_new).then(|| topic.clone()));
+        }
+        self.sync()?;
+        let sample = work(&topic)?;
+        if is_new {
+            client.delete_topic(&topic)?;
+            self.await_removal(&topic);
+        }
+        Ok(sample)
+    }
+
+    /// Writes all dirty pages of the file system.
+    pub(crate) fn sync(&self) -> Result<()> {
+        let synced = File::open(&self.scratch).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
+        synced.context("syncing the file system")
+    }
+
+    /// Waits until the broker has deleted the files, so that this is not counted in the next measurement.
+    pub(crate) fn await_removal(&self, topic: &str) {
+        let Some(dir) = &self.log_dir else { return };
+        for _ in 0..400 {
+            let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+            let mut names = entries.map(|entry| entry.file_name());
+            if !names.any(|name| name.to_string_lossy().starts_with(topic)) {
+                return;
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
     /// Creates a topic for the duration of the run. Returns its name, which is unique to this run.
     pub(crate) fn create_topic(&self, name: &str, partitions: usize) -> Result<String> {
         let topic = format!("{name}-{}", std::process::id());

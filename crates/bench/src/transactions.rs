@@ -22,7 +22,7 @@ use crate::drive::{Conversation, Until, drive};
 use crate::error::{BenchError, Context, Result};
 use crate::fetch_response;
 use crate::frame_reader::FrameReader;
-use crate::produce::{ToBroker, await_removal};
+use crate::produce::ToBroker;
 use crate::request::Template;
 use crate::sample::{Sample, Target};
 use crate::testbed::{Testbed, timestamp_ms};
@@ -175,7 +175,7 @@ fn produce(testbed: &Testbed, batch: &Bytes, guarantee: Guarantee) -> Result<Sam
         Until::Turns(turns),
     )?;
     client.delete_topic(&topic)?;
-    await_removal(testbed, &topic);
+    testbed.await_removal(&topic);
     Ok(sample)
 }
 

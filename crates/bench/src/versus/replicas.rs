@@ -1,32 +1,28 @@
 //! Three replicas compared with three replicas of Apache Kafka. All brokers are in one cluster, with one controller of
 //! Apache Kafka, and the topics of a side are on its own brokers.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::Path as FilePath;
 
-use ottla_protocol::compression::Compression;
 use ottla_protocol::messages::MetadataRequest;
 
-use super::{BATCH_LEN, COUNTS, KAFKA, WORK, eventually, label};
+use super::{BATCH_LEN, KAFKA, eventually};
 use crate::batch;
 use crate::case::{Case, Measure, Path};
 use crate::client::Client;
 use crate::clock::{CpuClock, now};
-use crate::consume::{DataSet, Reading};
 use crate::drive::Conversation;
 use crate::error::{BenchError, Context, Result};
 use crate::kafka::Kafka;
-use crate::produce::{Load, ToBroker};
+use crate::produce::ToBroker;
 use crate::request::Template;
-use crate::sample::{Sample, Target};
+use crate::sample::Sample;
 use crate::server::{Server, free_address};
 use crate::testbed::{Testbed, timestamp_ms};
+use crate::tools::{self, ToolHost};
 
-/// Maximum CPU time as a multiple of Apache Kafka's.
-const LIMIT: f64 = 0.5;
 /// The controller takes a broker for dead after this time without a heartbeat. Shorter than the default of 9 s, so that a
-/// run does not mainly wait.
+/// run with fail-overs does not mainly wait.
 const SESSION_MS: u32 = 2000;
 const CONTROLLER_ID: i32 = 100;
 const METADATA_VERSION: i16 = 5;
@@ -44,12 +40,17 @@ struct Side {
     /// The leader of all topics, except in fail-overs. Its CPU clock is the sum of all three.
     testbed: Testbed,
     followers: [Server; 2],
-    topic: DataSet,
 }
 
 impl Replicas {
-    /// Starts the cluster and fills the topics for consumers.
-    pub(crate) fn start(like: &Testbed, program: &FilePath, jars: &FilePath) -> Result<Self> {
+    /// Starts the cluster, with short sessions if it `fails_over`.
+    pub(crate) fn start(
+        like: &Testbed,
+        program: &FilePath,
+        jars: &FilePath,
+        fails_over: bool,
+    ) -> Result<Self> {
+        let session_ms = if fails_over { SESSION_MS } else { 9000 };
         let dir = like.scratch.join("replicas");
         let placement = &like.placement;
         let address = free_address()?;
@@ -57,7 +58,7 @@ impl Replicas {
             "process.roles=controller".into(),
             format!("node.id={CONTROLLER_ID}"),
             format!("listeners=CONTROLLER://{address}"),
-            format!("broker.session.timeout.ms={SESSION_MS}"),
+            format!("broker.session.timeout.ms={session_ms}"),
         ];
         let controller = [&controller[..], &membership(address)].concat();
         let directory = dir.join("controller");
@@ -65,11 +66,17 @@ impl Replicas {
         let controller = controller.start(placement)?;
         let kafka = |id: i32| -> Result<Server> {
             let (own, dir) = (free_address()?, dir.join(id.to_string()));
-            Kafka::broker(jars, &dir, own, &broker(id, own, address))?.start(placement)
+            Kafka::broker(jars, &dir, own, &broker(id, own, address, session_ms))?.start(placement)
         };
         let ottla = |id: i32| {
             let (own, data) = (free_address()?, dir.join(id.to_string()).join("data"));
-            Server::broker_with(broker(id, own, address), own, program, &data, placement)
+            Server::broker_with(
+                broker(id, own, address, session_ms),
+                own,
+                program,
+                &data,
+                placement,
+            )
         };
         let kafka = [kafka(1)?, kafka(2)?, kafka(3)?];
         for id in 4..7 {
@@ -88,18 +95,10 @@ impl Replicas {
         })
     }
 
-    /// Produce with acks=all and consume.
-    pub(crate) fn cases(&self) -> Result<Vec<Case<'_>>> {
-        let mut cases = Vec::new();
-        for clients in COUNTS {
-            let sides = [&self.kafka, &self.ottla];
-            let [produce, consume, _] = WORK.map(|what| label(what, Compression::None, 1, clients));
-            let loads = sides.map(|side| side.produce(clients));
-            let [kafka, ottla] = loads;
-            cases.push(case(produce, [kafka?, ottla?]));
-            cases.push(case(consume, sides.map(|side| side.consume(clients))));
-        }
-        Ok(cases)
+    /// The loads of Apache Kafka's producer.
+    pub(crate) fn cases<'a>(&'a self, host: &'a ToolHost) -> Vec<Case<'a>> {
+        let (ottla, kafka) = (&self.ottla.testbed, &self.kafka.testbed);
+        tools::cases(Path::VersusReplicas, host, ottla, kafka)
     }
 
     /// The time without a leader after one hangs.
@@ -123,39 +122,11 @@ impl Side {
         let clock = CpuClock::sum(brokers.each_ref().map(|broker| broker.clock));
         let [mut leader, second, third] = brokers;
         leader.clock = clock;
-        let testbed = Testbed {
-            placement: like.placement,
-            broker: leader,
-            raw: Server::raw(&like.placement)?,
-            certificates: None,
-            log_dir: Some(dir.join(first_id.to_string()).join("data")),
-            scratch: like.scratch.clone(),
-            settings: like.settings,
-            topics: RefCell::default(),
-            replicas: (first_id..first_id + 3).collect(),
-        };
-        let batch = batch()?;
+        let mut testbed = like.beside(leader, dir.join(first_id.to_string()).join("data"))?;
+        testbed.replicas = (first_id..first_id + 3).collect();
         Ok(Self {
-            topic: DataSet::of(&testbed, &format!("bench-replicas-{first_id}"), &batch, 1)?,
             testbed,
             followers: [second, third],
-        })
-    }
-
-    fn produce(&self, clients: usize) -> Result<Measure<'_>> {
-        let testbed = &self.testbed;
-        let load = Load::of(testbed, batch()?, 1, clients);
-        Ok(Box::new(move || {
-            testbed.broker.with_usage(load.with_broker(testbed)?)
-        }))
-    }
-
-    fn consume(&self, clients: usize) -> Measure<'_> {
-        let reading = Reading::batch_by_batch(&self.topic, clients);
-        Box::new(move || {
-            self.testbed
-                .broker
-                .with_usage(reading.with_broker(&self.testbed)?)
         })
     }
 
@@ -167,7 +138,8 @@ impl Side {
         let replicas = [ids[1], ids[0], ids[2]];
         let mut client = Client::connect(leader.address)?;
         client.create_topic_with(&topic, 1, &[], &replicas)?;
-        let template = Template::produce_to(&topic, 0..1, &batch()?, -1)?;
+        let batch = batch::sized(BATCH_LEN, timestamp_ms())?;
+        let template = Template::produce_to(&topic, 0..1, &batch, -1)?;
         let frozen = leader.freeze()?;
         let start = now();
         eventually("a new leader", || {
@@ -197,20 +169,6 @@ impl Side {
     }
 }
 
-fn batch() -> Result<bytes::Bytes> {
-    let batch = batch::of_size(BATCH_LEN, timestamp_ms());
-    batch.ok_or_else(|| BenchError::Usage("no batch has this size".into()))
-}
-
-fn case(label: String, [kafka, ottla]: [Measure<'_>; 2]) -> Case<'_> {
-    Case {
-        path: Path::VersusReplicas,
-        label,
-        sides: vec![(KAFKA, kafka), ("ottla", ottla)],
-        targets: vec![Target::TimesRaw(LIMIT)],
-    }
-}
-
 /// The properties with which a node finds the controller.
 fn membership(controller: SocketAddr) -> [String; 2] {
     [
@@ -220,12 +178,12 @@ fn membership(controller: SocketAddr) -> [String; 2] {
 }
 
 /// The properties of a broker of either kind.
-fn broker(id: i32, address: SocketAddr, controller: SocketAddr) -> Vec<String> {
+fn broker(id: i32, address: SocketAddr, controller: SocketAddr, session_ms: u32) -> Vec<String> {
     let own = [
         "process.roles=broker".into(),
         format!("node.id={id}"),
         format!("listeners=PLAINTEXT://{address}"),
-        format!("broker.heartbeat.interval.ms={}", SESSION_MS / 4),
+        format!("broker.heartbeat.interval.ms={}", session_ms / 4),
     ];
     [&own[..], &membership(controller)].concat()
 }
