@@ -257,13 +257,14 @@ async fn client_requests_are_counted() {
         "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total",
         "kafka_server_sharepartitionmetrics_",
     ];
+    let is_counted =
+        |name: &str| !(ottla_storage::platform::is_portable() && name.contains("_linux_"));
     let exported = CATALOGUE.iter().filter(|metric| {
         let is_elsewhere = |name: &&str| match name.ends_with('_') {
             true => metric.name.starts_with(*name),
             false => metric.name == *name,
         };
-        let is_unknown = ottla_storage::platform::is_portable() && metric.name.contains("_linux_");
-        !is_unknown && !elsewhere.iter().any(is_elsewhere)
+        is_counted(metric.name) && !elsewhere.iter().any(is_elsewhere)
     });
     for name in exported.flat_map(|metric| metric.names()) {
         assert!(
@@ -271,7 +272,9 @@ async fn client_requests_are_counted() {
             "{name} is not exported"
         );
     }
-    assert_eq!(stock::missing(&text), [""; 0], "{text}");
+    let mut missing = stock::missing(&text);
+    missing.retain(|selector| is_counted(selector));
+    assert_eq!(missing, [""; 0], "{text}");
     let remote = "kafka_network_requestmetrics_remotetimems_sum{request=\"Fetch\"} ";
     let waited = text
         .lines()
