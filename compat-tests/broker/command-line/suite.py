@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from documentation.page import COMMANDS, blocks, is_shown
-from harness import secured, tools
+from harness import certificates, secured, tools
 from harness.broker import ApacheKafka, Ottla
 from harness.context import Context
 from harness.kcat import kcat
@@ -191,6 +191,85 @@ def encrypted_with_a_login(context: Context) -> None:
             ("PLAINTEXT", "SSL", trust, b"TLS")):
         told = attempt(listener, protocol, settings, code=1)
         assert words in told and told.count(b"\n") == 1, f"{listener} by {protocol}: {told!r}"
+
+
+@SUITE.case
+def files_of_kcat_are_read(context: Context) -> None:
+    """What kcat takes with -F, `ottla` takes with --command-config."""
+    folder = context.temp() / "librdkafka"
+    folder.mkdir()
+    site = secured.Secured(folder, ["alice"])
+    context.own_broker({**site.properties(), "listener.name.ssl.ssl.client.auth": "required"})
+    shell, password = Shell(context, ""), r"back\tslash=#"
+    shell.run(f"ottla user add alice -b {site.address('PLAINTEXT')}", password.encode())
+    client = site.authority.issue("client", certificates.EC, "clientAuth")
+    sealed, trusted = folder / "sealed.key", folder / "trusted"
+    certificates.openssl("pkcs8", "-topk8", "-in", client, "-out", sealed, "-passout", f"pass:{password}")
+    trusted.mkdir()
+    (trusted / "ca.pem").write_text(site.authority.certificate.read_text())
+    certificates.openssl("rehash", trusted)
+    trust = f"ssl.ca.location={site.authority.certificate}\n"
+    ssl = f"metadata.broker.list=ssl://{site.address('SSL')}\nsecurity.protocol=ssl\n"
+    own = f"ssl.certificate.location={client.with_suffix('.crt')}\nssl.key.location={sealed}\nssl.key.password={password}\n"
+    file = shell.folder / "kcat.conf"
+    for number, text in enumerate((
+            f"bootstrap.servers={site.address('SASL_SSL')}\nsecurity.protocol=sasl_ssl\n{trust}"
+            f"sasl.mechanisms=SCRAM-SHA-512\nsasl.username=alice\nsasl.password={password}\n",
+            f"{ssl}{trust}{own}ssl.endpoint.identification.algorithm=none\nssl.cipher.suites=ECDHE-RSA-AES256-GCM-SHA384\n",
+            f"{ssl}ssl.ca.location={trusted}\nssl.keystore.location={site.authority.store(client)}\n"
+            f"ssl.keystore.password={certificates.PASSWORD}\n")):
+        file.write_text(text)
+        topic = context.topic(f"librdkafka-{number}")
+        kcat("-F", str(file), "-P", "-t", topic, input=b"sealed\n")
+        assert shell.run(f"ottla consume {topic} --command-config {file}") == b"sealed\n", text
+    for text, code, words in ((f"{ssl}{own}ssl.ca.location={site.stranger.certificate}\n", 1, b"certificate"),
+                              (f"{ssl}{trust}{own}ssl.crl.location=x\n", 78, b"ssl.crl.location"),
+                              (trust, 78, b"without security.protocol")):
+        file.write_text(text)
+        assert words in shell.run(f"ottla topic list --command-config {file}", code=code), text
+    file.write_text(f"bootstrap.servers={site.address('PLAINTEXT')}\nsecurity.protocol=plaintext\n{trust}")
+    assert b"does not use ssl.ca.location" in shell.run(f"ottla topic list --command-config {file} 2>&1")
+
+
+@SUITE.case
+def json_of_kcat_is_read(context: Context) -> None:
+    """`kcat -J` copies records with any bytes, null, headers and time. An array with a fault writes nothing."""
+    bootstrap = context.broker().bootstrap
+    shell, source, copy = Shell(context, bootstrap), context.topic("source"), context.topic("copy")
+    shell.run(f"ottla topic create {source} {copy} --partitions 1")
+    every_byte = bytes(byte for byte in range(256) if byte not in b"\n:")
+    kcat("-P", "-b", bootstrap, "-t", source, "-K", ":", "-Z", "-H", "a=1", "-H", "null", "-H", "a=2",
+         input=b'k:{"a": 1}\n:\n' + every_byte + b":" + every_byte + b"\n")
+    written = kcat("-C", "-b", bootstrap, "-t", source, "-e", "-q", "-J", stdout=subprocess.PIPE).stdout
+    shell.run(f"ottla produce {copy} --json", written)
+    assert b"line 3: unknown field" in shell.run(f"ottla produce {copy} --json", b'[\n{"value": 1},\n{"vaule": 2}\n]\n', 1)
+    assert b"UTF-16" in shell.run(f"ottla produce {copy} --json", '{"value": 1}'.encode("utf-16"), 1)
+    records = shell.run(f"ottla consume {source} --json")
+    assert records.count(b"\n") == 3 and shell.run(f"ottla consume {copy} --json") == records.replace(source.encode(), copy.encode())
+
+
+@SUITE.case
+def consume_ends_at_until(context: Context) -> None:
+    """Before an offset or a time, also in a group, and also at one that has not come yet."""
+    shell, topic = Shell(context, context.broker().bootstrap), context.topic("until")
+    shell.run(f"ottla topic create {topic} --partitions 1")
+    now = int(time.time() * 1000)
+    records = [{"value": number, "timestamp": now - (5 - number) * 3_600_000} for number in range(5)]
+    shell.run(f"ottla produce {topic} --json", json.dumps(records).encode())
+    group = f"--group {context.topic('until-group')}"
+    for flags, expected in (("--from 1 --until 3", "12"), ("--until 99", "01234"), ("--until -1", "0123"), ("--until 0", ""),
+                            ("--from -4h30m --until -90m -f", "123"), (f"--until @{now - 3_600_000}", "0123"),
+                            (f"{group} --until 2", "01"), (f"{group} --until 4", "23"),
+                            (f"{group} -f --until @$(($(date +%s%3N) + 1000))", "4"),
+                            ("--from 3 -f --until @$(($(date +%s%3N) + 500))", "34")):
+        assert shell.run(f"ottla consume {topic} -D '' {flags}").decode() == expected, flags
+    assert b"before --from" in shell.run(f"ottla consume {topic} --from -1h --until -2h", code=78)
+    with subprocess.Popen(["ottla", "consume", topic, "--from", "4", "--until", "6", "-f"], env=shell.environment,
+                          stdout=subprocess.PIPE) as reader:
+        assert reader.stdout and reader.stdout.readline() == b"4\n"
+        shell.run(f"ottla produce {topic}", b"5\n6\n")
+        assert reader.stdout.read() == b"5\n"
+    assert reader.returncode == 0
 
 
 @SUITE.case

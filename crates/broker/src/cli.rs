@@ -22,6 +22,7 @@ mod format;
 mod group;
 mod hand_over;
 mod healthcheck;
+mod json;
 mod load;
 mod log;
 mod metadata;

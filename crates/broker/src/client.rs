@@ -14,6 +14,7 @@ mod groups;
 mod inter_node;
 pub mod membership;
 mod offsets;
+pub(crate) mod place;
 pub mod producer;
 mod retry;
 

@@ -139,6 +139,9 @@ fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
                 .map_err(|error| failed(&error))?
         }
     };
+    for warning in config.warnings() {
+        eprintln!("ottla: warning: {}", printable(warning));
+    }
     if config.bootstrap.is_empty() {
         config.bootstrap = vec![Endpoint::parse(DEFAULT_SERVER).map_err(CommandError::Config)?];
     }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, IsTerminal, StdoutLock, Write, stdout};
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use clap::Args;
-use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 
 use super::connect::{self, CommandError, ConnectArgs};
 use super::escapes::unescape;
@@ -37,6 +38,10 @@ pub(super) struct ConsumeArgs {
     /// 2026-01-31T12:30:00Z (UTC) or @MILLISECONDS, or a time ago such as -2h
     #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = Place::parse)]
     from: Place,
+    /// Where to end, a place as for --from: before this offset, or before the first record at this time or later. With
+    /// --follow the command waits for an offset or time that has not come yet
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+    until: Option<Place>,
     /// Wait for new records instead of ending after the last one; `--from end` does so by itself
     #[arg(short, long)]
     follow: bool,
@@ -89,10 +94,28 @@ pub(super) fn run(args: &ConsumeArgs) -> Exit {
 }
 
 async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit, CommandError> {
+    let now = SystemClock.now();
+    // A time ago must not move while the command runs.
+    let fixed = |place: Place| place.time(now).map_or(place, Place::At);
+    let until = args.until.map(fixed);
+    let (is_backwards, can_wait) = match (fixed(args.from), until) {
+        (from, Some(Place::At(end))) => {
+            (matches!(from, Place::At(start) if start > end), end > now)
+        }
+        (from, Some(Place::Offset(end))) => {
+            (matches!(from, Place::Offset(start) if start > end), true)
+        }
+        (Place::Last(start), Some(Place::Last(end))) => (start < end, false),
+        (_, until) => (false, until.is_none()),
+    };
+    if is_backwards {
+        return Err(CommandError::Config("--until is before --from".to_owned()));
+    }
     let shutdown = signals::listen()?;
     let to_terminal = stdout().is_terminal();
     let mut reading = Reading {
-        follows: args.follow || args.from == Place::End,
+        follows: can_wait && (args.follow || args.from == Place::End),
+        until,
         max: args.max_messages.unwrap_or(u64::MAX),
         progress: Progress::new(!to_terminal),
         printer: Printer {
@@ -106,28 +129,60 @@ async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit, CommandErr
     };
     let exit = match &args.group {
         Some(group) => read_as_member(client, args, group, &mut reading, &shutdown).await?,
-        None => {
-            let positions = positions(client, args, None, reading.follows);
-            let positions = signals::or_interrupted(&shutdown, positions).await?;
-            let all = positions.values().map(left).sum();
-            let mut consumer = Consumer::new(client, positions, !args.uncommitted);
-            loop {
-                let fetched = tokio::select! {
-                    fetched = consumer.next() => fetched?,
-                    () = shutdown.requested() => break reading.interrupted(),
-                };
-                let Some(fetched) = fetched else {
-                    break Ok(Exit::Success);
-                };
-                reading.print(&fetched)?;
-                if reading.is_complete() {
-                    break Ok(Exit::Success);
-                }
-                reading.show_progress(&consumer, all);
-            }
-        }?,
+        None => read_alone(client, args, &mut reading, &shutdown).await?,
     };
     Ok(exit)
+}
+
+/// Reads all partitions, or those that the flags name.
+async fn read_alone(
+    client: &Client,
+    args: &ConsumeArgs,
+    reading: &mut Reading,
+    shutdown: &Shutdown,
+) -> Result<Exit, CommandError> {
+    let mut read = BTreeMap::<TopicPartition, Position>::new();
+    loop {
+        let positions = positions(client, args, None, reading.follows, reading.until);
+        let mut positions = signals::or_interrupted(shutdown, positions).await?;
+        for (partition, position) in &mut positions {
+            position.next = read
+                .get(partition)
+                .map_or(position.next, |known| known.next);
+        }
+        let all = positions.values().map(left).sum();
+        let mut consumer = Consumer::new(client, positions, !args.uncommitted);
+        loop {
+            let fetched = tokio::select! {
+                biased;
+                () = shutdown.requested() => return reading.interrupted(),
+                () = wait_until(reading.deadline()) => break,
+                fetched = consumer.next() => fetched?,
+            };
+            let Some(fetched) = fetched else {
+                return Ok(Exit::Success);
+            };
+            reading.print(&fetched)?;
+            if reading.is_complete() {
+                return Ok(Exit::Success);
+            }
+            reading.show_progress(&consumer, all);
+        }
+        // The time of `--until` has come, so its offsets can be found now.
+        reading.follows = false;
+        read.clone_from(consumer.positions());
+    }
+}
+
+/// Waits until the clock shows `time`; without one, for ever.
+async fn wait_until(time: Option<Timestamp>) {
+    let Some(time) = time else {
+        return std::future::pending().await;
+    };
+    // The clock can be set in the meantime.
+    while let left @ 1.. = time.0.saturating_sub(SystemClock.now().0) {
+        tokio::time::sleep(Duration::from_millis(left.unsigned_abs().min(1000))).await;
+    }
 }
 
 /// Reads what a group assigns to this command, from where the group has stopped. Offsets are committed after their records
@@ -164,7 +219,8 @@ async fn read_generations(
             partitions: membership.assigned(),
             committed: &committed,
         };
-        let positions = positions(client, args, Some(&mine), reading.follows).await?;
+        let positions =
+            positions(client, args, Some(&mine), reading.follows, reading.until).await?;
         let all = positions.values().map(left).sum();
         let mut consumer = Consumer::new(client, positions, !args.uncommitted);
         let mut read = BTreeMap::new();
@@ -172,14 +228,15 @@ async fn read_generations(
         loop {
             let until_beat = beat_at.saturating_sub(SystemClock.monotonic());
             let ending = tokio::select! {
-                fetched = consumer.next() => match fetched? {
-                    Some(fetched) => {
-                        read.extend(reading.print(&fetched)?);
-                        reading.show_progress(&consumer, all);
-                        reading.is_complete().then_some(Ok(Exit::Success))
+                biased;
+                () = shutdown.requested() => Some(reading.interrupted()),
+                () = wait_until(reading.deadline()) => {
+                    reading.follows = false;
+                    if !commit(client, membership, &mut read).await? {
+                        membership.rejoin().await?;
                     }
-                    None => Some(Ok(Exit::Success)),
-                },
+                    continue 'generations;
+                }
                 () = tokio::time::sleep(until_beat) => {
                     beat_at = SystemClock.monotonic() + HEARTBEAT;
                     let is_member = commit(client, membership, &mut read).await?
@@ -190,7 +247,14 @@ async fn read_generations(
                     }
                     None
                 }
-                () = shutdown.requested() => Some(reading.interrupted()),
+                fetched = consumer.next() => match fetched? {
+                    Some(fetched) => {
+                        read.extend(reading.print(&fetched)?);
+                        reading.show_progress(&consumer, all);
+                        reading.is_complete().then_some(Ok(Exit::Success))
+                    }
+                    None => Some(Ok(Exit::Success)),
+                },
             };
             if let Some(ending) = ending {
                 if !commit(client, membership, &mut read).await? {
@@ -230,6 +294,8 @@ async fn commit(
 /// The output, and how far it is.
 struct Reading {
     follows: bool,
+    /// Where it ends.
+    until: Option<Place>,
     /// Number of records to print.
     max: u64,
     progress: Progress,
@@ -279,6 +345,14 @@ impl Reading {
         Ok(next)
     }
 
+    /// The time at which following ends.
+    fn deadline(&self) -> Option<Timestamp> {
+        match self.until {
+            Some(Place::At(time)) if self.follows => Some(time),
+            _ => None,
+        }
+    }
+
     fn is_complete(&self) -> bool {
         self.records >= self.max
     }
@@ -325,6 +399,7 @@ async fn positions(
     args: &ConsumeArgs,
     mine: Option<&Mine<'_>>,
     follows: bool,
+    until: Option<Place>,
 ) -> Result<BTreeMap<TopicPartition, Position>, CommandError> {
     let located = args
         .from
@@ -342,6 +417,14 @@ async fn positions(
             )));
         }
     }
+    let ends = match until {
+        Some(until) => {
+            until
+                .locate(client, &args.topics, !args.uncommitted)
+                .await?
+        }
+        None => BTreeMap::new(),
+    };
     let is_wanted = |partition: &TopicPartition| {
         let is_mine = mine.is_none_or(|mine| mine.partitions.contains(partition));
         is_mine && (args.partitions.is_empty() || args.partitions.contains(&partition.partition.0))
@@ -351,9 +434,14 @@ async fn positions(
         .filter(|(partition, _)| is_wanted(partition));
     let positions = located.map(|(partition, located)| {
         let committed = mine.and_then(|mine| mine.committed.get(&partition));
+        let end = match (until, ends.get(&partition)) {
+            (Some(Place::Offset(offset)), _) if follows => Some(offset),
+            (_, Some(found)) => Some(found.offset).filter(|at| !follows || *at < found.end),
+            (_, None) => Some(located.end).filter(|_| !follows),
+        };
         let position = Position {
             next: committed.map_or(located.offset, |offset| *offset),
-            end: Some(located.end).filter(|_| !follows),
+            end,
         };
         (partition, position)
     });

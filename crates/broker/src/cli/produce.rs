@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use super::connect::{self, CommandError, ConnectArgs};
 use super::escapes::unescape;
 use super::exit::Exit;
+use super::json::{self, Documents};
 use super::progress::Progress;
 use super::record_json;
 use super::signals;
@@ -40,7 +41,8 @@ pub(super) struct ProduceArgs {
     /// Text between key and value; without it records have no key. \t is a tab
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<Separator>,
-    /// Read JSON objects as `ottla consume --json` writes them: {"key":"k","value":"v","headers":[...],"timestamp":0}
+    /// Read JSON objects, or an array of them: {"key":"k","value":{"any":"JSON"},"headers":{"h":"x"},"timestamp":0}. The
+    /// output of `ottla consume --json` and of `kcat -J` is read as it is
     #[arg(long, conflicts_with_all = ["key_separator", "null", "delimiter"])]
     json: bool,
     /// Header for every record; repeatable
@@ -148,6 +150,8 @@ async fn write(
 ) -> Result<(), Stop> {
     let mut input = read_ahead();
     let mut splitter = Splitter::new(format.delimiter.clone());
+    let mut documents = Documents::default();
+    let mut is_start = true;
     let mut flush_at = None;
     let mut line = 0;
     loop {
@@ -173,10 +177,17 @@ async fn write(
                 };
                 let now = SystemClock.now();
                 let piece = piece.map_err(|error| Stop::Input(format!("standard input: {error}")))?;
-                splitter.push(&piece, |text| {
-                    line += 1;
-                    format.append(producer, text, line, now)
-                })?;
+                if std::mem::take(&mut is_start) {
+                    format.check_encoding(&piece)?;
+                }
+                if format.json {
+                    format.append_documents(producer, &mut documents, &piece, now)?;
+                } else {
+                    splitter.push(&piece, |text| {
+                        line += 1;
+                        format.append(producer, text, line, now)
+                    })?;
+                }
                 if splitter.pending() > MAX_RECORD {
                     return Err(Stop::Input(format!(
                         "line {} is longer than {} MiB, the limit for a record",
@@ -199,6 +210,9 @@ async fn write(
             }
             () = shutdown.requested() => return Ok(()),
         }
+    }
+    if let Some((line, rest)) = documents.finish() {
+        format.append_json(producer, &rest, line, SystemClock.now())?;
     }
     match splitter.finish() {
         Some(last) => format.append(producer, &last, line + 1, SystemClock.now()),
@@ -266,6 +280,72 @@ impl Format {
         })
     }
 
+    /// Refuse text in UTF-16, as Windows PowerShell writes it. `start` is the beginning of the input.
+    fn check_encoding(&self, start: &[u8]) -> Result<(), Stop> {
+        let reason = "the input is encoded in UTF-16: save it as UTF-8";
+        match start {
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..] if self.json => {
+                Err(Stop::Input(reason.to_owned()))
+            }
+            [0xff, 0xfe, _, 0, ..] | [0xfe, 0xff, 0, ..] if self.delimiter == Delimiter::Line => {
+                Err(Stop::Input(format!(
+                    "{reason}, or pass its bytes with --delimiter"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Append the records in the documents that `piece` completes.
+    fn append_documents(
+        &self,
+        producer: &mut Producer<'_>,
+        documents: &mut Documents,
+        mut piece: &[u8],
+        now: Timestamp,
+    ) -> Result<(), Stop> {
+        while let Some((line, document)) = documents.next(&mut piece) {
+            self.append_json(producer, &document, line, now)?;
+        }
+        if documents.pending() > MAX_RECORD {
+            return Err(Stop::Input(format!(
+                "line {}: a JSON object or array can have {} MiB; `jq -c '.[]'` makes a line of each element",
+                documents.line(),
+                MAX_RECORD >> 20
+            )));
+        }
+        Ok(())
+    }
+
+    /// Append the records of a document that begins in `line`: all of them, or none if one is faulty.
+    fn append_json(
+        &self,
+        producer: &mut Producer<'_>,
+        document: &[u8],
+        line: u64,
+        now: Timestamp,
+    ) -> Result<(), Stop> {
+        let records = record_json::parse(document).map_err(|fault| {
+            let at = fault.at.min(document.trim_ascii_end().len());
+            let line = line + json::line_feeds(&document[..at]);
+            Stop::Input(format!("line {line}: {}", fault.reason))
+        })?;
+        for parsed in records {
+            let own = parsed.headers.iter();
+            let own = own.map(|(key, value)| (key.as_slice(), value.as_deref()));
+            let headers = self.headers.iter();
+            let headers = headers.map(|(key, value)| (key.as_slice(), Some(value.as_slice())));
+            producer.append(&ProducerRecord {
+                partition: self.partition,
+                timestamp: parsed.timestamp.unwrap_or(now),
+                key: parsed.key.as_deref(),
+                value: parsed.value.as_deref(),
+                headers: &own.chain(headers).collect::<Vec<_>>(),
+            })?;
+        }
+        Ok(())
+    }
+
     /// Append the record in `text` to `producer`.
     fn append(
         &self,
@@ -276,23 +356,6 @@ impl Format {
     ) -> Result<(), Stop> {
         let headers = self.headers.iter();
         let headers = headers.map(|(key, value)| (key.as_slice(), Some(value.as_slice())));
-        if self.json {
-            if text.trim_ascii().is_empty() {
-                return Ok(());
-            }
-            let parsed = record_json::parse(text)
-                .map_err(|error| Stop::Input(format!("line {line}: {error}")))?;
-            let own = parsed.headers.iter();
-            let own = own.map(|(key, value)| (key.as_slice(), value.as_deref()));
-            let record = ProducerRecord {
-                partition: self.partition,
-                timestamp: parsed.timestamp.unwrap_or(now),
-                key: parsed.key.as_deref(),
-                value: parsed.value.as_deref(),
-                headers: &own.chain(headers).collect::<Vec<_>>(),
-            };
-            return producer.append(&record).map_err(Stop::from);
-        }
         let (key, value) = match &self.key_separator {
             None => (None, text),
             Some(separator) => match split(text, separator) {

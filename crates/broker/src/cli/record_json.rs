@@ -6,6 +6,9 @@
 //! ```
 //!
 //! A key or value that is no UTF-8 is in `keyBase64` or `valueBase64` instead; null is null.
+//!
+//! Records are also read as `kcat -J` writes them, with `payload`, `ts` and a flat list of headers, and as people write
+//! them: in an array, with any JSON as key or value, and with a map of headers.
 
 use std::io::{self, Write};
 
@@ -13,7 +16,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::record::Record;
-use serde_json::{Map, Value};
+
+use super::json::{Fault, Reader};
+use crate::client::place::date;
 
 /// Writes a record and a line feed.
 pub(super) fn write(
@@ -66,89 +71,158 @@ fn field(out: &mut impl Write, name: &str, bytes: Option<&[u8]>) -> io::Result<(
     }
 }
 
-/// A record that was read from a line.
+/// A record that was read.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ParsedRecord {
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(super) headers: Vec<Header>,
     pub(super) timestamp: Option<Timestamp>,
 }
 
-/// Parses a line. `topic`, `partition` and `offset` are accepted and have no effect, as the record gets others.
-pub(super) fn parse(line: &[u8]) -> Result<ParsedRecord, String> {
-    let value: Value = serde_json::from_slice(line).map_err(|error| match error.is_eof() {
-        true => "it ends within a JSON object: each record must be on one line".to_owned(),
-        false => format!("it is no JSON object: {error}"),
-    })?;
-    let Value::Object(mut fields) = value else {
-        return Err("it must be a JSON object such as {\"key\":\"k\",\"value\":\"v\"}".to_owned());
-    };
-    for known in ["topic", "partition", "offset"] {
-        fields.remove(known);
+type Header = (Vec<u8>, Option<Vec<u8>>);
+
+/// A key or value; `None` until its field has come.
+type Field = Option<Option<Vec<u8>>>;
+
+const EXAMPLE: &str = r#"{"key":"k","value":"v"}"#;
+const HEADERS: &str =
+    r#"headers must be {"k":"v"}, [{"key":"k","value":"v"}], or ["k","v"] as kcat writes them"#;
+
+/// Parses a record, or an array of records.
+pub(super) fn parse(document: &[u8]) -> Result<Vec<ParsedRecord>, Fault> {
+    let (mut reader, mut records) = (Reader::new(document), Vec::new());
+    match reader.peek() {
+        Some(b'[') => reader.members(&mut |reader, _| {
+            records.push(record(reader)?);
+            Ok(())
+        })?,
+        _ => records.push(record(&mut reader)?),
     }
-    let timestamp = match fields.remove("timestamp") {
-        None | Some(Value::Null) => None,
-        Some(value) => {
-            let time = value.as_i64().filter(|time| *time >= -1);
-            Some(Timestamp(
-                time.ok_or("timestamp must be a number of milliseconds")?,
-            ))
-        }
-    };
-    let mut headers = Vec::new();
-    match fields.remove("headers") {
-        None | Some(Value::Null) => {}
-        Some(Value::Array(items)) => {
-            for item in items {
-                let Value::Object(mut fields) = item else {
-                    return Err(
-                        "each of headers must be {\"key\":\"k\",\"value\":\"v\"}".to_owned()
-                    );
-                };
-                let key = take(&mut fields, "key")?.ok_or("a header has no key")?;
-                headers.push((key, take(&mut fields, "value")?));
-                if let Some(name) = fields.keys().next() {
-                    return Err(format!("unknown field {name} in headers"));
-                }
-            }
-        }
-        Some(_) => {
-            return Err("headers must be a list of {\"key\":\"k\",\"value\":\"v\"}".to_owned());
-        }
-    }
-    let known = ["key", "keyBase64", "value", "valueBase64"];
-    if let Some(name) = fields.keys().find(|name| !known.contains(&name.as_str())) {
-        return Err(format!("unknown field {name}"));
-    }
-    if !fields.contains_key("value") && !fields.contains_key("valueBase64") {
-        return Err(
-            "it has no value; null is one, which deletes the key in a compacted topic".to_owned(),
-        );
-    }
-    Ok(ParsedRecord {
-        key: take(&mut fields, "key")?,
-        value: take(&mut fields, "value")?,
-        headers,
-        timestamp,
-    })
+    Ok(records)
 }
 
-fn take(fields: &mut Map<String, Value>, name: &str) -> Result<Option<Vec<u8>>, String> {
-    let encoded = format!("{name}Base64");
-    match (fields.remove(name), fields.remove(&encoded)) {
-        (None | Some(Value::Null), None) => Ok(None),
-        (Some(Value::String(text)), None) => Ok(Some(text.into_bytes())),
-        (None, Some(Value::String(text))) => match STANDARD.decode(text) {
-            Ok(bytes) => Ok(Some(bytes)),
-            Err(_) => Err(format!("{encoded} is not valid base64")),
-        },
-        (Some(_), Some(_)) => Err(format!("it has both {name} and {encoded}")),
-        (_, Some(_)) => Err(format!("{encoded} must be text")),
-        (Some(_), None) => Err(format!(
-            "{name} must be text or null; JSON within it is text too, with escaped quotes"
-        )),
+fn record(reader: &mut Reader<'_>) -> Result<ParsedRecord, Fault> {
+    if reader.peek() != Some(b'{') {
+        return Err(reader.fault(format!("a record must be a JSON object such as {EXAMPLE}")));
     }
+    let start = reader.position();
+    let (mut record, mut key, mut value) = (ParsedRecord::default(), None, None);
+    let mut is_of_kcat = false;
+    reader.members(&mut |reader, name| match &name[..] {
+        // The record gets others.
+        b"topic" | b"partition" | b"offset" | b"broker" | b"tstype" => reader.skip(),
+        b"timestamp" | b"ts" => timestamp(reader).map(|time| record.timestamp = time),
+        b"headers" => headers(reader, &mut record.headers),
+        b"key" | b"keyBase64" => set(&mut key, reader, &name),
+        b"value" | b"valueBase64" | b"payload" => {
+            is_of_kcat = name == b"payload";
+            set(&mut value, reader, &name)
+        }
+        _ => Err(reader.fault(format!(
+            "unknown field {}: a record is {EXAMPLE}. Without --json each line is a value",
+            String::from_utf8_lossy(&name)
+        ))),
+    })?;
+    // kcat writes the bytes of records as they are. Anywhere else they are a sign of another encoding.
+    if !is_of_kcat && let Err(error) = str::from_utf8(reader.since(start)) {
+        return Err(Fault {
+            at: start + error.valid_up_to(),
+            reason: "it is not UTF-8: convert the input, or put other bytes into valueBase64"
+                .to_owned(),
+        });
+    }
+    let missing = "it has no value; null is one, which deletes the key in a compacted topic";
+    record.value = value.ok_or_else(|| reader.fault(missing))?;
+    record.key = key.flatten();
+    Ok(record)
+}
+
+/// The bytes that a value stands for: those of a string, or else its JSON.
+fn bytes(reader: &mut Reader<'_>) -> Result<Option<Vec<u8>>, Fault> {
+    match reader.peek() {
+        Some(b'"') => reader.string().map(Some),
+        Some(b'n') => reader.skip().map(|()| None),
+        _ => reader.compact().map(Some),
+    }
+}
+
+/// Read the field `name`, which is one way to write a key or a value.
+fn set(field: &mut Field, reader: &mut Reader<'_>, name: &[u8]) -> Result<(), Fault> {
+    let name = String::from_utf8_lossy(name);
+    if field.is_some() {
+        let what = if name.starts_with("key") {
+            "key"
+        } else {
+            "value"
+        };
+        return Err(reader.fault(format!("{name} gives it a second {what}")));
+    }
+    *field = Some(if name.ends_with("Base64") {
+        let text = (reader.peek() == Some(b'"')).then(|| reader.string());
+        let decoded = text
+            .transpose()?
+            .and_then(|text| STANDARD.decode(text).ok());
+        Some(decoded.ok_or_else(|| reader.fault(format!("{name} is not valid base64")))?)
+    } else {
+        bytes(reader)?
+    });
+    Ok(())
+}
+
+fn timestamp(reader: &mut Reader<'_>) -> Result<Option<Timestamp>, Fault> {
+    let Some(text) = bytes(reader)? else {
+        return Ok(None);
+    };
+    let text = String::from_utf8_lossy(&text);
+    let time = text.parse().ok().map(Timestamp).or_else(|| date(&text));
+    match time.filter(|time| time.0 >= -1) {
+        None => Err(reader.fault(
+            "timestamp must be a number of milliseconds, or a time such as 2026-01-31T12:30:00Z",
+        )),
+        time => Ok(time),
+    }
+}
+
+fn headers(reader: &mut Reader<'_>, all: &mut Vec<Header>) -> Result<(), Fault> {
+    match reader.peek() {
+        Some(b'n') => reader.skip(),
+        Some(b'{') => reader.members(&mut |reader, key| {
+            all.push((key, bytes(reader)?));
+            Ok(())
+        }),
+        Some(b'[') => {
+            // In kcat's list, the key whose value comes next.
+            let mut key = None;
+            reader.members(&mut |reader, _| {
+                match (key.take(), reader.peek()) {
+                    (Some(key), _) => all.push((key, bytes(reader)?)),
+                    (None, Some(b'"')) => key = Some(reader.string()?),
+                    (None, Some(b'{')) => all.push(header(reader)?),
+                    (None, _) => return Err(reader.fault(HEADERS)),
+                }
+                Ok(())
+            })?;
+            key.map_or(Ok(()), |_| Err(reader.fault(HEADERS)))
+        }
+        _ => Err(reader.fault(HEADERS)),
+    }
+}
+
+fn header(reader: &mut Reader<'_>) -> Result<Header, Fault> {
+    let (mut key, mut value) = (None, None);
+    reader.members(&mut |reader, name| match &name[..] {
+        b"key" | b"keyBase64" => set(&mut key, reader, &name),
+        b"value" | b"valueBase64" => set(&mut value, reader, &name),
+        _ => Err(reader.fault(format!(
+            "unknown field {} in headers",
+            String::from_utf8_lossy(&name)
+        ))),
+    })?;
+    let key = key
+        .flatten()
+        .ok_or_else(|| reader.fault("a header has no key"))?;
+    Ok((key, value.flatten()))
 }
 
 #[cfg(test)]
@@ -179,7 +253,7 @@ mod tests {
             let record = records.next().unwrap().unwrap();
             write(&mut line, &partition, Offset(9), Timestamp(5), &record).unwrap();
             assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
-            let parsed = parse(&line).unwrap();
+            let parsed = parse(&line).unwrap().remove(0);
             assert_eq!(
                 (parsed.key.as_deref(), parsed.value.as_deref()),
                 (key, value)
@@ -194,27 +268,49 @@ mod tests {
     }
 
     #[test]
+    fn records_are_read_as_kcat_and_people_write_them() {
+        let some = |bytes: &[u8]| Some(bytes.to_vec());
+        let record = |value: &[u8]| ParsedRecord {
+            key: some(b"7"),
+            value: some(value),
+            headers: vec![(b"z".to_vec(), some(b"1")), (b"a".to_vec(), None)],
+            timestamp: Some(Timestamp(5)),
+        };
+        let of_kcat = b"{\"topic\":\"j\",\"partition\":0,\"offset\":2,\"tstype\":\"create\",\"ts\":5,\"broker\":1,\
+            \"headers\":[\"z\",\"1\",\"a\",null],\"key\":\"7\",\"payload\":\"\xff\\u0000\"}";
+        assert_eq!(parse(of_kcat), Ok(vec![record(b"\xff\0")]));
+        let typed = r#"[
+            {"key": 7, "value": {"z": 1.50, "a": [true]}, "headers": {"z": 1, "a": null}, "timestamp": 5},
+            {"key": "7", "value": "ä", "headers": [{"key": "z", "value": "1"}, {"key": "a"}],
+             "timestamp": "1970-01-01T00:00:00.005Z"}
+        ]"#;
+        let expected = vec![record(br#"{"z":1.50,"a":[true]}"#), record("ä".as_bytes())];
+        assert_eq!(parse(typed.as_bytes()), Ok(expected));
+        assert_eq!(parse(b"[ ]"), Ok(Vec::new()));
+    }
+
+    #[test]
     fn errors_name_the_field() {
         for (line, words) in [
-            ("", "ends within"),
-            ("{\"value\":", "ends within"),
-            ("hello", "no JSON object"),
-            ("[]", "must be a JSON object"),
+            (r#"{"value":"#, "ends within"),
+            ("hello", "must be a JSON object"),
+            ("[1]", "must be a JSON object"),
             ("{}", "no value"),
-            ("{\"key\":\"k\"}", "no value"),
-            ("{\"value\":{\"a\":1}}", "value must be text"),
-            ("{\"value\":\"a\",\"valueBase64\":\"\"}", "both value"),
-            ("{\"valueBase64\":\"?\"}", "not valid base64"),
-            ("{\"vaule\":\"a\"}", "unknown field vaule"),
-            ("{\"value\":\"a\",\"timestamp\":\"now\"}", "timestamp"),
-            ("{\"value\":\"a\",\"headers\":{\"a\":\"b\"}}", "list"),
-            (
-                "{\"value\":\"a\",\"headers\":[{\"value\":\"b\"}]}",
-                "no key",
-            ),
+            (r#"{"key":"k"}"#, "no value"),
+            (r#"{"value":{"a":1,}}"#, "not valid JSON"),
+            ("{'value':1}", "double quotes"),
+            (r#"{"value":"a","valueBase64":""}"#, "second value"),
+            (r#"{"value":"a","payload":"b"}"#, "second value"),
+            (r#"{"valueBase64":"?"}"#, "not valid base64"),
+            (r#"{"vaule":"a"}"#, "unknown field vaule"),
+            (r#"{"value":"a","timestamp":"now"}"#, "timestamp"),
+            (r#"{"value":"a","headers":["a"]}"#, "headers must be"),
+            (r#"{"value":"a","headers":[{"value":"b"}]}"#, "no key"),
         ] {
-            let error = parse(line.as_bytes()).unwrap_err();
+            let error = parse(line.as_bytes()).unwrap_err().reason;
             assert!(error.contains(words), "{line}: {error}");
         }
+        let latin1 = parse(b"{\"value\":\"\xe4\"}").unwrap_err();
+        assert!(latin1.at == 10 && latin1.reason.contains("not UTF-8"));
     }
 }

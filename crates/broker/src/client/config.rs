@@ -1,4 +1,4 @@
-//! The configuration of a client, with the keys of Apache Kafka's `--command-config` files.
+//! The configuration of a client, with the keys of Apache Kafka's `--command-config` files or those of librdkafka.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,11 +12,18 @@ use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
 use crate::config::sasl::jaas_file::JaasFile;
 use crate::config::{
-    self, Endpoint, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value,
+    self, Endpoint, Password, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value,
     java_security, protection,
 };
 use crate::security::sasl::client::Credentials;
 use crate::security::tls::ClientTls;
+use librdkafka::{Texts, either, get};
+
+mod librdkafka;
+mod security_keys;
+
+/// The port of an address that has none.
+const DEFAULT_PORT: u16 = 9092;
 
 /// Where the brokers are and how to log in.
 #[derive(Clone, Debug)]
@@ -27,6 +34,7 @@ pub struct ClientConfig {
     pub protocol: SecurityProtocol,
     pub(super) tls: Option<Arc<ClientTls>>,
     pub(super) credentials: Option<Credentials>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// Why a client cannot use its configuration. Names the key, never a secret.
@@ -42,11 +50,17 @@ impl ClientConfig {
             protocol: SecurityProtocol::Plaintext,
             tls: None,
             credentials: None,
+            warnings: Vec::new(),
         }
     }
 
-    /// Parse the content of a properties file. Keys of other settings than those of the connection are ignored, as such
-    /// files are shared with other programs. `bootstrap` takes precedence over `bootstrap.servers`. As for Apache Kafka's
+    /// What the user should know about the file: keys for TLS or SASL that its protocol does not use.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Parse the content of a properties file. Keys that concern neither the connection nor its security are ignored,
+    /// as such files are shared with other programs. `bootstrap` takes precedence over `bootstrap.servers`. As for Apache Kafka's
     /// tools, `KAFKA_OPTS` in `env` can name a JAAS file and a truststore.
     ///
     /// # Errors
@@ -65,6 +79,7 @@ impl ClientConfig {
             name => SecurityProtocol::parse(name)
                 .map_err(|error| ConfigFileError(format!("security.protocol: {error}")))?,
         };
+        let warnings = security_keys::check(&texts, protocol).map_err(ConfigFileError)?;
         let tls = match protocol {
             SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => Some(tls(&texts, &system, read)?),
             SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,
@@ -80,32 +95,46 @@ impl ClientConfig {
                     ))
                 };
                 let context = JaasContext::of_client(text("sasl.jaas.config"), file, &system);
-                let mechanism = ("sasl.mechanism", text("sasl.mechanism"));
-                Some(credentials(mechanism, ("sasl.jaas.config", context))?)
+                Some(login(&texts, context)?)
             }
             false => None,
         };
         let bootstrap = match bootstrap {
             Some(bootstrap) => bootstrap,
-            None => endpoints(text("bootstrap.servers"))
-                .map_err(|error| ConfigFileError(format!("bootstrap.servers: {error}")))?,
+            None => {
+                let list = either(&texts, "bootstrap.servers", "metadata.broker.list");
+                let (name, list) = list.map_err(ConfigFileError)?;
+                endpoints(list, protocol)
+                    .map_err(|error| ConfigFileError(format!("{name}: {error}")))?
+            }
         };
         Ok(Self {
             bootstrap,
             protocol,
             tls,
             credentials,
+            warnings,
         })
     }
 }
 
-/// Parse a comma-separated list of addresses.
-pub(super) fn endpoints(text: &str) -> Result<Vec<Endpoint>, String> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|address| !address.is_empty())
-        .map(Endpoint::parse)
-        .collect()
+/// Parse a comma-separated list of addresses. An address may lack its port, and begin with a protocol such as `SSL://`.
+fn endpoints(text: &str, protocol: SecurityProtocol) -> Result<Vec<Endpoint>, String> {
+    let mut endpoints = Vec::new();
+    for address in text.split(',').map(str::trim).filter(|one| !one.is_empty()) {
+        let (scheme, address) = address.split_once("://").unwrap_or(("", address));
+        let named = SecurityProtocol::parse(scheme).ok();
+        if named.is_some_and(|named| named != protocol && named != SecurityProtocol::Plaintext)
+            || (named.is_none() && !scheme.is_empty())
+        {
+            return Err(format!("{scheme}:// is not what security.protocol says"));
+        }
+        endpoints.push(match address.contains(':') && !address.ends_with(']') {
+            true => Endpoint::parse(address)?,
+            false => Endpoint::parse(&format!("{address}:{DEFAULT_PORT}"))?,
+        });
+    }
+    Ok(endpoints)
 }
 
 /// The values in the file, with their references resolved.
@@ -113,8 +142,9 @@ fn texts(
     file: &[u8],
     system: &SystemProperties,
     lookup: &Lookup<'_>,
-) -> Result<BTreeMap<String, String>, ConfigFileError> {
-    let entries = properties::parse(file).map_err(|error| ConfigFileError(error.to_string()))?;
+) -> Result<Texts, ConfigFileError> {
+    let file = librdkafka::escaped(file);
+    let entries = properties::parse(&file).map_err(|error| ConfigFileError(error.to_string()))?;
     let written = entries
         .iter()
         .map(|entry| (&*entry.key, &*entry.value))
@@ -126,12 +156,6 @@ fn texts(
         if let Some(fault) = faults.get(key) {
             return Err(failed(fault));
         }
-        let protocol = "security.protocol";
-        if !written.contains_key(protocol)
-            && strsim::osa_distance(&key.to_ascii_lowercase(), protocol) <= 2
-        {
-            return Err(failed("unknown, did you mean security.protocol?"));
-        }
         let is_secret = config::key(key).is_none_or(|key| key.is_sensitive());
         let text = providers.resolve(text, lookup, is_secret);
         texts.insert(key.to_owned(), text.map_err(|error| failed(&error))?);
@@ -140,7 +164,7 @@ fn texts(
 }
 
 fn tls(
-    texts: &BTreeMap<String, String>,
+    texts: &Texts,
     system: &SystemProperties,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
 ) -> Result<Arc<ClientTls>, ConfigFileError> {
@@ -149,6 +173,7 @@ fn tls(
         return Err(ConfigFileError(format!("{variable} {option}: {reason}")));
     }
     let mut texts = texts.clone();
+    let names = librdkafka::translate_tls(&mut texts, read).map_err(ConfigFileError)?;
     if !texts.contains_key("ssl.truststore.location")
         && !texts.contains_key("ssl.truststore.certificates")
     {
@@ -180,35 +205,84 @@ fn tls(
         };
         values.get(name).cloned().or_else(default)
     });
-    // An empty value turns the check off.
+    if ssl.keystore.certificates.is_some() && ssl.key.is_none() && ssl.keystore.location.is_none() {
+        let reason = "ssl.keystore.certificate.chain also needs ssl.keystore.key";
+        return Err(ConfigFileError(reason.to_owned()));
+    }
+    // An empty value turns the check off in Java, and `none` in librdkafka.
     let algorithm = texts.get("ssl.endpoint.identification.algorithm");
-    let checks_host = algorithm.is_none_or(|name| !name.trim().is_empty());
-    let tls = ClientTls::new(ssl, checks_host);
-    tls.map(Arc::new)
-        .map_err(|error| ConfigFileError(error.to_string()))
+    let is_off = |name: &String| name.trim().is_empty() || name.trim().eq_ignore_ascii_case("none");
+    let tls = ClientTls::new(ssl, !algorithm.is_some_and(is_off));
+    tls.map(Arc::new).map_err(|error| {
+        let mut reason = error.to_string();
+        for (java, written) in &names {
+            reason = reason.replace(java, written);
+        }
+        ConfigFileError(reason)
+    })
+}
+
+/// The credentials in librdkafka's keys, or in the JAAS configuration `context`.
+fn login(
+    texts: &Texts,
+    context: Result<Option<JaasContext>, String>,
+) -> Result<Credentials, ConfigFileError> {
+    let failed = |text: &str| Err(ConfigFileError(text.to_owned()));
+    let named = either(texts, "sasl.mechanism", "sasl.mechanisms").map_err(ConfigFileError)?;
+    let (user, password) = match (get(texts, "sasl.username"), get(texts, "sasl.password")) {
+        (Some(user), Some(password)) => (user, password),
+        (Some(_), None) => return failed("sasl.username also needs sasl.password"),
+        (None, Some(_)) => return failed("sasl.password also needs sasl.username"),
+        (None, None) if matches!(context, Ok(None)) => {
+            mechanism(named)?;
+            return failed(
+                "sasl.jaas.config is missing: set it, or sasl.username and sasl.password, or name a JAAS file in KAFKA_OPTS",
+            );
+        }
+        (None, None) => return credentials(named, ("sasl.jaas.config", context)),
+    };
+    if get(texts, "sasl.jaas.config").is_none() {
+        return Ok(Credentials {
+            mechanism: mechanism(named)?,
+            user: user.to_owned(),
+            password: Password::new(password.to_owned()),
+            is_token: false,
+        });
+    }
+    // A file for both kinds of clients.
+    let of_jaas = credentials(named, ("sasl.jaas.config", context))?;
+    match of_jaas.user == user && of_jaas.password.reveal() == password {
+        true => Ok(of_jaas),
+        false => failed(
+            "sasl.username and sasl.password differ from sasl.jaas.config: remove one of them",
+        ),
+    }
+}
+
+/// The mechanism that the key `key` names.
+fn mechanism((key, name): (&str, &str)) -> Result<SaslMechanism, ConfigFileError> {
+    let known = SaslMechanism::ALL
+        .iter()
+        .find(|one| one.name().eq_ignore_ascii_case(name));
+    match known {
+        Some(SaslMechanism::OAuthBearer) | None => Err(ConfigFileError(format!(
+            "{key} must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not {}",
+            match name {
+                "" => "missing",
+                other => other,
+            }
+        ))),
+        Some(mechanism) => Ok(*mechanism),
+    }
 }
 
 /// The credentials in a JAAS configuration. Both parameters are a key and what has been found for it.
 pub(super) fn credentials(
-    (mechanism_key, mechanism): (&str, &str),
+    named: (&str, &str),
     (jaas_key, context): (&str, Result<Option<JaasContext>, String>),
 ) -> Result<Credentials, ConfigFileError> {
     let failed = |text: &str| Err(ConfigFileError(text.to_owned()));
-    let known = SaslMechanism::ALL
-        .iter()
-        .find(|one| one.name().eq_ignore_ascii_case(mechanism));
-    let mechanism = match known {
-        Some(SaslMechanism::OAuthBearer) | None => {
-            return failed(&format!(
-                "{mechanism_key} must be PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, not {}",
-                match mechanism {
-                    "" => "missing",
-                    other => other,
-                }
-            ));
-        }
-        Some(mechanism) => *mechanism,
-    };
+    let mechanism = mechanism(named)?;
     let Some(context) = context.map_err(ConfigFileError)? else {
         return failed(&format!(
             "{jaas_key} is missing, and no JAAS file in KAFKA_OPTS has a section for it: it has the user name and password, for example \
@@ -259,6 +333,85 @@ mod tests {
     }
 
     #[test]
+    fn files_of_librdkafka_are_read() {
+        let config = parse(
+            "\u{feff}sasl.password=a\\tb=c#\\\r\nmetadata.broker.list=a,sasl_plaintext://[::1]:2\r\n\
+             security.protocol=sasl_plaintext\r\nsasl.mechanisms=PLAIN\r\nsasl.username = alice \r\n\
+             sasl.kerberos.service.name=kafka\r\nschema.registry.ssl.ca.location=x\r\nsession.timeout.ms=1\r\n",
+        )
+        .unwrap();
+        let addresses: Vec<_> = config.bootstrap.iter().map(ToString::to_string).collect();
+        assert_eq!(addresses, ["a:9092", "[::1]:2"]);
+        assert!(config.warnings().is_empty());
+        let credentials = config.credentials.unwrap();
+        assert_eq!(credentials.user, "alice");
+        assert_eq!(credentials.password.reveal(), r"a\tb=c#\");
+    }
+
+    #[test]
+    fn no_key_for_security_is_passed_over() {
+        let login = "security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.password=hunter2";
+        let ssl = "security.protocol=ssl";
+        for (start, line, words) in [
+            ("", "ssl.ca.location=ca.pem", "without security.protocol"),
+            ("", "sasl.password=hunter2", "without security.protocol"),
+            (
+                "",
+                "SECURITY_PROTOCOL=SSL",
+                "did you mean security.protocol?",
+            ),
+            ("", "producer.security.protocol=SSL", "with a prefix"),
+            ("", "bootstrap.servers=SSL://a:1", "SSL:// is not what"),
+            (ssl, "ssl.ca.locaton=x", "did you mean ssl.ca.location?"),
+            (ssl, "tls.verify=strict", "seems to concern security"),
+            (ssl, "ssl.crl.location=x", "ssl.crl.location: "),
+            (
+                ssl,
+                "enable.ssl.certificate.verification=false",
+                "always verified",
+            ),
+            (
+                ssl,
+                "ssl.ca.location=/no/file",
+                "ssl.ca.location=/no/file: ",
+            ),
+            (ssl, "ssl.ca.pem=x", "ssl.ca.pem contains no certificate"),
+            (
+                ssl,
+                "ssl.ca.pem=x\nssl.truststore.location=y",
+                "cannot be combined",
+            ),
+            (ssl, "ssl.certificate.pem=x", "also needs ssl.key.location"),
+            (
+                ssl,
+                "ssl.keystore.certificate.chain=x",
+                "also needs ssl.keystore.key",
+            ),
+            (login, "", "also needs sasl.username"),
+            (login, "sasl.mechanisms=SCRAM-SHA-256", "the same setting"),
+            (login, "sasl.login.class=X", "Java classes"),
+            (
+                login,
+                "sasl.username=a\nsasl.jaas.config=M required username=b password=hunter2;",
+                "differ from sasl.jaas.config",
+            ),
+        ] {
+            let error = parse(&format!("{start}\n{line}")).unwrap_err();
+            assert!(
+                error.contains(words) && !error.contains("hunter2"),
+                "{line}: {error}"
+            );
+        }
+        let unused = parse("security.protocol=PLAINTEXT\nssl.ca.location=x\nssl.protocol=TLSv1.3");
+        assert_eq!(
+            unused.unwrap().warnings(),
+            ["security.protocol=PLAINTEXT does not use ssl.ca.location"]
+        );
+        // The file of a broker.
+        assert!(parse("ssl.client.auth=required\nsasl.enabled.mechanisms=PLAIN").is_ok());
+    }
+
+    #[test]
     fn the_jaas_file_applies_without_the_key() {
         let env = |name: &str| {
             (name == "KAFKA_OPTS").then(|| "-Djava.security.auth.login.config=/jaas".to_owned())
@@ -286,7 +439,7 @@ mod tests {
         let sasl = "security.protocol=SASL_PLAINTEXT\n";
         for (text, words) in [
             ("security.protocol=TLS", "security.protocol: "),
-            ("bootstrap.servers=localhost", "bootstrap.servers: "),
+            ("bootstrap.servers=localhost:x", "bootstrap.servers: "),
             (sasl, "sasl.mechanism must be PLAIN"),
             (&format!("{sasl}sasl.mechanism=GSSAPI"), "not GSSAPI"),
             (

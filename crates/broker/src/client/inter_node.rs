@@ -99,6 +99,7 @@ fn of_listener(
         protocol: *protocol,
         tls,
         credentials,
+        warnings: Vec::new(),
     })
 }
 

@@ -20,7 +20,7 @@ use super::supplements::Supplements;
 use super::value::Value;
 use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
-    environment, key, mounts, pitfalls, protection,
+    environment, key, mounts, pitfalls, protection, units,
 };
 
 /// The values that are set, by key.
@@ -406,6 +406,16 @@ fn evaluate(
             "an empty value is the same as none".into(),
             None,
         ));
+    }
+    if !key.is_sensitive() {
+        let invalid = |reason| {
+            format!(
+                "Invalid value {} for configuration {}: {reason}",
+                text.trim(),
+                key.name
+            )
+        };
+        text = units::plain(key.name, &text).map_err(invalid)?;
     }
     let value = key.parse(&text).map_err(|error| error.to_string())?;
     if let Some(reason) = protection::needs_java(key, &value) {

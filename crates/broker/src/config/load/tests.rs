@@ -288,3 +288,22 @@ fn strict_mode_ignores_foreign_variables() {
     assert!(config.is_ok() && report.findings.is_empty(), "{report:?}");
     assert!(set(&["KAFKA_LOG_RETENTION_HOUR"]).1.is_err());
 }
+
+#[test]
+fn durations_and_sizes_can_have_units() {
+    let mut input = file("log.retention.hours=7d\n");
+    input.overrides = vec!["log.segment.bytes=1GiB".into()];
+    let config = load(&input).1.unwrap();
+    assert_eq!(config.get("log.retention.hours").as_deref(), Some("168"));
+    assert_eq!(
+        config.get("log.segment.bytes").as_deref(),
+        Some("1073741824")
+    );
+    let error = load(&file("log.retention.bytes=5G\n")).1.unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("log.retention.bytes: G is ambiguous"),
+        "{error}"
+    );
+}
