@@ -1,5 +1,7 @@
 """The status page as people see it: in headless Chromium, beside real clients."""
 
+import http.client
+import json
 import subprocess
 import urllib.parse
 from dataclasses import dataclass
@@ -17,6 +19,9 @@ CLIENT = "<script>document.title='wrong'</script>"
 GROUP = "<img src=/ onerror=document.title='wrong'>/../&amp;\"'"
 LONG = "x" * 249
 RECORDS, READ = 100, 10
+# Its records are, from offset 0: markup, JSON of 1 MB, and bytes.
+ODD = "odd"
+MARKUP = f"</pre></article>{CLIENT}{GROUP}"
 
 
 @dataclass
@@ -39,9 +44,12 @@ def scene(context: Context) -> Scene:
     port, topic = free_port(), context.topic("orders")
     broker = context.own_broker({"ottla.http.listener": f"127.0.0.1:{port}"})
     with wire.Connection(broker.bootstrap) as connection:
-        for name in (topic, LONG):
+        for name in (topic, LONG, ODD):
             session.create_topic(connection, name)
     produce(broker, topic)
+    large = json.dumps({"items": [{"number": number} for number in range(47_000)], "end": "the last word"})
+    kcat("-b", broker.bootstrap, "-P", "-t", ODD, "-p", "0", "-K", "|", "-H", f"<script>={GROUP}",
+         input=f"{MARKUP}|{MARKUP}\n{LONG}|{large}\n".encode() + b"\xff|" + bytes(range(11, 124)) + b"\n")
     options = ["-b", broker.bootstrap, "-X", f"client.id={CLIENT}", "-X", "auto.offset.reset=earliest"]
     # Commits what it has read, and leaves.
     kcat(*options, "-G", GROUP, "-c", str(READ), topic, stdout=subprocess.DEVNULL)
@@ -64,7 +72,8 @@ def pages(shown: Scene) -> list[str]:
     """Every kind of page."""
     group = urllib.parse.quote(GROUP, safe="")
     paths = ["/", "/topics", "/groups", "/clients", f"/topics/{shown.topic}", f"/topics/{LONG}", f"/groups/{group}",
-             f"/groups/{urllib.parse.quote(CLIENT, safe='')}"]
+             f"/groups/{urllib.parse.quote(CLIENT, safe='')}", f"/topics/{LONG}/records", f"/topics/{ODD}/records",
+             f"/topics/{ODD}/records?partition=0&offset=0", f"/topics/{ODD}/records?text={group}&key={group}&from={group}"]
     return [shown.url + path for path in paths]
 
 
@@ -99,6 +108,58 @@ def names_stay_text(context: Context) -> None:
     browser.follow("td a")
     assert browser.value("document.querySelector('h1').innerText") == GROUP
     assert CLIENT in browser.text(), "the member's client id"
+
+
+@SUITE.case
+def records_stay_text(context: Context) -> None:
+    """Markup is shown as it is, bytes in hex, and a record of 1 MB in part, and in full on its own page."""
+    shown = scene(context)
+    browser = shown.browser
+    browser.open(f"{shown.url}/topics/{ODD}")
+    browser.follow(".title a")
+    values = browser.value("[...document.querySelectorAll('.record pre')].map(block => block.textContent)")
+    assert values[0].startswith("000000  0b 0c 0d") and values[2] == MARKUP, values
+    assert values[1].startswith('{\n  "items": [\n    {\n      "number": 0') and len(values[1]) < 1000, values[1]
+    assert f"key {MARKUP} headers <script>: {GROUP}" in browser.text(), browser.text()
+    browser.follow(".record .note a")
+    assert browser.value("JSON.parse(document.querySelector('.record pre').textContent).end") == "the last word"
+
+
+@SUITE.case
+def a_record_is_found(context: Context) -> None:
+    """The form finds a text among many records, and at the end of a large one."""
+    shown = scene(context)
+    browser, topic = shown.browser, "many"
+    kcat("-b", shown.broker.bootstrap, "-P", "-t", topic, "-z", "lz4", input=b"".join(b"order %d.\n" % n for n in range(100_000)))
+    for name, text in ((topic, "order 4711."), (ODD, "the last word")):
+        browser.open(f"{shown.url}/topics/{name}/records")
+        browser.value(f"document.querySelector('[name=text]').value = {json.dumps(text.upper())}")
+        browser.follow("form button")
+        while browser.value("!document.querySelector('.record') && !!document.querySelector('#further')"):
+            browser.follow("#further")
+        assert browser.value("[...document.querySelectorAll('mark')].map(mark => mark.textContent)") == [text], browser.text()
+
+
+@SUITE.case
+def records_are_not_for_everybody(context: Context) -> None:
+    """Not under a foreign name, and only with the login if the broker has ACLs."""
+    def status(url: str, path: str, **headers: str) -> int:
+        connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=30)
+        try:
+            connection.request("GET", path, headers=headers)
+            return connection.getresponse().status
+        finally:
+            connection.close()
+
+    url, path = scene(context).url, f"/topics/{ODD}/records"
+    assert (status(url, path), status(url, path, Host="foreign.test")) == (200, 403)
+    for other in (f"/topics/{ODD}%2Frecords", f"/topics/{ODD}/%72ecords", f"{path}/"):
+        assert status(url, other, Host="foreign.test") == 404, other
+    acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+    for login, expected in (({}, (403, 403)), ({"ottla.http.password": "x"}, (401, 200))):
+        address = f"127.0.0.1:{free_port()}"
+        produce(context.own_broker({"ottla.http.listener": address, **acls, **login}), ODD)
+        assert (status(address, path), status(address, path, Authorization="Basic b3R0bGE6eA==")) == expected
 
 
 @SUITE.case

@@ -5,6 +5,7 @@
 //! | `/` | problems, traffic, disks, and the most important topics, groups and clients |
 //! | `/topics`, `/groups`, `/clients` | all of them; `?q=` filters, `?sort=` sorts, `?from=` continues |
 //! | `/topics/NAME`, `/groups/ID` | one of them with its partitions |
+//! | `/topics/NAME/records` | the records of a topic |
 //!
 //! `reader` reads the broker's state into plain data, `problems` decides what is wrong, and the other modules turn data
 //! into HTML. The pages change nothing and need no JavaScript; with it, `telemetry/http/status.js` updates them. Only
@@ -41,6 +42,7 @@ mod layout;
 mod overview;
 mod problems;
 mod reader;
+mod records;
 mod table;
 mod topic;
 mod topics;
@@ -192,14 +194,36 @@ impl Pages {
     }
 }
 
+fn identity(broker: &Broker) -> Identity {
+    Identity {
+        node_id: broker.metadata().node_id().0,
+        cluster_id: broker.metadata().cluster_id.to_string(),
+    }
+}
+
 impl StatusPages for Pages {
+    fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
+        let broker = self.broker.upgrade()?;
+        let (identity, name) = (identity(&broker), url::decode(topic));
+        let mut is_found = false;
+        let html = match broker.partitions().topic(&name) {
+            Some(topic) => document(
+                &identity,
+                "/topics",
+                &format!("Records of {name}"),
+                |html| {
+                    is_found = records::page(&broker, &topic, query, html);
+                },
+            ),
+            None => not_found(&identity, "/topics", "topic", &name),
+        };
+        Some(StatusPage { is_found, html })
+    }
+
     fn render(&self, path: &str, query: &str) -> Option<StatusPage> {
         let broker = self.broker.upgrade()?;
         let reader = self.reader(&broker);
-        let identity = Identity {
-            node_id: broker.metadata().node_id().0,
-            cluster_id: broker.metadata().cluster_id.to_string(),
-        };
+        let identity = identity(&broker);
         let listing = Listing::of(query);
         let missing = |section, what, name| StatusPage {
             is_found: false,

@@ -13,6 +13,9 @@ config_keys! {
         ottla_http_username: Option<String>, "ottla.http.username" = null, ReadOnly, NonEmpty, Applied;
         /// Password for the login of the HTTP listener. Without one, everybody who can connect sees its pages.
         ottla_http_password: Option<Password>, "ottla.http.password" = null, ReadOnly, Any, Applied;
+        /// Whether the status page can show records. It does so without a login only on loopback, and only if the broker
+        /// neither authenticates nor authorizes its clients.
+        ottla_http_records_enable: bool, "ottla.http.records.enable" = true, ReadOnly, Any, Applied;
         /// Cluster id for new data directories; generated if empty. Data directories with another cluster id are
         /// rejected.
         ottla_cluster_id: String, "ottla.cluster.id" = "", ReadOnly, Any, Applied;

@@ -67,9 +67,14 @@ fn length(partition: &PartitionRow) -> Option<i64> {
 /// Write the page.
 pub(super) fn page(topic: TopicDetails, listing: &Listing, samples: &Samples, html: &mut Html) {
     let row = &topic.row;
-    html.markup("<h1>")
+    html.markup("<div class=\"title\"><h1>")
         .name(&row.name)
-        .markup("</h1><section id=\"facts\" data-live>");
+        .markup("</h1>");
+    if !row.is_internal {
+        records_link(&row.name, html.markup("<a class=\"button\" href=\""));
+        html.markup("\">Show records</a>");
+    }
+    html.markup("</div><section id=\"facts\" data-live>");
     if let Some(flow) = samples.topic(&row.name) {
         html.markup("<div class=\"tiles\">");
         for (title, series) in [("In", &flow.bytes_in), ("Out", &flow.bytes_out)] {
@@ -123,7 +128,13 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, samples: &Samples, ht
         let size = partition.size.map(|size| bytes(size as f64));
         Row::new(columns, html)
             .cell(|html| {
-                html.text(partition.index);
+                if row.is_internal {
+                    html.text(partition.index);
+                } else {
+                    records_link(&row.name, html.markup("<a title=\"its records\" href=\""));
+                    html.markup("?partition=").text(partition.index);
+                    html.markup("\">").text(partition.index).markup("</a>");
+                }
                 if partition.is_offline {
                     html.markup(" <span class=\"urgent\">offline</span>");
                 }
@@ -137,6 +148,11 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, samples: &Samples, ht
     table::close(html);
     selection.pages(listing, html);
     html.markup("</section>");
+}
+
+/// Write the address of the records of a topic.
+fn records_link(topic: &str, html: &mut Html) {
+    html.markup("/topics/").url_part(topic).markup("/records");
 }
 
 /// The node ids of all replicas, with the leader and those that are not in sync marked.

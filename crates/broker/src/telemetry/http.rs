@@ -11,6 +11,7 @@
 //! | `/version` | version and build information as JSON |
 //! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
 //! | `/` | status pages for people ([`StatusPages`]) |
+//! | `/topics/NAME/records` | the records of a topic, for those whom `record_access.rs` admits |
 //!
 //! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
 //!
@@ -27,8 +28,8 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING,
-    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, VARY, WWW_AUTHENTICATE,
-    X_CONTENT_TYPE_OPTIONS,
+    CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderMap, HeaderValue, REFERRER_POLICY, VARY,
+    WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
@@ -48,6 +49,7 @@ use crate::version;
 use login::Login;
 
 mod login;
+mod record_access;
 
 /// Maximum number of connections; further ones wait in the accept queue.
 const MAX_CONNECTIONS: usize = 64;
@@ -82,6 +84,11 @@ pub type Certificates = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
 pub trait StatusPages: Send + Sync {
     /// The HTML of the page at `path` with the query string `query`; `None` if the broker is stopping. May block.
     fn render(&self, path: &str, query: &str) -> Option<StatusPage>;
+
+    /// As [`Self::render`], which shows no records, for those of `topic`. The caller has checked who asks for them.
+    fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
+        self.render(&format!("/topics/{topic}/records"), query)
+    }
 }
 
 /// A page in HTML.
@@ -354,6 +361,14 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
         ),
         "/status.svg" => asset("image/svg+xml", include_str!("http/status.svg")),
         path if is_status_page(path) => {
+            let (uri, headers) = (request.uri(), request.headers());
+            if topic_of_records(path).is_some()
+                && let Some(reason) =
+                    record_access::refusal(&context.config, shared.is_loopback, uri, headers)
+            {
+                let page = include_str!("http/no_records.html").replace("{reason}", reason);
+                return html(StatusCode::FORBIDDEN, page);
+            }
             status_page(shared, path, request.uri().query().unwrap_or_default()).await
         }
         _ => text(
@@ -443,6 +458,11 @@ fn is_status_page(path: &str) -> bool {
     path == "/" || matches!(section, Some("topics" | "groups" | "clients"))
 }
 
+/// The topic whose records are at `path`, as it is written there.
+fn topic_of_records(path: &str) -> Option<&str> {
+    path.strip_prefix("/topics/")?.strip_suffix("/records")
+}
+
 /// Renders a page on a blocking thread. While the broker starts or stops, there is only a short one.
 async fn status_page(shared: &SharedContext, path: &str, query: &str) -> Response<Full<Bytes>> {
     let Some(pages) = shared.context.telemetry.status_pages.get().cloned() else {
@@ -453,7 +473,10 @@ async fn status_page(shared: &SharedContext, path: &str, query: &str) -> Respons
     let rendering = tokio::task::spawn_blocking(move || {
         // Held until the page is complete, even if the client has disconnected.
         let _permit = permit;
-        pages.render(&path, &query)
+        match topic_of_records(&path) {
+            Some(topic) => pages.render_records(topic, &query),
+            None => pages.render(&path, &query),
+        }
     });
     match rendering.await {
         Ok(Some(page)) if page.is_found => html(StatusCode::OK, page.html),
@@ -500,6 +523,8 @@ fn html(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     let mut response = content(status, "text/html; charset=utf-8", body);
     let policy = HeaderValue::from_static(PAGE_POLICY);
     (response.headers_mut()).insert(CONTENT_SECURITY_POLICY, policy);
+    // An address can be long, and have what was searched for.
+    (response.headers_mut()).insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     response
 }
 

@@ -1,5 +1,7 @@
 //! The status pages of a running broker.
 
+use std::io::Write;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -85,5 +87,119 @@ async fn pages_show_topics_and_clients() {
     ] {
         assert_eq!(page(&broker, path, "").await, None, "{path}");
     }
+    broker.stop().await.unwrap();
+}
+
+/// The page with the records of `topic`, and whether it is found.
+async fn records(broker: &RunningBroker, topic: &'static str, query: &str) -> (bool, String) {
+    let pages = Arc::clone(broker.telemetry().status_pages.get().unwrap());
+    let query = query.to_owned();
+    let page = tokio::task::spawn_blocking(move || pages.render_records(topic, &query).unwrap());
+    let page = page.await.unwrap();
+    (page.is_found, page.html)
+}
+
+/// Runs `ottla` with `input`.
+async fn run(broker: &RunningBroker, arguments: &'static str, input: String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
+    command.args(arguments.split(' ')).env_clear();
+    command.env(
+        "OTTLA_BOOTSTRAP_SERVER",
+        broker.addresses()[0].1.to_string(),
+    );
+    let status = tokio::task::spawn_blocking(move || {
+        let command = command.stdin(Stdio::piped()).stdout(Stdio::null());
+        let mut child = command.spawn().unwrap();
+        child
+            .stdin
+            .take()
+            .unwrap()
+            .write_all(input.as_bytes())
+            .unwrap();
+        child.wait().unwrap()
+    });
+    assert!(status.await.unwrap().success(), "{arguments}");
+}
+
+/// The offsets of the records on a page.
+fn offsets(html: &str) -> Vec<i64> {
+    let links = html.split("\">offset ").skip(1);
+    let numbers = links.map(|rest| rest.split_once('<').unwrap().0);
+    numbers.map(|number| number.parse().unwrap()).collect()
+}
+
+/// The query string of the link with this relation.
+fn link(html: &str, relation: &str) -> Option<String> {
+    let (before, _) = html.split_once(&format!("\" rel=\"{relation}\""))?;
+    Some(before.rsplit_once("href=\"?")?.1.replace("&amp;", "&"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_paged_and_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let overrides = [
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("log.dirs", dir.path().to_str().unwrap()),
+        ("offsets.topic.num.partitions", "1"),
+        ("group.initial.rebalance.delay.ms", "0"),
+    ];
+    let config = BrokerConfig::with_overrides(overrides).unwrap();
+    let broker = RunningBroker::start(config).await.unwrap();
+    broker.loaded().await;
+    let now = std::fs::metadata(dir.path()).unwrap().modified().unwrap();
+    let now = now
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap()
+        .as_millis();
+    let mut lines = String::new();
+    for n in 0..60 {
+        let time = now + n;
+        lines += &format!(
+            r#"{{"key":"k{n}","value":{{"n":{n}}},"headers":{{"h":"<b>"}},"timestamp":{time}}}"#
+        );
+    }
+    run(&broker, "produce t --json -z zstd", lines).await;
+
+    let (_, newest) = records(&broker, "t", "").await;
+    assert!(offsets(&newest).into_iter().eq((35..60).rev()), "{newest}");
+    assert!(newest.contains("{\n  &quot;n&quot;: 59\n}") && newest.contains("&lt;b&gt;"));
+    assert_eq!(link(&newest, "prev"), None);
+    let (_, second) = records(&broker, "t", &link(&newest, "next").unwrap()).await;
+    assert!(offsets(&second).into_iter().eq((10..35).rev()), "{second}");
+    let (_, back) = records(&broker, "t", &link(&second, "prev").unwrap()).await;
+    assert_eq!(offsets(&back), offsets(&newest));
+    for (query, expected) in [
+        ("from=57", &[57, 58, 59][..]),
+        (&format!("from=@{}", now + 58), &[58, 59]),
+        ("key=k1", &[1]),
+        ("text=%22N%22:+7", &[7]),
+        ("partition=0&offset=12", &[12]),
+    ] {
+        let (is_found, html) = records(&broker, "t", query).await;
+        assert!(is_found && offsets(&html) == expected, "{query}: {html}");
+    }
+
+    run(
+        &broker,
+        "topic create later -c message.timestamp.type=LogAppendTime -c ottla.delivery.delay.ms=3600000",
+        String::new(),
+    )
+    .await;
+    run(&broker, "produce later", "not-yet\n".to_owned()).await;
+    run(&broker, "consume t --group g", String::new()).await;
+    for (topic, query, expected, words) in [
+        ("t", "from=soon", true, "Cannot begin at soon"),
+        ("t", "partition=1", true, "no partition 1"),
+        ("t", "offset=60", false, "no record at offset 60"),
+        ("none", "", false, "no topic"),
+        ("later", "", true, "not due yet"),
+        ("later", "offset=0", false, "not due yet"),
+        ("__consumer_offsets", "", false, "internal topics"),
+    ] {
+        let (is_found, html) = records(&broker, topic, query).await;
+        let is_right = is_found == expected && html.contains(words);
+        assert!(is_right && offsets(&html).is_empty(), "{query}: {html}");
+    }
+    assert_eq!(page(&broker, "/topics/t/records", "").await, None);
     broker.stop().await.unwrap();
 }

@@ -48,12 +48,15 @@ async function update() {
   }
 }
 
-// The list follows what is typed or chosen, without the button.
-const form = document.querySelector("form");
-form?.addEventListener("input", () => {
-  history.replaceState(null, "", `?${new URLSearchParams(new FormData(form))}`);
-  clearTimeout(timer);
-  timer = setTimeout(update, 200);
-});
-document.addEventListener("visibilitychange", update);
-timer = setTimeout(update, PERIOD_MS);
+// Records stay as they are while they are read, and a search runs only when it is asked for.
+if (document.querySelector("[data-live]")) {
+  // The list follows what is typed or chosen, without the button.
+  const form = document.querySelector("form");
+  form?.addEventListener("input", () => {
+    history.replaceState(null, "", `?${new URLSearchParams(new FormData(form))}`);
+    clearTimeout(timer);
+    timer = setTimeout(update, 200);
+  });
+  document.addEventListener("visibilitychange", update);
+  timer = setTimeout(update, PERIOD_MS);
+}

@@ -1,0 +1,337 @@
+//! What is shown of the key, value and headers of a record: JSON indented, text as it is, and other bytes in hex.
+
+use ottla_protocol::record::Record;
+
+use super::batch;
+use super::filter::Filter;
+use crate::status_page::html::Html;
+
+/// How much is shown of a record.
+struct Room {
+    /// Bytes of the key, and of each key and value of a header.
+    label: usize,
+    /// Bytes of the value.
+    value: usize,
+    /// Number of headers.
+    headers: usize,
+}
+
+/// In a list.
+const PREVIEW: Room = Room {
+    label: 200,
+    value: 1024,
+    headers: 10,
+};
+/// On a page of its own. The headers together have as many bytes as the value.
+const WHOLE: Room = Room {
+    label: 2 << 20,
+    value: 2 << 20,
+    headers: 1000,
+};
+/// Bytes in a line of hex.
+const HEX_LINE: usize = 16;
+/// Minimum size of a piece, bytes.
+const PIECE: usize = 16 << 10;
+
+/// The parts of a record that are shown. `None` is null.
+#[derive(Debug)]
+pub(super) struct Contents {
+    pub(super) key: Option<Excerpt>,
+    pub(super) value: Option<Excerpt>,
+    pub(super) headers: Vec<(Excerpt, Option<Excerpt>)>,
+    /// Number of headers that are left out.
+    pub(super) more_headers: usize,
+    /// Bytes in key, value and headers.
+    pub(super) size: usize,
+}
+
+/// A part of some bytes.
+#[derive(Debug)]
+pub(super) struct Excerpt {
+    bytes: Vec<u8>,
+    /// Number of bytes before it.
+    skipped: usize,
+    /// Number of bytes after it.
+    left: usize,
+}
+
+impl Contents {
+    /// The beginning of each part, or what is around the text of `filter`.
+    pub(super) fn of(record: &Record<'_>, filter: &Filter, is_whole: bool) -> Self {
+        let room = if is_whole { WHOLE } else { PREVIEW };
+        let mut left = WHOLE.value;
+        let mut label = |bytes: &[u8]| {
+            let excerpt = Excerpt::of(bytes, room.label.min(left), filter);
+            left -= excerpt.bytes.len();
+            excerpt
+        };
+        let mut headers = Vec::new();
+        for (key, value) in record.headers.take(room.headers) {
+            headers.push((label(key), value.map(&mut label)));
+        }
+        Self {
+            key: record.key.map(|key| Excerpt::of(key, room.label, filter)),
+            value: (record.value).map(|value| Excerpt::of(value, room.value, filter)),
+            more_headers: record.headers.len() - headers.len(),
+            headers,
+            size: batch::size(record),
+        }
+    }
+
+    /// Whether anything is left out.
+    pub(super) fn is_cut(&self) -> bool {
+        let is_cut = |part: &Option<Excerpt>| part.as_ref().is_some_and(Excerpt::is_cut);
+        let mut headers = self.headers.iter();
+        is_cut(&self.key)
+            || is_cut(&self.value)
+            || self.more_headers > 0
+            || headers.any(|(key, value)| key.is_cut() || is_cut(value))
+    }
+}
+
+impl Excerpt {
+    fn of(bytes: &[u8], room: usize, filter: &Filter) -> Self {
+        let found = (bytes.len() > room).then(|| filter.find(bytes)).flatten();
+        let skipped = match found {
+            Some(found) if found.end > room => found.start.saturating_sub(room / 8),
+            _ => 0,
+        };
+        let end = bytes.len().min(skipped + room);
+        Self {
+            bytes: bytes[skipped..end].to_vec(),
+            skipped,
+            left: bytes.len() - end,
+        }
+    }
+
+    fn is_cut(&self) -> bool {
+        self.skipped + self.left > 0
+    }
+
+    /// The bytes if they are text, without the characters that the cuts have split.
+    fn text(&self) -> Option<&str> {
+        let most = if self.skipped > 0 { 3 } else { 0 };
+        let split = self.bytes.iter().take(most);
+        let bytes = &self.bytes[split.take_while(|byte| **byte & 0xc0 == 0x80).count()..];
+        let text = match str::from_utf8(bytes) {
+            Ok(text) => text,
+            Err(error) if self.left > 0 && error.error_len().is_none() => {
+                str::from_utf8(&bytes[..error.valid_up_to()]).ok()?
+            }
+            Err(_) => return None,
+        };
+        // Lines of logs have escape sequences for colours.
+        let is_binary = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r' | '\u{1b}');
+        (!text.contains(is_binary)).then_some(text)
+    }
+
+    /// Write it within a line.
+    pub(super) fn inline(&self, filter: &Filter, html: &mut Html) {
+        html.markup(if self.skipped > 0 {
+            "<bdi>…"
+        } else {
+            "<bdi>"
+        });
+        match self.text() {
+            Some("") if !self.is_cut() => _ = html.markup("<i>empty</i>"),
+            Some(text) => marked(text, filter, html),
+            None => {
+                html.markup("<i>0x</i>");
+                for byte in &self.bytes {
+                    html.text(format_args!("{byte:02x}"));
+                }
+            }
+        }
+        html.markup(if self.left > 0 { "…</bdi>" } else { "</bdi>" });
+    }
+
+    /// Write it as a block of at most `lines` lines. Returns whether lines are left out.
+    pub(super) fn block(&self, filter: &Filter, lines: usize, html: &mut Html) -> bool {
+        let text = self.text();
+        let shown = match text {
+            Some("") => {
+                html.markup("<p class=\"note\">empty value</p>");
+                return false;
+            }
+            Some(text) => self.indented(text).unwrap_or_else(|| text.to_owned()),
+            None => self.hex(),
+        };
+        let mut ends = shown.match_indices('\n').map(|(at, _)| at);
+        let cut = ends.nth(lines - 1).filter(|at| at + 1 < shown.len());
+        // A line feed directly after the tag is dropped, so that one of the record is not.
+        html.markup(match text {
+            Some(_) => "<pre>\n",
+            None => "<pre class=\"hex\">\n",
+        });
+        if self.skipped > 0 {
+            html.markup(if text.is_some() { "…" } else { "…\n" });
+        }
+        let mut rest = &shown[..cut.unwrap_or(shown.len())];
+        while let Some(end) = piece_end(rest) {
+            plain(&rest[..end], html.markup("<span class=\"piece\">"));
+            html.markup("</span>");
+            rest = &rest[end..];
+        }
+        match text {
+            Some(_) => marked(rest, filter, html),
+            None => plain(rest, html),
+        }
+        html.markup(match (cut, self.left) {
+            (Some(_), _) => "\n…</pre>",
+            (None, 0) => "</pre>",
+            (None, _) => "…</pre>",
+        });
+        cut.is_some()
+    }
+
+    /// The text with a member on each line, if it is an object or array in JSON, or the beginning of one. Order, numbers and
+    /// escapes stay as they are.
+    fn indented(&self, text: &str) -> Option<String> {
+        if self.skipped > 0 || !text.trim_start().starts_with(['{', '[']) {
+            return None;
+        }
+        match serde_json::from_slice::<serde_json::Value>(text.as_bytes()) {
+            Err(error) if !(error.is_eof() && self.left > 0) => return None,
+            _ => {}
+        }
+        let mut shown = String::new();
+        let (mut depth, mut is_quoted, mut is_escaped, mut last) = (0_usize, false, false, ' ');
+        for character in text.chars() {
+            if is_quoted {
+                is_quoted = is_escaped || character != '"';
+                is_escaped = !is_escaped && character == '\\';
+            } else if character.is_ascii_whitespace() {
+                continue;
+            } else {
+                let (has_opened, closes) =
+                    (matches!(last, '{' | '['), matches!(character, '}' | ']'));
+                depth = (depth + usize::from(has_opened)).saturating_sub(closes.into());
+                if has_opened != closes || last == ',' {
+                    shown.push('\n');
+                    shown.extend(std::iter::repeat_n("  ", depth));
+                } else if last == ':' {
+                    shown.push(' ');
+                }
+                (is_quoted, last) = (character == '"', character);
+            }
+            shown.push(character);
+            // Deep nesting would make it a hundred times as large.
+            if shown.len() > 8 * text.len() + 4096 {
+                return None;
+            }
+        }
+        Some(shown)
+    }
+
+    /// Lines with the position, the bytes in hex, and those that are ASCII.
+    fn hex(&self) -> String {
+        let digit = |half: u8| char::from_digit(half.into(), 16).unwrap_or('?');
+        let mut shown = String::new();
+        for (number, line) in self.bytes.chunks(HEX_LINE).enumerate() {
+            shown += &format!("{:06x} ", self.skipped + number * HEX_LINE);
+            for byte in line {
+                shown.extend([' ', digit(byte >> 4), digit(byte & 15)]);
+            }
+            shown += &" ".repeat(3 * (HEX_LINE - line.len()) + 2);
+            shown.extend(line.iter().map(|byte| match byte {
+                b' '..=b'~' => char::from(*byte),
+                _ => '.',
+            }));
+            shown.push('\n');
+        }
+        shown
+    }
+}
+
+/// The end of the first piece of a text with many lines. A browser lays out only the pieces that are in view; all lines of
+/// a large record would take it many seconds. No excerpt in a list is so long, so nothing in a piece has to be marked.
+fn piece_end(text: &str) -> Option<usize> {
+    let after = text.as_bytes().get(PIECE..)?;
+    Some(PIECE + after.iter().position(|byte| *byte == b'\n')? + 1)
+}
+
+/// Write `text`, with what the filter finds in it marked.
+fn marked(mut text: &str, filter: &Filter, html: &mut Html) {
+    // Bytes in hex can be a part of a character.
+    while let Some(found) = filter.find(text.as_bytes())
+        && let Some(inner) = text.get(found.clone()).filter(|inner| !inner.is_empty())
+    {
+        plain(&text[..found.start], html);
+        plain(inner, html.markup("<mark>"));
+        html.markup("</mark>");
+        text = &text[found.end..];
+    }
+    plain(text, html);
+}
+
+/// Write `text` with its line feeds and tabs.
+fn plain(mut text: &str, html: &mut Html) {
+    while let Some(at) = text.find(['\n', '\t', '\r', '\u{1b}']) {
+        html.text(&text[..at]).markup(match text.as_bytes()[at..] {
+            [b'\n', ..] => "\n",
+            [b'\t', ..] => "\t",
+            [b'\r', b'\n', ..] => "",
+            [b'\r', ..] => "\\r",
+            _ => "\\e",
+        });
+        text = &text[at + 1..];
+    }
+    html.text(text);
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn block(bytes: &[u8], room: usize, text: &str) -> String {
+        let (filter, mut html) = (Filter::new("", text).unwrap(), Html::default());
+        Excerpt::of(bytes, room, &filter).block(&filter, 100, &mut html);
+        html.finish().replace("&quot;", "\"")
+    }
+
+    #[test]
+    fn json_is_indented_and_otherwise_unchanged() {
+        let json = br#"{"z":1.50,"a" : [12345678901234567890123,{},[]],"s":"{,\":\\"}"#;
+        let shown = "<pre>\n{\n  \"z\": 1.50,\n  \"a\": [\n    12345678901234567890123,\n    {},\n    []\n  ],\n  \
+                     \"s\": \"{,\\\":\\\\\"\n}</pre>";
+        assert_eq!(block(json, 100, ""), shown);
+        assert_eq!(block(json, 8, ""), "<pre>\n{\n  \"z\": 1.5…</pre>");
+        assert_eq!(block(b"[INFO] a,b", 100, ""), "<pre>\n[INFO] a,b</pre>");
+        assert_eq!(block(b"{\"a\":1", 100, ""), "<pre>\n{\"a\":1</pre>");
+    }
+
+    #[test]
+    fn other_bytes_are_in_hex() {
+        let shown = block(b"\x00\xff<b>", 100, "");
+        assert!(shown.contains("000000  00 ff 3c 62 3e  "), "{shown}");
+        assert!(shown.ends_with("  ..&lt;b&gt;\n</pre>"), "{shown}");
+    }
+
+    #[test]
+    fn the_text_that_was_searched_for_is_shown() {
+        let value = format!("{}<Needle>{}", "ä".repeat(5000), "ö".repeat(5000));
+        let shown = block(value.as_bytes(), 24, "<needle");
+        assert_eq!(shown, "<pre>\n…ä<mark>&lt;Needle</mark>&gt;öööööö…</pre>");
+    }
+
+    proptest! {
+        #[test]
+        fn records_never_become_markup(
+            value in "[<>&\"'{}\\[\\]:,\\\\aä \n\r\u{0}]{0,30}",
+            room in 1..40_usize,
+            text in "[<aä:]{0,2}|0xc3",
+        ) {
+            let (filter, mut html) = (Filter::new("", &text).unwrap(), Html::default());
+            let excerpt = Excerpt::of(value.as_bytes(), room, &filter);
+            excerpt.block(&filter, 3, &mut html);
+            excerpt.inline(&filter, &mut html);
+            let mut shown = html.finish();
+            for tag in ["pre", "pre class=\"hex\"", "p class=\"note\"", "p", "mark", "bdi", "i"] {
+                shown = shown.replace(&format!("<{tag}>"), "").replace(&format!("</{tag}>"), "");
+            }
+            prop_assert!(!shown.contains(['<', '>', '"']), "{}", shown);
+        }
+    }
+}

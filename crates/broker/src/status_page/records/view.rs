@@ -1,0 +1,399 @@
+//! The HTML of the pages of records: the form, a list, and one record in full.
+
+use time::UtcDateTime;
+
+use super::excerpt::Contents;
+use super::filter::Filter;
+use super::query::{MAX_PARTITIONS, Query};
+use super::scan::{Direction, Entry, MAX_TIME, MAX_WORK};
+use crate::status_page::html::Html;
+use crate::status_page::layout::topic_link;
+use crate::status_page::units::{bytes, counted, signed};
+
+/// Lines of a value in a list without a filter. With one, the text that was found must not be cut off.
+const LINES: usize = 12;
+/// Number of partitions that a note names.
+const NAMED: usize = 10;
+
+/// What was found for a page.
+pub(super) struct Outcome {
+    /// In the order in which they are shown.
+    pub(super) entries: Vec<Entry>,
+    pub(super) filter: Filter,
+    /// The direction in which the logs were read.
+    pub(super) direction: Direction,
+    pub(super) is_newest_first: bool,
+    /// Whether the limit of work has ended the page.
+    pub(super) is_stopped: bool,
+    /// For each partition, where the page with older records begins.
+    pub(super) older: Vec<i64>,
+    /// The same for newer records.
+    pub(super) newer: Vec<i64>,
+    /// Numbers of offsets: older ones, those that this page covers, and newer ones.
+    pub(super) offsets: [i64; 3],
+    /// By partition.
+    pub(super) notes: Vec<(i32, Note)>,
+}
+
+/// Why records may be missing.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Note {
+    /// The topic has too many partitions for one page.
+    MorePartitions,
+    /// Another broker leads the partition, and this one has a copy.
+    Follower,
+    /// The broker with this id leads the partition, and this one has no copy.
+    Elsewhere(i32),
+    Offline,
+    /// The topic has a delay.
+    NotDue,
+    Unreadable(String),
+}
+
+pub(super) fn heading(topic: &str, query: &Query, html: &mut Html) {
+    topic_link(topic, html.markup("<h1>"));
+    html.markup(match query.offset.is_empty() {
+        true => " / Records</h1>",
+        false => " / <a href=\"records\">Records</a></h1>",
+    });
+}
+
+pub(super) fn form(query: &Query, partitions: usize, html: &mut Html) {
+    html.markup("<form class=\"search\" action=\"records\">");
+    let mut input = |start: &'static str, value: &str| {
+        html.markup(start)
+            .markup(" autocapitalize=\"off\" spellcheck=\"false\" value=\"")
+            .text(value)
+            .markup("\"></label>");
+    };
+    input(
+        "<label>Text<input type=\"search\" name=\"text\" placeholder=\"in key, value or headers\"",
+        &query.text,
+    );
+    input(
+        "<label>Key<input type=\"search\" name=\"key\" placeholder=\"exactly\"",
+        &query.key,
+    );
+    input(
+        "<label>From offset or time (UTC)<input type=\"search\" name=\"from\" placeholder=\"0, -2h, 2026-01-31 12:30\"",
+        &query.from,
+    );
+    if partitions > 1 {
+        html.markup("<label class=\"narrow\">Partition<select name=\"partition\">");
+        let mut option = |value: &str, title: &str| {
+            html.markup("<option value=\"").text(value);
+            html.markup(if value == query.partition {
+                "\" selected>"
+            } else {
+                "\">"
+            });
+            html.text(title).markup("</option>");
+        };
+        for first in (0..partitions).step_by(MAX_PARTITIONS) {
+            let range = format!("{first}-{}", partitions.min(first + MAX_PARTITIONS) - 1);
+            match first {
+                0 if partitions <= MAX_PARTITIONS => option("", "all"),
+                0 => option("", &range),
+                _ => option(&range, &range),
+            }
+        }
+        for index in 0..partitions {
+            option(&index.to_string(), &index.to_string());
+        }
+        html.markup("</select></label>");
+    }
+    html.markup("<button class=\"button\">Show</button></form>");
+}
+
+/// The records of a page, with links to the pages around it.
+pub(super) fn list(outcome: &Outcome, query: &Query, html: &mut Html) {
+    notes(&outcome.notes, html);
+    let [older, covered, newer] = outcome.offsets;
+    let offsets = |number: i64| counted(number.unsigned_abs(), "offset", "offsets");
+    let is_search = !outcome.filter.is_empty();
+    if outcome.is_stopped {
+        let (left, at) = match outcome.direction {
+            Direction::Older => (older, &outcome.older),
+            Direction::Newer => (newer, &outcome.newer),
+        };
+        html.markup("<p class=\"state\">")
+            .text(format_args!(
+                "Not done yet: {} read, {} left. A page stops after {} or {} seconds. ",
+                offsets(covered),
+                signed(left),
+                bytes(MAX_WORK as f64),
+                MAX_TIME.as_secs()
+            ))
+            .markup("<a id=\"further\" class=\"button\" href=\"");
+        query.link(outcome.direction, at, html);
+        html.markup("\">Search further</a></p>");
+    }
+    html.markup("<p class=\"pages\"><span>");
+    match outcome.entries.len() as u64 {
+        0 if is_search => html.text(format_args!("Nothing found in {}", offsets(covered))),
+        0 if older + newer == 0 => html.markup("There are no records"),
+        0 => html.markup("There are no records here"),
+        shown if is_search => html.text(format_args!("{shown} found in {}", offsets(covered))),
+        shown => html.text(counted(shown, "record", "records")),
+    };
+    if outcome.entries.len() > 1 {
+        html.markup(match outcome.is_newest_first {
+            true => ", newest first",
+            false => ", oldest first",
+        });
+    }
+    html.markup("</span>");
+    neighbours(outcome, query, html);
+    html.markup("</p>");
+    let lines = if is_search { usize::MAX } else { LINES };
+    for entry in &outcome.entries {
+        if record(entry, &outcome.filter, lines, html) {
+            address(entry, html.markup("<p class=\"note\"><a href=\""));
+            html.markup("\">Show the whole record</a></p>");
+        }
+        html.markup("</article>");
+    }
+    if outcome.entries.len() > 3 {
+        neighbours(
+            outcome,
+            query,
+            html.markup("<p class=\"pages\"><span></span>"),
+        );
+        html.markup("</p>");
+    }
+}
+
+/// Links to the previous and the next page, if there are offsets for them.
+fn neighbours(outcome: &Outcome, query: &Query, html: &mut Html) {
+    let older = (
+        Direction::Older,
+        &outcome.older,
+        outcome.offsets[0],
+        "Older",
+    );
+    let newer = (
+        Direction::Newer,
+        &outcome.newer,
+        outcome.offsets[2],
+        "Newer",
+    );
+    let (previous, next) = match outcome.is_newest_first {
+        true => (newer, older),
+        false => (older, newer),
+    };
+    for ((direction, at, offsets, title), before, after) in [
+        (previous, "\" rel=\"prev\">← ", "</a>"),
+        (next, "\" rel=\"next\">", " →</a>"),
+    ] {
+        if offsets > 0 {
+            query.link(direction, at, html.markup(" <a href=\""));
+            html.markup(before).markup(title).markup(after);
+        }
+    }
+}
+
+/// One record. Returns whether there is one at the offset.
+pub(super) fn single(outcome: &Outcome, query: &Query, topic: &str, html: &mut Html) -> bool {
+    let offset: i64 = query.offset.parse().unwrap_or(-1);
+    let entry = outcome
+        .entries
+        .first()
+        .filter(|entry| match &entry.contents {
+            Ok(_) => entry.offset == offset,
+            Err((first, _)) => *first <= offset,
+        });
+    match entry {
+        Some(entry) => {
+            if record(entry, &outcome.filter, usize::MAX, html) {
+                html.markup("<p class=\"note\">The rest is too large for this page. This command prints all of it:</p><pre>")
+                    .text(format_args!(
+                        "ottla consume --partition {} --from {offset} --max-messages 1 --uncommitted --json -- {topic}",
+                        entry.partition
+                    ))
+                    .markup("</pre>");
+            }
+            html.markup("</article>");
+        }
+        None => {
+            notes(&outcome.notes, html);
+            html.markup("<p>There is no record at offset ").text(signed(offset)).markup(
+                ". It has been deleted or not been written yet, or the offset marks the end of a transaction.</p>",
+            );
+        }
+    }
+    html.markup("<p class=\"pages\"><a href=\"?partition=")
+        .url_part(&query.partition)
+        .markup("&amp;from=")
+        .text(offset)
+        .markup("\">The records from here on →</a></p>");
+    entry.is_some()
+}
+
+/// Write the address of the page of one record.
+fn address(entry: &Entry, html: &mut Html) {
+    html.markup("?partition=")
+        .text(entry.partition)
+        .markup("&amp;offset=")
+        .text(entry.offset);
+}
+
+/// Begin an `article` with an entry. Returns whether a part of it is left out.
+fn record(entry: &Entry, filter: &Filter, lines: usize, html: &mut Html) -> bool {
+    html.markup("<article class=\"record\"><p class=\"about\">");
+    let contents = match &entry.contents {
+        Ok(contents) => contents,
+        Err((first, reason)) => {
+            html.text(format_args!("partition {}", entry.partition))
+                .markup("</p><p><span class=\"urgent\">Unreadable</span> ")
+                .text(format_args!(
+                    "from offset {} to {}: {reason}.",
+                    signed(*first),
+                    signed(entry.offset)
+                ))
+                .markup("</p>");
+            return false;
+        }
+    };
+    address(entry, html.markup("<a href=\""));
+    html.markup("\">offset ")
+        .text(signed(entry.offset))
+        .markup("</a> <span>partition ")
+        .text(entry.partition)
+        .markup("</span> <span>")
+        .text(time(entry.timestamp))
+        .markup("</span> <span>")
+        .text(bytes(contents.size as f64))
+        .markup("</span>");
+    if entry.is_aborted {
+        html.markup(
+            " <span class=\"tag bad\" title=\"Consumers with read_committed skip it\">aborted</span>",
+        );
+    } else if entry.is_unstable {
+        html.markup(
+            " <span class=\"tag\" title=\"Consumers with read_committed do not see it yet\">\
+             waits for a transaction</span>",
+        );
+    }
+    labels(contents, filter, html.markup("</p>"));
+    let has_more_lines = match &contents.value {
+        Some(value) => value.block(filter, lines, html),
+        None => {
+            html.markup("<p class=\"note\">null value (tombstone)</p>");
+            false
+        }
+    };
+    has_more_lines || contents.is_cut()
+}
+
+/// Key and headers.
+fn labels(contents: &Contents, filter: &Filter, html: &mut Html) {
+    if let Some(key) = &contents.key {
+        key.inline(filter, html.markup("<p class=\"labels\"><b>key</b> <code>"));
+        html.markup("</code></p>");
+    }
+    if contents.headers.is_empty() {
+        return;
+    }
+    html.markup("<p class=\"labels\"><b>headers</b>");
+    for (key, value) in &contents.headers {
+        key.inline(filter, html.markup(" <code class=\"tag\">"));
+        match value {
+            Some(value) => value.inline(filter, html.markup("<i>: </i>")),
+            None => _ = html.markup("<i>: null</i>"),
+        }
+        html.markup("</code>");
+    }
+    if contents.more_headers > 0 {
+        html.text(format_args!(" and {} more", contents.more_headers));
+    }
+    html.markup("</p>");
+}
+
+/// A timestamp in a form that the field `from` takes.
+fn time(timestamp: i64) -> String {
+    match UtcDateTime::from_unix_timestamp(timestamp / 1000) {
+        _ if timestamp < 0 => "no time".to_owned(),
+        Err(_) => format!("@{timestamp}"),
+        Ok(at) => format!(
+            "{}-{:02}-{:02} {:02}:{:02}:{:02}.{:03} UTC",
+            at.year(),
+            u8::from(at.month()),
+            at.day(),
+            at.hour(),
+            at.minute(),
+            at.second(),
+            timestamp % 1000
+        ),
+    }
+}
+
+/// Each note once, with the partitions that have it.
+fn notes(notes: &[(i32, Note)], html: &mut Html) {
+    for (number, (_, note)) in notes.iter().enumerate() {
+        if notes[..number].iter().any(|(_, earlier)| earlier == note) {
+            continue;
+        }
+        let same = notes.iter().filter(|(_, other)| other == note);
+        let same: Vec<_> = same.map(|(partition, _)| partition.to_string()).collect();
+        let partitions = match same.len() {
+            1 => format!("Partition {}", same[0]),
+            2..=NAMED => format!("Partitions {}", same.join(", ")),
+            all => format!(
+                "Partitions {} and {} more",
+                same[..NAMED].join(", "),
+                all - NAMED
+            ),
+        };
+        let text = match note {
+            Note::MorePartitions => format!(
+                "These are the first {MAX_PARTITIONS} partitions. Choose the others under Partition."
+            ),
+            Note::Follower => format!(
+                "{partitions}: another broker leads. This is a copy, which may lack the newest records."
+            ),
+            Note::Elsewhere(leader) => format!(
+                "{partitions}: not on this broker, and left out. See the page of broker {leader}, or use ottla consume."
+            ),
+            Note::Offline => format!("{partitions}: offline or still being opened, and left out."),
+            Note::NotDue => format!(
+                "{partitions}: newer records are not due yet. They are shown when consumers get them."
+            ),
+            Note::Unreadable(reason) => format!("{partitions}: cannot read further: {reason}."),
+        };
+        html.markup("<p class=\"state\">").text(text).markup("</p>");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::ids::Timestamp;
+
+    use super::*;
+    use crate::client::place::Place;
+
+    #[test]
+    fn a_time_that_is_shown_can_be_jumped_to() {
+        assert_eq!(time(951_868_799_050), "2000-02-29 23:59:59.050 UTC");
+        assert_eq!(time(-1), "no time");
+        for timestamp in [0, 951_868_799_050, i64::MAX] {
+            let place = Place::parse(&time(timestamp));
+            assert_eq!(place, Ok(Place::At(Timestamp(timestamp))));
+        }
+    }
+
+    #[test]
+    fn a_note_names_its_partitions_once() {
+        let mut html = Html::default();
+        let elsewhere = |partition, leader| (partition, Note::Elsewhere(leader));
+        notes(
+            &[elsewhere(0, 2), elsewhere(1, 3), elsewhere(2, 2)],
+            &mut html,
+        );
+        let html = html.finish();
+        assert_eq!(html.matches("<p").count(), 2, "{html}");
+        assert!(
+            html.contains("Partitions 0, 2: not on this broker"),
+            "{html}"
+        );
+    }
+}
