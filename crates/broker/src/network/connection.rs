@@ -33,6 +33,7 @@ use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
 use crate::network::send::Sender;
 use crate::network::transport::Transport;
+use crate::platform;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::response::{DeferredReply, Part, Reply, RequestError};
@@ -176,12 +177,12 @@ impl Connection {
         metrics.connection_opened();
         let limits = &network.limits;
         let socket = SockRef::from(&stream);
-        limits
-            .send_buffer_bytes
-            .map_or(Ok(()), |bytes| socket.set_send_buffer_size(bytes))?;
-        limits
-            .receive_buffer_bytes
-            .map_or(Ok(()), |bytes| socket.set_recv_buffer_size(bytes))?;
+        if let Some(bytes) = limits.send_buffer_bytes {
+            platform::set_buffer_size(bytes, &|bytes| socket.set_send_buffer_size(bytes))?;
+        }
+        if let Some(bytes) = limits.receive_buffer_bytes {
+            platform::set_buffer_size(bytes, &|bytes| socket.set_recv_buffer_size(bytes))?;
+        }
         let reader = FrameReader::new(Arc::clone(&handle), limits);
         Ok(Self {
             max_idle: limits.max_idle,
