@@ -3,6 +3,7 @@
 //! [`share_partition`] decides, [`share_partition_manager`] has all share partitions and sessions,
 //! [`delayed_share_fetch`] reads the log and waits, and `dead_letter_queue` writes what no member could process.
 
+mod counters;
 mod dead_letter_contents;
 mod dead_letter_producer;
 mod dead_letter_queue;
@@ -13,10 +14,15 @@ pub mod group_settings;
 pub mod in_flight;
 mod metrics;
 pub mod share_partition;
+pub mod share_partition_handle;
 pub mod share_partition_manager;
 pub mod share_session;
-pub mod shared_partition;
 pub mod waiting;
+
+/// The former path of [`share_partition_handle`].
+pub mod shared_partition {
+    pub use super::share_partition_handle::SharePartitionHandle as SharedPartition;
+}
 
 #[cfg(test)]
 mod tests;

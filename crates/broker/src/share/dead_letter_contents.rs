@@ -1,4 +1,4 @@
-//! The keys and values of the records that a group has given up, for their dead letters (`ShareGroupDLQRecordFetcher`).
+//! Reads the keys and values of the records that a group has given up, for their dead letters (`ShareGroupDLQRecordFetcher`).
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,14 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::record::{BatchHeader, RecordError, StoredRecords};
 use ottla_storage::fs::Source;
 
-use super::dead_letters::DeadLetters;
+use super::dead_letters::{Contents, DeadLetters};
 use crate::coordinator::loader::{LoadError, batches, read_range};
 use crate::partition::{Isolation, Partition};
 
 /// Bytes per read, and of keys and values in memory; a larger batch is read whole.
 const READ_BYTES: u32 = 1024 * 1024;
 
-/// Key and value of a record.
-type Content = (Option<Bytes>, Option<Bytes>);
-
-/// Keys and values by offset. Those of deleted and of corrupt records are missing.
-#[derive(Clone, Debug)]
-pub(super) struct Contents {
-    pub(super) records: BTreeMap<i64, Content>,
-    /// Offsets from here on have not been read yet.
-    pub(super) end: i64,
-}
-
 impl Contents {
-    /// The dead letters have headers only.
-    pub(super) const NONE: Self = Self {
-        records: BTreeMap::new(),
-        end: i64::MAX,
-    };
-
-    /// Key and value of the record at `offset`.
-    pub(super) fn of(&self, offset: i64) -> (Option<&[u8]>, Option<&[u8]>) {
-        let record = self.records.get(&offset);
-        record.map_or((None, None), |(key, value)| {
-            (key.as_deref(), value.as_deref())
-        })
-    }
-
     /// Read the records of these dead letters from offset `from` on, as many as fit into memory at once. Blocks on disk reads.
     pub(super) fn read(
         partition: &Partition,

@@ -16,12 +16,11 @@ use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use ottla_protocol::messages::{CreateTopicsRequest, ProduceRequest};
 use ottla_protocol::record::ValidBatch;
 
-use super::dead_letter_contents::Contents;
+use super::counters::DeadLetterCounters;
 use super::dead_letter_producer::{DeadLetterProducer, is_final};
 use super::dead_letter_topic::{DeadLetterTopic, UnusableTopic};
-use super::dead_letters::{DeadLetters, Origin, next_batch};
-use super::metrics::DeadLetterCounters;
-use super::shared_partition::SharedPartition;
+use super::dead_letters::{Contents, DeadLetters, Origin, next_batch};
+use super::share_partition_handle::SharePartitionHandle;
 use crate::client::{Brokers, Lane};
 use crate::clock::Clock;
 use crate::coordinator::internal_topic::config;
@@ -83,7 +82,11 @@ pub(super) struct DeadLetterQueue {
 impl DeadLetterQueue {
     /// Write the dead letters for records of a partition, however long it takes. `false` if the broker stops or gives up the
     /// partition before that.
-    pub(super) async fn write(&self, shared: &SharedPartition, letters: &[DeadLetters]) -> bool {
+    pub(super) async fn write(
+        &self,
+        shared: &SharePartitionHandle,
+        letters: &[DeadLetters],
+    ) -> bool {
         let group = &shared.key.group;
         let (mut next, mut pause, mut producer) = (i64::MIN, FIRST_PAUSE, None);
         loop {

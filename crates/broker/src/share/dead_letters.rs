@@ -3,13 +3,13 @@
 //! There is one for each record that was rejected or has used up its deliveries. Its headers say where the record came from;
 //! key and value are copied if the group wants that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::record::BatchBuilder;
 use ottla_protocol::record::batch::HEADER_LEN;
-
-use super::dead_letter_contents::Contents;
 
 /// Upper bound of the size of a record without key, value and headers.
 const RECORD_OVERHEAD: usize = 40;
@@ -54,6 +54,33 @@ pub(super) struct Origin {
     pub(super) group: Arc<str>,
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
+}
+
+/// Key and value of a record.
+pub(super) type Content = (Option<Bytes>, Option<Bytes>);
+
+/// Keys and values by offset. Those of deleted and of corrupt records are missing.
+#[derive(Clone, Debug)]
+pub(super) struct Contents {
+    pub(super) records: BTreeMap<i64, Content>,
+    /// Offsets from here on have not been read yet.
+    pub(super) end: i64,
+}
+
+impl Contents {
+    /// The dead letters have headers only.
+    pub(super) const NONE: Self = Self {
+        records: BTreeMap::new(),
+        end: i64::MAX,
+    };
+
+    /// Key and value of the record at `offset`.
+    pub(super) fn of(&self, offset: i64) -> (Option<&[u8]>, Option<&[u8]>) {
+        let record = self.records.get(&offset);
+        record.map_or((None, None), |(key, value)| {
+            (key.as_deref(), value.as_deref())
+        })
+    }
 }
 
 impl DeadLetters {

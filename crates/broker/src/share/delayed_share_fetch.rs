@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::group_settings::ShareGroupSettings;
 use super::share_partition::{Acquire, AcquiredRecords, FetchedBatch};
+use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
-use super::shared_partition::SharedPartition;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::error_code;
 use crate::partition::Partition;
@@ -64,7 +64,7 @@ pub struct SharedRecords {
 pub type Fetched = (usize, Result<SharedRecords, ResponseError>);
 
 /// The partitions of a request; `None` for those whose state is still being read.
-type Opened = Vec<Option<Result<Arc<SharedPartition>, ResponseError>>>;
+type Opened = Vec<Option<Result<Arc<SharePartitionHandle>, ResponseError>>>;
 
 /// One attempt to acquire records.
 #[derive(Default)]
@@ -77,7 +77,7 @@ struct Attempt {
     /// Aborted transactions were skipped.
     has_advanced: bool,
     /// The partitions that may have records later.
-    shared: Vec<(usize, Arc<SharedPartition>)>,
+    shared: Vec<(usize, Arc<SharePartitionHandle>)>,
     /// When the next batch comes due, in a topic with a delay.
     next_due: Option<Timestamp>,
     /// When the next lock times out.
@@ -87,7 +87,7 @@ struct Attempt {
 /// Batches that may contain records to acquire.
 struct Found {
     target: usize,
-    shared: Arc<SharedPartition>,
+    shared: Arc<SharePartitionHandle>,
     from: i64,
     batches: FetchedBatches,
 }
@@ -247,13 +247,13 @@ impl SharePartitionManager {
             if acquire.max_records <= 0 {
                 break;
             }
-            let end = found.shared.work().partition.end_offset();
+            let end = found.shared.lock().partition.end_offset();
             match self.acquire(&mut acquire, &request.settings, &found) {
                 Some(records) => {
                     attempt.results.push((found.target, Ok(records)));
                     attempt.is_enough = true;
                 }
-                None => attempt.has_advanced |= end < found.shared.work().partition.end_offset(),
+                None => attempt.has_advanced |= end < found.shared.lock().partition.end_offset(),
             }
         }
         attempt.was_late = !attempt.is_enough;
@@ -265,7 +265,7 @@ impl SharePartitionManager {
         self: &Arc<Self>,
         request: &ShareFetch,
         partition: &Arc<Partition>,
-        shared: Arc<SharedPartition>,
+        shared: Arc<SharePartitionHandle>,
         (max_records, max_bytes, whole_first_batch): (i64, u32, bool),
         attempt: &mut Attempt,
     ) -> Result<Option<Found>, ResponseError> {
@@ -279,7 +279,7 @@ impl SharePartitionManager {
             shared.timeouts.fetch_add(expired, Ordering::Relaxed);
             self.write_changes(&shared);
         }
-        let timeout = shared.work().partition.next_timeout();
+        let timeout = shared.lock().partition.next_timeout();
         attempt.next_timeout = attempt.next_timeout.into_iter().chain(timeout).min();
         attempt.next_due = attempt.next_due.into_iter().chain(visible.next_due).min();
         let below = visible.offsets.end_for(settings.isolation);
@@ -321,7 +321,7 @@ impl SharePartitionManager {
             is_aborted: found.batches.is_aborted(batch),
         });
         let batches: Vec<_> = batches.collect();
-        let mut work = found.shared.work();
+        let mut work = found.shared.lock();
         if work.is_closed {
             return None;
         }
@@ -360,11 +360,11 @@ impl Found {
 #[derive(Default)]
 struct Waiting {
     wakeup: Arc<Wakeup>,
-    shared: Vec<Arc<SharedPartition>>,
+    shared: Vec<Arc<SharePartitionHandle>>,
 }
 
 impl Waiting {
-    fn join(&mut self, targets: &[FetchTarget], shared: &[(usize, Arc<SharedPartition>)]) {
+    fn join(&mut self, targets: &[FetchTarget], shared: &[(usize, Arc<SharePartitionHandle>)]) {
         let before = std::mem::take(&mut self.shared);
         for (target, shared) in shared {
             let log = targets[*target].partition.waiters();
@@ -372,7 +372,7 @@ impl Waiting {
             self.shared.push(Arc::clone(shared));
         }
         for (index, before) in before.iter().enumerate() {
-            let is_same = |now: &Arc<SharedPartition>| Arc::ptr_eq(now, before);
+            let is_same = |now: &Arc<SharePartitionHandle>| Arc::ptr_eq(now, before);
             if !self.shared.get(index).is_some_and(is_same) && !self.shared.iter().any(is_same) {
                 before.waiting.leave(&self.wakeup);
             }

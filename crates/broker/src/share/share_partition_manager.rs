@@ -14,17 +14,17 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use tokio::sync::OnceCell;
 
+use super::counters::{AcknowledgementCounters, DeadLetterCounters};
 use super::dead_letter_queue::DeadLetterQueue;
 use super::dead_letter_topic;
 use super::dead_letters::Cause;
 use super::group_settings::ShareGroupSettings;
 use super::in_flight::Settled;
-use super::metrics::{AcknowledgementCounters, DeadLetterCounters};
 use super::share_partition::{
     AcknowledgeError, Acknowledgement, SharePartition, StateBatch, StoredState,
 };
+use super::share_partition_handle::SharePartitionHandle;
 use super::share_session::{Member, ShareSessions};
-use super::shared_partition::SharedPartition;
 use crate::client::Brokers;
 use crate::clock::Clock;
 use crate::computation::spawn;
@@ -59,7 +59,7 @@ pub struct Dependencies {
     pub brokers: Option<Arc<Brokers>>,
 }
 
-type Slot = OnceCell<Arc<SharedPartition>>;
+type Slot = OnceCell<Arc<SharePartitionHandle>>;
 
 /// The share partitions and sessions of this broker.
 pub struct SharePartitionManager {
@@ -140,7 +140,7 @@ impl SharePartitionManager {
         key: &SharePartitionKey,
         partition: &Arc<Partition>,
         settings: &ShareGroupSettings,
-    ) -> Result<Arc<SharedPartition>, ResponseError> {
+    ) -> Result<Arc<SharePartitionHandle>, ResponseError> {
         let epoch = partition.leader_epoch();
         loop {
             let slot = Arc::clone(lock(&self.partitions).entry(key.clone()).or_default());
@@ -171,7 +171,7 @@ impl SharePartitionManager {
         &self,
         key: &SharePartitionKey,
         partition: &Partition,
-    ) -> Option<Arc<SharedPartition>> {
+    ) -> Option<Arc<SharePartitionHandle>> {
         let shared = self.shared(key)?;
         let is_valid = partition.leader_epoch() <= shared.leader_epoch && !shared.is_closed();
         is_valid.then_some(shared)
@@ -182,7 +182,7 @@ impl SharePartitionManager {
         key: &SharePartitionKey,
         partition: &Arc<Partition>,
         settings: &ShareGroupSettings,
-    ) -> Result<Arc<SharedPartition>, ResponseError> {
+    ) -> Result<Arc<SharePartitionHandle>, ResponseError> {
         let coordinator = &self.dependencies.coordinator;
         let leader_epoch = partition.leader_epoch();
         let stored = coordinator.read(key.clone(), leader_epoch.0).await;
@@ -221,7 +221,7 @@ impl SharePartitionManager {
         if is_new {
             state.write_start();
         }
-        let shared = SharedPartition::new(key.clone(), leader_epoch, state);
+        let shared = SharePartitionHandle::new(key.clone(), leader_epoch, state);
         // Without a stored start offset, a restart could choose a later one, and records would be left out.
         if let Some(update) = shared.next_update() {
             let written = coordinator.write(key.clone(), update).await;
@@ -324,12 +324,12 @@ impl SharePartitionManager {
         }
     }
 
-    fn shared(&self, key: &SharePartitionKey) -> Option<Arc<SharedPartition>> {
+    fn shared(&self, key: &SharePartitionKey) -> Option<Arc<SharePartitionHandle>> {
         lock(&self.partitions).get(key)?.get().cloned()
     }
 
     /// The partitions of a group that are in memory.
-    fn of_group(&self, group: &str) -> Vec<Arc<SharedPartition>> {
+    fn of_group(&self, group: &str) -> Vec<Arc<SharePartitionHandle>> {
         let partitions = lock(&self.partitions);
         let first = SharePartitionKey {
             group: group.into(),
@@ -386,7 +386,7 @@ impl SharePartitionManager {
     }
 
     /// Write the changes of a partition, unless a write is in progress, which will be followed by them.
-    pub(super) fn write_changes(self: &Arc<Self>, shared: &Arc<SharedPartition>) {
+    pub(super) fn write_changes(self: &Arc<Self>, shared: &Arc<SharePartitionHandle>) {
         if let Some(update) = shared.next_update() {
             let (this, shared) = (Arc::clone(self), Arc::clone(shared));
             let busy = self.dependencies.shutdown.busy();
@@ -397,7 +397,7 @@ impl SharePartitionManager {
         }
     }
 
-    async fn write(self: &Arc<Self>, shared: &Arc<SharedPartition>, mut update: StateUpdate) {
+    async fn write(self: &Arc<Self>, shared: &Arc<SharePartitionHandle>, mut update: StateUpdate) {
         let coordinator = &self.dependencies.coordinator;
         loop {
             let written = coordinator.write(shared.key.clone(), update).await;
@@ -420,7 +420,7 @@ impl SharePartitionManager {
     }
 
     /// Write the dead letters of records that the group has given up, and archive the records afterwards.
-    fn write_dead_letters(self: &Arc<Self>, shared: &Arc<SharedPartition>) {
+    fn write_dead_letters(self: &Arc<Self>, shared: &Arc<SharePartitionHandle>) {
         let mut letters = shared.take_dead_letters();
         if letters.is_empty() {
             return;
@@ -429,7 +429,7 @@ impl SharePartitionManager {
         let busy = self.dependencies.shutdown.busy();
         spawn::task(async move {
             while !letters.is_empty() && this.dead_letters.write(&shared, &letters).await {
-                if shared.work().partition.dead_letters_written(&letters) {
+                if shared.lock().partition.dead_letters_written(&letters) {
                     this.write_changes(&shared);
                 }
                 letters = shared.take_dead_letters();
@@ -456,7 +456,7 @@ impl SharePartitionManager {
         let settings = self.settings(&member.group);
         for shared in self.of_group(&member.group) {
             if shared
-                .work()
+                .lock()
                 .partition
                 .release(&member.id, &settings.limits)
             {
@@ -481,7 +481,7 @@ impl SharePartitionManager {
     }
 
     /// All partitions that are in memory.
-    pub(super) fn all(&self) -> Vec<Arc<SharedPartition>> {
+    pub(super) fn all(&self) -> Vec<Arc<SharePartitionHandle>> {
         let partitions = lock(&self.partitions);
         let shared = partitions.values().filter_map(|slot| slot.get().cloned());
         shared.collect()

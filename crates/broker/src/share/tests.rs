@@ -113,7 +113,7 @@ impl Group {
 
     /// The first offset that the group is not done with.
     fn start_offset(&self) -> i64 {
-        self.manager.all()[0].work().partition.start_offset()
+        self.manager.all()[0].lock().partition.start_offset()
     }
 
     /// Wait until the group is done with all records below `offset`.

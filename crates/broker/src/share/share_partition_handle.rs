@@ -21,9 +21,9 @@ use crate::share::group_settings::ShareGroupSettings;
 /// Resolves when an acknowledgement is written.
 pub(super) type Written = oneshot::Receiver<Result<(), ResponseError>>;
 
-/// A partition that a group shares.
+/// A [`SharePartition`] behind its lock, with the members and acknowledgements that wait for it.
 #[derive(Debug)]
-pub struct SharedPartition {
+pub struct SharePartitionHandle {
     pub(super) key: SharePartitionKey,
     /// The epoch of the partition's leader when the state was read.
     pub(super) leader_epoch: LeaderEpoch,
@@ -31,11 +31,12 @@ pub struct SharedPartition {
     pub(super) waiting: WaitingMembers,
     /// Number of records whose locks have timed out.
     pub(super) timeouts: AtomicU64,
-    work: Mutex<Work>,
+    guarded: Mutex<Guarded>,
 }
 
+/// What the lock protects.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct Guarded {
     pub(super) partition: SharePartition,
     /// Acknowledgements that are part of the next write.
     queued: Vec<oneshot::Sender<Result<(), ResponseError>>>,
@@ -45,7 +46,7 @@ pub(super) struct Work {
     pub(super) is_closed: bool,
 }
 
-impl SharedPartition {
+impl SharePartitionHandle {
     pub(super) fn new(
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
@@ -56,7 +57,7 @@ impl SharedPartition {
             leader_epoch,
             waiting: WaitingMembers::default(),
             timeouts: AtomicU64::new(0),
-            work: Mutex::new(Work {
+            guarded: Mutex::new(Guarded {
                 partition,
                 queued: Vec::new(),
                 writing: Vec::new(),
@@ -65,40 +66,40 @@ impl SharedPartition {
         }
     }
 
-    pub(super) fn work(&self) -> MutexGuard<'_, Work> {
-        lock(&self.work)
+    pub(super) fn lock(&self) -> MutexGuard<'_, Guarded> {
+        lock(&self.guarded)
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.work().is_closed
+        self.lock().is_closed
     }
 
     /// Give up the partition. Its state is read again when it is next used.
     pub(super) fn close(&self) {
-        self.work().is_closed = true;
+        self.lock().is_closed = true;
         self.waiting.wake_next();
     }
 
     /// Give up the partition if all changes are written.
     pub(super) fn close_if_clean(&self) -> bool {
-        let mut work = self.work();
-        work.is_closed |= work.partition.is_clean();
-        work.is_closed
+        let mut guarded = self.lock();
+        guarded.is_closed |= guarded.partition.is_clean();
+        guarded.is_closed
     }
 
     /// Numbers of records in flight, and of groups of them that have the same state.
     pub(super) fn in_flight(&self) -> (u64, u64) {
-        let work = self.work();
-        let batches = work.partition.in_flight_batches() as u64;
-        (work.partition.in_flight().unsigned_abs(), batches)
+        let guarded = self.lock();
+        let batches = guarded.partition.in_flight_batches() as u64;
+        (guarded.partition.in_flight().unsigned_abs(), batches)
     }
 
     /// The dead letters to write. There are none if the state must be read again, which requests them anew.
     pub(super) fn take_dead_letters(&self) -> Vec<DeadLetters> {
-        let mut work = self.work();
-        match work.is_closed {
+        let mut guarded = self.lock();
+        match guarded.is_closed {
             true => Vec::new(),
-            false => work.partition.take_dead_letters(),
+            false => guarded.partition.take_dead_letters(),
         }
     }
 
@@ -110,13 +111,13 @@ impl SharedPartition {
         settings: &ShareGroupSettings,
         now: Duration,
     ) -> Result<Option<Written>, AcknowledgeError> {
-        let mut work = self.work();
+        let mut guarded = self.lock();
         let limits = &settings.limits;
-        work.partition.expire(limits, now);
-        let changes = (work.partition).acknowledge(member, acknowledgements, limits, now)?;
+        guarded.partition.expire(limits, now);
+        let changes = (guarded.partition).acknowledge(member, acknowledgements, limits, now)?;
         Ok(changes.then(|| {
             let (answer, written) = oneshot::channel();
-            work.queued.push(answer);
+            guarded.queued.push(answer);
             written
         }))
     }
@@ -130,26 +131,26 @@ impl SharedPartition {
         max_records: i64,
         now: Duration,
     ) -> (Option<FetchRange>, i64) {
-        let mut work = self.work();
-        let expired = work.partition.expire(&settings.limits, now);
-        work.partition.advance(log_start.0);
-        let range = work.partition.next_fetch(&settings.limits, max_records);
-        (range.filter(|_| !work.is_closed), expired)
+        let mut guarded = self.lock();
+        let expired = guarded.partition.expire(&settings.limits, now);
+        guarded.partition.advance(log_start.0);
+        let range = guarded.partition.next_fetch(&settings.limits, max_records);
+        (range.filter(|_| !guarded.is_closed), expired)
     }
 
     /// The changes to write next. [`Self::written`] must follow.
     pub(super) fn next_update(&self) -> Option<StateUpdate> {
-        self.work().next_update(self.leader_epoch)
+        self.lock().next_update(self.leader_epoch)
     }
 
     /// Apply the changes that were written, or take them back, and answer their acknowledgements. Returns the next
     /// changes.
     pub(super) fn written(&self, result: Result<(), ResponseError>) -> Option<StateUpdate> {
-        let mut work = self.work();
-        work.partition.written(result.is_ok());
-        let answers = std::mem::take(&mut work.writing);
-        let next = work.next_update(self.leader_epoch);
-        drop(work);
+        let mut guarded = self.lock();
+        guarded.partition.written(result.is_ok());
+        let answers = std::mem::take(&mut guarded.writing);
+        let next = guarded.next_update(self.leader_epoch);
+        drop(guarded);
         for answer in answers {
             // The client may be gone.
             let _ = answer.send(result);
@@ -159,7 +160,7 @@ impl SharedPartition {
     }
 }
 
-impl Work {
+impl Guarded {
     fn next_update(&mut self, leader_epoch: LeaderEpoch) -> Option<StateUpdate> {
         let write = self.partition.next_write()?;
         self.writing = std::mem::take(&mut self.queued);
