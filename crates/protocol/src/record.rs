@@ -6,6 +6,7 @@ pub mod builder;
 pub mod control;
 mod invalid_batch;
 pub mod legacy_record;
+mod prefix;
 #[expect(clippy::module_inception, reason = "Kafka calls both of them record")]
 pub mod record;
 pub mod stored;

@@ -20,65 +20,18 @@
 
 use std::borrow::Cow;
 
-use super::batch::{BatchHeader, LOG_OVERHEAD, MAGIC_AT};
+use super::batch::BatchHeader;
 use super::builder::BatchBuilder;
+use super::prefix::{LENGTH_LEN, Prefix, key_at};
+pub use super::prefix::{MAGIC_V0, MAGIC_V1};
 use super::record::RecordError;
-use super::stored::{Prefix, split_stored};
+use super::stored::split_stored;
 use super::valid_batch::ValidBatch;
 use crate::compression::{self, Compression};
-use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use crate::ids::{Offset, Timestamp};
 
-/// The format without timestamps.
-pub const MAGIC_V0: i8 = 0;
-/// The format of Kafka 0.10.
-pub const MAGIC_V1: i8 = 1;
 /// Maximum size of a wrapper, and of its decompressed messages, in bytes. They are in memory at once.
 pub const MAX_WRAPPER_LEN: usize = 256 << 20;
-
-const ATTRIBUTES_AT: usize = MAGIC_AT + 1;
-const TIMESTAMP_AT: usize = ATTRIBUTES_AT + 1;
-const CODEC: u8 = 0b111;
-const TIMESTAMP_TYPE: u8 = 1 << 3;
-/// Size of the length of a key or value.
-const LENGTH_LEN: usize = 4;
-
-/// Position of the length of the key.
-fn key_at(magic: i8) -> usize {
-    match magic {
-        MAGIC_V0 => TIMESTAMP_AT,
-        _ => TIMESTAMP_AT + size_of::<i64>(),
-    }
-}
-
-/// Size of a message without key and value.
-pub(super) fn min_size(magic: i8) -> usize {
-    key_at(magic) + 2 * LENGTH_LEN
-}
-
-/// See [`BatchHeader::read_stored`].
-pub(super) fn header(bytes: &[u8]) -> Option<BatchHeader> {
-    let prefix = Prefix::read(bytes)?;
-    let crc = u32::from_be_bytes(*bytes.get(LOG_OVERHEAD..)?.first_chunk()?);
-    let attributes = *bytes.get(ATTRIBUTES_AT)?;
-    let timestamp = match prefix.magic {
-        MAGIC_V0 => Timestamp::NONE,
-        _ => Timestamp(i64::from_be_bytes(
-            *bytes.get(TIMESTAMP_AT..)?.first_chunk()?,
-        )),
-    };
-    let mut header = BatchHeader::of_message(prefix.magic, crc, attributes & CODEC);
-    header.set_base_offset(prefix.offset);
-    header.set_batch_length(prefix.length);
-    header.set_leader_epoch(LeaderEpoch::NONE);
-    header.set_producer(ProducerId::NONE, ProducerEpoch::NONE, Sequence::NONE);
-    header.set_records_count(1);
-    header.set_base_timestamp(timestamp);
-    match prefix.magic == MAGIC_V1 && attributes & TIMESTAMP_TYPE != 0 {
-        true => header.set_log_append_time(timestamp),
-        false => header.set_create_time(timestamp),
-    }
-    Some(header)
-}
 
 /// Whether the lengths of key and value add up to that of the message, as far as they are within `head`, its first
 /// bytes. A magic of 0 or 1 alone says little, because these bytes are everywhere in a log.

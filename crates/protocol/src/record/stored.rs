@@ -6,51 +6,9 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-use super::batch::{BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, MAGIC_AT, MAGIC_V2};
-use super::legacy_record::{self, MAGIC_V0, MAGIC_V1};
-use crate::ids::Offset;
-
-/// The fields that have the same position in every format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Prefix {
-    /// The base offset of a batch, or the offset of the last record of a message.
-    pub offset: Offset,
-    /// Size of everything after this field, in bytes.
-    pub length: i32,
-    /// Version of the format.
-    pub magic: i8,
-}
-
-impl Prefix {
-    /// Size in bytes.
-    pub const LEN: usize = MAGIC_AT + 1;
-
-    /// The prefix at the start of `bytes`, or `None` if there are too few. The values are not validated.
-    pub fn read(bytes: &[u8]) -> Option<Self> {
-        let (offset, rest) = bytes.split_first_chunk()?;
-        Some(Self {
-            offset: Offset(i64::from_be_bytes(*offset)),
-            length: i32::from_be_bytes(*rest.first_chunk()?),
-            magic: *bytes.get(MAGIC_AT)? as i8,
-        })
-    }
-
-    /// Size of the whole batch in bytes, or `None` if the length is too small for its format.
-    pub fn size(&self) -> Option<usize> {
-        let size = LOG_OVERHEAD + usize::try_from(self.length).ok()?;
-        let min = match self.magic {
-            MAGIC_V0 | MAGIC_V1 => legacy_record::min_size(self.magic),
-            MAGIC_V2 => HEADER_LEN,
-            _ => Self::LEN,
-        };
-        (size >= min).then_some(size)
-    }
-
-    /// Whether the format is one of the three that exist today.
-    pub fn is_known(&self) -> bool {
-        (MAGIC_V0..=MAGIC_V2).contains(&self.magic)
-    }
-}
+use super::batch::{BatchHeader, CRC_START, MAGIC_AT, MAGIC_V2};
+pub use super::prefix::Prefix;
+use super::prefix::{MAGIC_V0, MAGIC_V1, legacy_header};
 
 impl BatchHeader {
     /// The header of the stored batch that `bytes` start with; at most 61 of them are needed. `None` if there are too
@@ -64,7 +22,7 @@ impl BatchHeader {
     pub fn read_stored(bytes: &[u8]) -> Option<Self> {
         match *bytes.get(MAGIC_AT)? as i8 {
             MAGIC_V2 => Self::read(bytes),
-            MAGIC_V0 | MAGIC_V1 => legacy_record::header(bytes),
+            MAGIC_V0 | MAGIC_V1 => legacy_header(bytes),
             _ => None,
         }
     }
