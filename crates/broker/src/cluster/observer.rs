@@ -247,7 +247,7 @@ impl Observer {
             connection.send(&request, version, limit)?.await
         })?;
         let (named, fetched) = read_fetch(response);
-        self.hear(&from, named, refusal(&fetched))?;
+        self.note_leader(&from, named, refusal(&fetched))?;
         let now = self.with.clock.now();
         match fetched {
             Fetched::Records(records, high_watermark) => {
@@ -296,7 +296,7 @@ impl Observer {
             Piece::Refused(error) => Some(*error),
             Piece::Bytes(..) | Piece::Gone => None,
         };
-        self.hear(&from, named, refusal)?;
+        self.note_leader(&from, named, refusal)?;
         match piece {
             Piece::Bytes(bytes, size) => {
                 download.append(&bytes).map_err(passing)?;
@@ -429,7 +429,7 @@ impl Observer {
     }
 
     /// Take note of the leader that a controller names.
-    fn hear(
+    fn note_leader(
         &mut self,
         from: &Endpoint,
         named: Option<Named>,

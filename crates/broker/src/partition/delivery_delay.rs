@@ -107,12 +107,12 @@ struct Progress {
     /// When the batch at `due` comes due, if there was one.
     next: Option<Timestamp>,
     /// Set if that batch has an append time in the future.
-    seen: Option<Seen>,
+    seen: Option<EndAtTime>,
 }
 
 /// All batches below offset `below` were in the log at the time `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct EndAtTime {
     below: Offset,
     at: Timestamp,
 }
@@ -159,7 +159,7 @@ impl Progress {
         let seen = is_in_future.then(|| {
             let known = self.seen;
             let known = known.filter(|seen| found.end < seen.below && seen.at <= now);
-            known.unwrap_or(Seen {
+            known.unwrap_or(EndAtTime {
                 below: high_watermark,
                 at: now,
             })

@@ -54,7 +54,7 @@ pub(super) struct Expiry {
 
 /// The state from which problems are found.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct BrokerFacts {
     /// Whether all logs are open.
     pub(super) is_loaded: bool,
     /// Failed health checks: the name and the reason.
@@ -98,7 +98,7 @@ pub(super) fn is_stuck(lags: &[f32]) -> bool {
 }
 
 /// The problems, the urgent ones first.
-pub(super) fn find(facts: &Facts) -> Vec<Problem> {
+pub(super) fn find(facts: &BrokerFacts) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut add = |is_urgent, what: String, advice| {
         problems.push(Problem {
@@ -315,20 +315,20 @@ fn of_groups(lagging: &[Lagging]) -> impl Iterator<Item = Problem> {
 mod tests {
     use super::*;
 
-    fn healthy() -> Facts {
-        Facts {
+    fn healthy() -> BrokerFacts {
+        BrokerFacts {
             is_loaded: true,
             directories: vec![Directory {
                 path: "/data".to_owned(),
                 state: LogDirState::Available,
                 space: Some((50, 100)),
             }],
-            ..Facts::default()
+            ..BrokerFacts::default()
         }
     }
 
     /// What is wrong, in plain spaces; urgent problems begin with an exclamation mark.
-    fn found(facts: &Facts) -> Vec<String> {
+    fn found(facts: &BrokerFacts) -> Vec<String> {
         let text = |problem: Problem| {
             let mark = if problem.is_urgent { "!" } else { "" };
             let groups = problem.groups.join(" ");
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn claims_that_are_not_verified_are_a_warning() {
-        let facts = Facts {
+        let facts = BrokerFacts {
             unverified_claims: vec!["tokens of any issuer are accepted".to_owned()],
             ..healthy()
         };
@@ -384,7 +384,7 @@ mod tests {
             members,
             behind_ms,
         };
-        let facts = Facts {
+        let facts = BrokerFacts {
             lagging: vec![
                 group("slow", 2, Some(60_000)),
                 group("busy", 2, Some(59_999)),
@@ -416,7 +416,7 @@ mod tests {
 
     #[test]
     fn urgent_problems_come_first() {
-        let facts = Facts {
+        let facts = BrokerFacts {
             is_loaded: false,
             findings: vec![("partitions", "1 offline, such as t-0 (gone)".to_owned())],
             under_replicated: (3, 0),

@@ -14,7 +14,7 @@ use super::clients::ClientRow;
 use super::group::{GroupDetails, Member, OffsetRow};
 use super::groups::GroupRow;
 use super::history::{History, SAMPLES, Samples};
-use super::problems::{Directory, Expiry, Facts, Lagging, is_stuck};
+use super::problems::{BrokerFacts, Directory, Expiry, Lagging, is_stuck};
 use super::table::ROWS;
 use super::topic::{PartitionRow, Replicas, TopicDetails};
 use super::topics::{Rates, Retention, TopicRow, by_name};
@@ -301,7 +301,7 @@ impl Reader<'_> {
     }
 
     /// The state from which problems are found.
-    pub(super) fn facts(&self, groups: &[GroupRow]) -> Facts {
+    pub(super) fn facts(&self, groups: &[GroupRow]) -> BrokerFacts {
         let (partitions, health) = (self.broker.partitions(), &self.broker.telemetry().health);
         let failed = health.results().into_iter();
         let failed = failed.filter_map(|(name, verdict)| Some((name, verdict.err()?)));
@@ -316,7 +316,7 @@ impl Reader<'_> {
         });
         // Not in the expression below, where the lock would be held until its end.
         let refusals = (self.history.lock()).refusals(self.broker.clock().monotonic());
-        Facts {
+        BrokerFacts {
             is_loaded: partitions.is_loaded(),
             findings: failed.chain(health.findings()).collect(),
             directories: self.directories(),

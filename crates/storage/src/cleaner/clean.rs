@@ -15,7 +15,7 @@ use super::grouping::{SegmentSizes, SizeLimits, group};
 use super::offset_map::OffsetMap;
 use super::output::{Output, remove_leftovers};
 use super::pace::Pace;
-use super::swap::{Old, replace_segments};
+use super::swap::{ReplacedSegments, replace_segments};
 use super::transactions::Transactions;
 use crate::fs::{Fs, Source};
 use crate::log::log_config::LogConfig;
@@ -259,7 +259,7 @@ impl Run<'_> {
             // Files that cannot be deleted now are deleted by the next run or the next start.
             let _ = remove_leftovers(&*self.fs, &self.dir.get(), base);
         })?;
-        let old = Old {
+        let old = ReplacedSegments {
             segments: group
                 .iter()
                 .map(|(segment, _)| Arc::clone(segment))

@@ -28,7 +28,7 @@ use crate::segment::lazy_file::LogPath;
 use crate::segment::{SUFFIXES, Segment, file_name};
 
 /// The segments to replace.
-pub(crate) struct Old {
+pub(crate) struct ReplacedSegments {
     pub(crate) segments: Vec<Arc<Segment>>,
     /// Generation of the reader's position cache, which changes when the log is truncated.
     pub(crate) generation: u64,
@@ -41,7 +41,7 @@ pub(crate) fn replace_segments(
     fs: &Arc<dyn Fs>,
     dir: &LogPath,
     new: Segment,
-    old: &Old,
+    old: &ReplacedSegments,
 ) -> Result<(), CleanError> {
     let _names = log.hold_names();
     let base = new.base();
@@ -63,7 +63,7 @@ pub(crate) fn replace_segments(
 }
 
 /// Keep the files of the old segments open, unless the log was truncated since they were read.
-fn pin(log: &Log, old: &Old) -> Result<(), CleanError> {
+fn pin(log: &Log, old: &ReplacedSegments) -> Result<(), CleanError> {
     log.check_online()?;
     if !log.can_replace(&old.segments, old.generation) {
         return Err(CleanError::GivenUp);
@@ -73,7 +73,7 @@ fn pin(log: &Log, old: &Old) -> Result<(), CleanError> {
 
 /// Unpin the old segments and delete the new files. A single `.cleaned` file makes the next start discard the whole
 /// segment, so these are deleted last.
-fn undo(fs: &dyn Fs, dir: &Path, base: Offset, old: &Old) {
+fn undo(fs: &dyn Fs, dir: &Path, base: Offset, old: &ReplacedSegments) {
     let removed = SUFFIXES
         .iter()
         .try_for_each(|suffix| crate::fs::remove_if_exists(fs, &swap_path(dir, base, suffix)))
@@ -94,7 +94,12 @@ fn to_swap(fs: &dyn Fs, dir: &Path, new: &Segment) -> io::Result<()> {
 }
 
 /// Rename the old files for deletion, and the new ones to their final names. Returns the renamed old files.
-fn to_final(fs: &dyn Fs, dir: &Path, new: &Segment, old: &Old) -> io::Result<Vec<PathBuf>> {
+fn to_final(
+    fs: &dyn Fs,
+    dir: &Path,
+    new: &Segment,
+    old: &ReplacedSegments,
+) -> io::Result<Vec<PathBuf>> {
     let mut garbage = Vec::new();
     for segment in &old.segments {
         for suffix in SUFFIXES {

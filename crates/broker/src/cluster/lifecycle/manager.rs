@@ -134,16 +134,16 @@ impl Session {
             tokio::select! {
                 biased;
                 command = commands.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.handle_command(command),
                     None => return,
                 },
-                () = sleep(pause) => self.communicate().await,
+                () = sleep(pause) => self.send_next().await,
             }
             self.report();
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         let now = self.now();
         match command {
             Command::Ready(directories) => {
@@ -157,7 +157,7 @@ impl Session {
         }
     }
 
-    async fn communicate(&mut self) {
+    async fn send_next(&mut self) {
         match self.lifecycle.message() {
             Message::Register => self.register().await,
             Message::Heartbeat {
