@@ -35,8 +35,8 @@ mod grouping;
 mod manager;
 mod offset_map;
 mod output;
-mod pace;
 mod swap;
+mod throttler;
 mod transactions;
 
 pub use clean::{CleanStats, Cleaned, CleanerLimits};

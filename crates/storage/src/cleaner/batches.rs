@@ -5,7 +5,7 @@ use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::HEADER_LEN;
 
 use super::error::CleanError;
-use super::pace::Pace;
+use super::throttler::Pace;
 use crate::fs::{File, read_up_to};
 use crate::segment::Segment;
 use crate::segment::batch_scan::{FoundBatch, plausible};

@@ -14,8 +14,8 @@ use super::filter::{Filter, FilterError, Kept, LegacyPlace, last_records, marker
 use super::grouping::{SegmentSizes, SizeLimits, group};
 use super::offset_map::OffsetMap;
 use super::output::{Output, remove_leftovers};
-use super::pace::Pace;
 use super::swap::{ReplacedSegments, replace_segments};
+use super::throttler::Pace;
 use super::transactions::Transactions;
 use crate::fs::{Fs, Source};
 use crate::log::log_config::LogConfig;

@@ -9,7 +9,7 @@ use ottla_protocol::ids::Offset;
 use ottla_protocol::record::BatchHeader;
 
 use super::error::CleanError;
-use super::pace::Pace;
+use super::throttler::Pace;
 use crate::fs::{File, Fs, OpenMode, remove_if_exists, write_all_at};
 use crate::log::recovery::files::CLEANED_SUFFIX;
 use crate::segment::batch_scan::FoundBatch;
