@@ -1,5 +1,7 @@
 //! Distinguished names as text, exactly as Java's `X500Principal.getName()` prints them (RFC 2253). Mapping rules and ACLs
 //! are written for that form. [`Name`] is the form in which Java compares them.
+//!
+//! `x509-parser` does not print them, because its text differs from Java's.
 
 use std::fmt::Write;
 
