@@ -1,6 +1,6 @@
 //! A connection to a broker. Requests can be sent before earlier ones are answered; brokers answer in order.
 //!
-//! One task writes the requests and another reads the responses, so that the next request is on its way while the caller
+//! One task writes the requests and another reads the responses, so that the next request is in flight while the caller
 //! works on a response. When the connection is dropped, both end once nobody can wait for a response any more, even if the
 //! broker hangs.
 
@@ -62,7 +62,7 @@ pub struct Connection {
     fault: Arc<OnceLock<String>>,
 }
 
-/// A request on its way.
+/// A request in flight.
 #[derive(Debug)]
 struct Outgoing {
     frame: Bytes,

@@ -1,4 +1,4 @@
-//! Reads partitions from given offsets on, from all leaders at the same time. The next request to a leader is on its way
+//! Reads partitions from given offsets on, from all leaders at the same time. The next request to a leader is in flight
 //! before the caller gets the records of the last one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -42,7 +42,7 @@ pub struct Consumer<'a> {
     positions: BTreeMap<TopicPartition, Position>,
     leaders: BTreeMap<TopicPartition, BrokerId>,
     connections: HashMap<BrokerId, Arc<Connection>>,
-    /// Leaders with a request on its way.
+    /// Leaders with a request in flight.
     busy: BTreeSet<BrokerId>,
     answers: FuturesUnordered<Reply<Answer>>,
     retry: Retry,
@@ -132,7 +132,7 @@ impl<'a> Consumer<'a> {
                         self.retry.reset();
                     }
                     if !fetched.is_empty() {
-                        // The next request is on its way while the caller works on these records.
+                        // The next request is in flight while the caller works on these records.
                         if self.fault.is_none() && !self.leaders.is_empty() {
                             self.send();
                         }

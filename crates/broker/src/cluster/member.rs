@@ -48,7 +48,7 @@ use crate::telemetry::Health;
 /// The pause between two attempts to learn the cluster id.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a broker cannot join a cluster. Whatever may pass by itself is no error: the broker tries again.
+/// Why a broker cannot join a cluster. Transient failures are not errors: the broker tries again.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// The broker was stopped before it had joined.
@@ -366,7 +366,7 @@ pub async fn find_cluster_id(
                 }
                 Err(error) => error,
             };
-            // Controllers that are down are as good as one, but what they refuse is worth a line each.
+            // One log line covers all controllers that are down, but each refusal is logged.
             let reason = match error.code() {
                 // Unlike what a broker does later, it needs Alter on the cluster.
                 Some(ResponseError::ClusterAuthorizationFailed) => {

@@ -1,4 +1,4 @@
-//! Finds keys that ask for protection and would be passed over: misspelt ones, those with a prefix under which nothing
+//! Finds keys that ask for protection and would be ignored: misspelt ones, those with a prefix under which nothing
 //! reads them, and those that need Java. Apache Kafka ignores most of them; here they stop the start.
 
 use std::collections::BTreeMap;

@@ -31,7 +31,7 @@ use crate::security::Operation;
 /// The low watermark returned with an error.
 const NO_LOW_WATERMARK: Offset = Offset(-1);
 
-/// How often the other replicas are checked. They hear of the new log start offset with their next fetch.
+/// How often the other replicas are checked. They learn of the new log start offset with their next fetch.
 const REPLICAS_PERIOD: Duration = Duration::from_millis(20);
 
 /// The DeleteRecords API.

@@ -363,7 +363,7 @@ impl TopicProduce<'_> {
         Ok((partition, produced))
     }
 
-    /// The failure of a batch that may not be written within its transaction, for now or for good.
+    /// The failure of a batch that may not be written within its transaction, temporarily or permanently.
     fn not_in_transaction(&self, refusal: ResponseError) -> Failure {
         if refusal == ResponseError::TransactionAbortable && self.version < ABORTABLE_FROM {
             return Failure {

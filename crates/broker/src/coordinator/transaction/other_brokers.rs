@@ -2,7 +2,7 @@
 //! (`TransactionMarkerChannelManager`), and a broker that gets transactional records asks the coordinator whether they belong
 //! to the transaction (`AddPartitionsToTxnManager`).
 //!
-//! Both requests wait for replicas. Each has a connection to itself, so that a slow partition holds up only the
+//! Both requests wait for replicas. Each has a connection of its own, so that a slow partition holds up only the
 //! transactions that need it.
 
 use std::collections::HashMap;
