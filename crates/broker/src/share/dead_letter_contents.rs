@@ -1,4 +1,5 @@
-//! Reads the keys and values of the records that a group has given up, for their dead letters (`ShareGroupDLQRecordFetcher`).
+//! Reads the keys and values of the records that a group has given up, for their dead letters
+//! (`ShareGroupDLQRecordFetcher`).
 
 use std::collections::BTreeMap;
 

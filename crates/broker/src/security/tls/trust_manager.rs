@@ -5,7 +5,7 @@
 //! library has Java's: webpki refuses version 1, policies and directory names, aws-lc-rs does not expose its validator,
 //! and pkix-path and certval follow RFC 5280, from which Java departs in both directions.
 //!
-//! `tests/trust_manager.rs` of this crate compares the decisions with those of Java.
+//! `tests/integration/trust_manager.rs` of this crate compares the decisions with those of Java.
 
 mod budget;
 mod certificate_policies;
