@@ -143,20 +143,20 @@ impl Log {
         active.time_index.maybe_append(active.max_timestamp()?)?;
         active.offset_index.seal()?;
         active.time_index.seal()?;
-        self.release_reserved()
+        self.trim_preallocation()
     }
 
     /// Release the preallocated space because the disk is nearly full, and preallocate no more in this segment.
-    pub(crate) fn release_reserve(&mut self) -> io::Result<()> {
+    pub(crate) fn stop_preallocating(&mut self) -> io::Result<()> {
         if self.failure().is_none() && self.reserved != u64::MAX {
-            self.release_reserved()?;
+            self.trim_preallocation()?;
             self.reserved = u64::MAX;
         }
         Ok(())
     }
 
     /// Release the space preallocated after the end of the active segment.
-    pub(crate) fn release_reserved(&mut self) -> io::Result<()> {
+    pub(crate) fn trim_preallocation(&mut self) -> io::Result<()> {
         let size = u64::from(self.active.size());
         if self.reserved > size {
             self.active.log.get()?.set_len(size)?;

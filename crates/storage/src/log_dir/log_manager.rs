@@ -224,7 +224,7 @@ impl LogManager {
     /// Release the disk space preallocated by the logs in a data directory.
     pub fn release_reserves(&self, dir: usize) {
         for log in self.list().into_iter().filter(|log| log.dir_index() == dir) {
-            if let Err(error) = log.lock().release_reserve() {
+            if let Err(error) = log.lock().stop_preallocating() {
                 tracing::warn!(partition = %log.topic_partition, %error, "cannot release preallocated disk space");
             }
         }
