@@ -1,11 +1,14 @@
 //! Reads a password from standard input: the first line, or from a terminal without showing it.
 
+use std::fs::File;
 use std::io::{self, BufRead, IsTerminal, Read, stdin};
 
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use nix::sys::signal::{SigSet, Signal};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Longer ones are a mistake, such as a wrong file, bytes.
 const MAX: u64 = 1024;
+const STDIN: &str = "/dev/stdin";
 
 /// The password for `user`. The error says what is wrong.
 pub(super) fn read(user: &str) -> Result<String, String> {
@@ -43,46 +46,29 @@ fn clean(line: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The terminal without echo. It is restored at the end.
-struct Silent(Termios);
-
-impl Silent {
-    fn new() -> io::Result<Self> {
-        let before = tcgetattr(stdin())?;
-        let mut silent = before.clone();
-        // Ctrl-C comes as a character, or the terminal would stay silent after it.
-        silent.local_modes -= LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG;
-        tcsetattr(stdin(), OptionalActions::Flush, &silent)?;
-        Ok(Self(before))
-    }
-}
-
-impl Drop for Silent {
-    fn drop(&mut self) {
-        let _ = tcsetattr(stdin(), OptionalActions::Now, &self.0);
-        eprintln!();
-    }
-}
-
+/// Read a line from the terminal without showing it. rpassword reads and edits the line.
 fn prompt(text: &str) -> io::Result<Vec<u8>> {
-    const CTRL_C: u8 = 3;
-    const CTRL_D: u8 = 4;
-    const BACKSPACES: [u8; 2] = [8, 127];
-    let _silent = Silent::new()?;
+    // rpassword turns the echo off only after its prompt, so what a script types at once would be shown.
+    let before = tcgetattr(stdin())?;
+    let mut silent = before.clone();
+    silent.local_modes -= LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG;
+    // On Ctrl-C it raises SIGINT, which must not end the process before the echo is back. It returns an error as well.
+    let interrupt = SigSet::from(Signal::SIGINT);
+    interrupt.thread_block()?;
+    tcsetattr(stdin(), OptionalActions::Flush, &silent)?;
     eprint!("{text}");
-    let mut line = Vec::new();
-    for byte in stdin().lock().bytes() {
-        match byte? {
-            b'\n' | b'\r' | CTRL_D => break,
-            CTRL_C => return Err(io::Error::other("interrupted")),
-            byte if BACKSPACES.contains(&byte) => {
-                // A character has one byte that does not continue another.
-                while line.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {}
-            }
-            byte => line.push(byte),
-        }
-    }
-    Ok(line)
+    let config = rpassword::ConfigBuilder::new().output_discard();
+    // After `su`, the terminal can only be opened as `/dev/tty`, which is the default.
+    let config = match File::open(STDIN) {
+        Ok(_) => config.input_file_path(STDIN),
+        Err(_) => config,
+    };
+    let line = rpassword::read_password_with_config(config.build());
+    tcsetattr(stdin(), OptionalActions::Now, &before)?;
+    eprintln!();
+    let line = line?;
+    interrupt.thread_unblock()?;
+    Ok(line.into_bytes())
 }
 
 #[cfg(test)]

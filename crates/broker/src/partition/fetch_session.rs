@@ -24,7 +24,6 @@ use crate::partition::waiters::Wakeup;
 
 pub mod cache;
 mod cached_partitions;
-mod slab;
 
 pub use cached_partitions::{
     Answer, CachedPartitions, KnownOffsets, Marked, MarkedPartitions, MarkedTopic,

@@ -11,10 +11,9 @@ use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-
+use slab::Slab;
 use uuid::Uuid;
 
-use super::slab::Slab;
 use crate::partition::Partition;
 use crate::partition::waiters::Wakeup;
 
@@ -63,7 +62,7 @@ struct CachedTopic {
 struct CachedPartition {
     topic: u32,
     index: i32,
-    wanted: Wanted,
+    wanted: PartitionData,
     known: KnownOffsets,
     place: u64,
     is_marked: bool,
@@ -75,7 +74,7 @@ struct CachedPartition {
 
 /// What the client wants (`FetchRequest.PartitionData`).
 #[derive(Clone, Copy, Debug)]
-struct Wanted {
+struct PartitionData {
     fetch_offset: i64,
     log_start_offset: i64,
     current_leader_epoch: i32,
@@ -179,10 +178,10 @@ impl CachedPartitions {
     /// The memory of the session, bytes. Tables keep their size when partitions are removed.
     pub(super) fn bytes(&self) -> usize {
         SESSION_BYTES
-            + self.topics.bytes()
+            + slab_bytes(&self.topics)
             + table_bytes(&self.topic_keys)
             + self.name_bytes
-            + self.partitions.bytes()
+            + slab_bytes(&self.partitions)
             + table_bytes(&self.partition_keys)
             + (self.marked.capacity() * size_of::<u32>()).max(self.len() * LISTED_BYTES)
     }
@@ -222,9 +221,9 @@ impl CachedPartitions {
         };
         let at = (topic, wanted.partition);
         let max_bytes = limit(wanted.partition_max_bytes);
-        let wanted = Wanted::from(wanted);
+        let wanted = PartitionData::from(wanted);
         if let Some(key) = self.partition_keys.get(&at).copied() {
-            if let Some(cached) = self.partitions.get_mut(key) {
+            if let Some(cached) = self.partitions.get_mut(key as usize) {
                 self.max_bytes = self.max_bytes - limit(cached.wanted.max_bytes) + max_bytes;
                 cached.wanted = wanted;
                 cached.known = known.unwrap_or(cached.known);
@@ -232,7 +231,7 @@ impl CachedPartitions {
             self.mark(key);
             return;
         }
-        if let Some(topic) = self.topics.get_mut(topic) {
+        if let Some(topic) = self.topics.get_mut(topic as usize) {
             topic.partitions += 1;
             topic.name = name.cloned().or(topic.name.take());
         }
@@ -245,7 +244,7 @@ impl CachedPartitions {
             is_marked: true,
             is_named: name.is_some(),
             watched: None,
-        });
+        }) as u32;
         self.next_place += 1;
         self.max_bytes += max_bytes;
         self.partition_keys.insert(at, key);
@@ -257,16 +256,17 @@ impl CachedPartitions {
             return;
         };
         let key = self.partition_keys.remove(&(topic, index));
-        let Some((key, removed)) = key.and_then(|key| Some((key, self.partitions.remove(key)?)))
+        let Some((key, removed)) =
+            key.and_then(|key| Some((key, self.partitions.try_remove(key as usize)?)))
         else {
             return;
         };
         removed.unwatch(key, &self.wakeup);
         self.max_bytes -= limit(removed.wanted.max_bytes);
-        if let Some(cached) = self.topics.get_mut(topic) {
+        if let Some(cached) = self.topics.get_mut(topic as usize) {
             cached.partitions -= 1;
             if cached.partitions == 0
-                && let Some(removed) = self.topics.remove(topic)
+                && let Some(removed) = self.topics.try_remove(topic as usize)
             {
                 self.topic_keys.remove(&removed.key);
                 self.name_bytes -= removed.key.bytes();
@@ -294,7 +294,7 @@ impl CachedPartitions {
             key: key.clone(),
             name: None,
             partitions: 0,
-        });
+        }) as u32;
         self.topic_keys.insert(key, topic);
         topic
     }
@@ -304,12 +304,12 @@ impl CachedPartitions {
         self.marked.clear();
         for (key, cached) in self.partitions.iter_mut() {
             cached.is_marked = true;
-            self.marked.push(key);
+            self.marked.push(key as u32);
         }
     }
 
     fn mark(&mut self, key: u32) {
-        if let Some(cached) = self.partitions.get_mut(key)
+        if let Some(cached) = self.partitions.get_mut(key as usize)
             && !cached.is_marked
         {
             cached.is_marked = true;
@@ -324,14 +324,18 @@ impl CachedPartitions {
     ) -> MarkedPartitions {
         let wakeup = Arc::clone(&self.wakeup);
         wakeup.take_changed(|key| {
-            if let Some(cached) = self.partitions.get_mut(key) {
+            if let Some(cached) = self.partitions.get_mut(key as usize) {
                 cached.watched = None;
             }
             self.mark(key);
         });
         let partitions = &self.partitions;
-        let place = |key: &u32| partitions.get(*key).map(|cached| cached.place);
-        (self.marked).retain(|key| partitions.get(*key).is_some_and(|cached| cached.is_marked));
+        let place = |key: &u32| partitions.get(*key as usize).map(|cached| cached.place);
+        (self.marked).retain(|key| {
+            partitions
+                .get(*key as usize)
+                .is_some_and(|cached| cached.is_marked)
+        });
         self.marked.sort_unstable_by_key(place);
         self.marked.dedup();
         let mut marked = MarkedPartitions {
@@ -344,10 +348,10 @@ impl CachedPartitions {
         let mut found: Option<(u32, bool)> = None;
         let mut last = None;
         for key in &self.marked {
-            let Some(cached) = self.partitions.get_mut(*key) else {
+            let Some(cached) = self.partitions.get_mut(*key as usize) else {
                 continue;
             };
-            let Some(topic) = self.topics.get_mut(cached.topic) else {
+            let Some(topic) = self.topics.get_mut(cached.topic as usize) else {
                 continue;
             };
             if !cached.is_named {
@@ -374,7 +378,7 @@ impl CachedPartitions {
     }
 
     pub(super) fn watch(&mut self, marked: &Marked, partition: &Arc<Partition>) {
-        let Some(cached) = self.partitions.get_mut(marked.key) else {
+        let Some(cached) = self.partitions.get_mut(marked.key as usize) else {
             return;
         };
         if !cached.watches(partition) {
@@ -386,7 +390,7 @@ impl CachedPartitions {
 
     /// See [`super::FetchSession::answer`] (`CachedPartition.maybeUpdateResponseData`).
     pub(super) fn answer(&mut self, answer: Answer) {
-        let Some(cached) = self.partitions.get_mut(answer.marked.key) else {
+        let Some(cached) = self.partitions.get_mut(answer.marked.key as usize) else {
             return;
         };
         cached.known = answer.offsets;
@@ -411,7 +415,7 @@ impl CachedPartitions {
 impl Drop for CachedPartitions {
     fn drop(&mut self) {
         for (key, cached) in self.partitions.iter_mut() {
-            cached.unwatch(key, &self.wakeup);
+            cached.unwatch(key as u32, &self.wakeup);
         }
     }
 }
@@ -424,6 +428,11 @@ impl TopicKey {
             Self::Name(name) => 48 + name.len() + name.len() / 4,
         }
     }
+}
+
+/// The memory of a slab, which does not shrink.
+fn slab_bytes<T>(slab: &Slab<T>) -> usize {
+    slab.capacity() * size_of::<Option<T>>()
 }
 
 /// The memory of a hash table, which has eight slots for every seven entries and a byte more for each.
@@ -472,7 +481,7 @@ impl CachedPartition {
     }
 }
 
-impl From<&FetchPartition> for Wanted {
+impl From<&FetchPartition> for PartitionData {
     fn from(wanted: &FetchPartition) -> Self {
         Self {
             fetch_offset: wanted.fetch_offset,
@@ -484,7 +493,7 @@ impl From<&FetchPartition> for Wanted {
     }
 }
 
-impl Wanted {
+impl PartitionData {
     fn in_request(self, index: i32) -> FetchPartition {
         FetchPartition::default()
             .with_partition(index)
