@@ -42,7 +42,7 @@ use future_log::FutureLogs;
 pub use future_log::{Assign, FutureLog};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
-use removal::{Garbage, PendingDelete};
+use removal::{PendingDelete, RenamedFiles};
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
 use unopened::{Found, Unopened};
@@ -171,7 +171,7 @@ pub struct LogManager {
     /// Maximum number of logs processed at the same time.
     threads: usize,
     pending_deletes: Mutex<Vec<PendingDelete>>,
-    garbage: Mutex<Vec<Garbage>>,
+    garbage: Mutex<Vec<RenamedFiles>>,
     trash: Trash,
     future_logs: FutureLogs,
 }

@@ -30,7 +30,7 @@ pub(super) struct PendingDelete {
 }
 
 /// Files renamed for deletion in a log that still exists.
-pub(super) struct Garbage {
+pub(super) struct RenamedFiles {
     files: Vec<PathBuf>,
     due: Timestamp,
 }
@@ -242,12 +242,12 @@ impl LogManager {
             let delay = log.config().file_delete_delay_ms;
             if !files.is_empty() {
                 let due = Timestamp(now.0.saturating_add(delay));
-                garbage.push(Garbage { files, due });
+                garbage.push(RenamedFiles { files, due });
             }
         }
         let (due, later) = garbage.drain(..).partition(|garbage| garbage.due <= now);
         *garbage = later;
-        let due: Vec<Garbage> = due;
+        let due: Vec<RenamedFiles> = due;
         due.iter()
             .try_for_each(|garbage| remove_garbage(&*self.fs, &garbage.files))
     }
