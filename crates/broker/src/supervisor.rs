@@ -1,4 +1,6 @@
 //! Reports readiness and shutdown to systemd, or another supervisor that implements `sd_notify`.
+//!
+//! The crate `sd-notify` is not used, because it cannot reach a socket in the abstract namespace.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
