@@ -16,7 +16,7 @@ use crate::checkpoint::{self, partition_metadata};
 use crate::fs::{File, Source, read_up_to};
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
-use crate::log::recovery::removed::is_removed;
+use crate::log::recovery::files::is_removed;
 use crate::log_dir::{self, meta_properties};
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, parse_offset};

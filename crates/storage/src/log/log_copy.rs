@@ -27,8 +27,7 @@ use crate::lock::lock;
 use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
-use crate::log::recovery::files::{CLEANED_SUFFIX, remove_segment};
-use crate::log::recovery::removed::is_removed;
+use crate::log::recovery::files::{CLEANED_SUFFIX, is_removed, remove_segment};
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
 
-use super::removed::is_removed;
 use crate::checkpoint::partition_metadata;
 use crate::fs::{Entry, EntryKind, Fs, remove_if_exists, unreachable_link};
 use crate::log::dir_name::DirName;
@@ -22,6 +21,8 @@ pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
 /// Suffix of a complete compacted segment that is replacing others.
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
+/// Suffix of removed files, and of files with removed batches.
+pub(crate) const REMOVED_SUFFIX: &str = ".removed";
 /// Suffix of a small file that is being written.
 const TEMPORARY_SUFFIX: &str = ".tmp";
 /// The election state, which is next to the segments of the metadata log.
@@ -77,6 +78,12 @@ pub(crate) fn tidy(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<Files> {
 
 fn names_of(entries: &[Entry]) -> HashSet<String> {
     entries.iter().map(|entry| entry.name.clone()).collect()
+}
+
+/// Whether recovery or a repair has kept something under this name. A repair may add a number to the suffix.
+pub(crate) fn is_removed(name: &str) -> bool {
+    let without_number = name.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit());
+    without_number.ends_with(REMOVED_SUFFIX)
 }
 
 /// Delete the files of a segment.

@@ -13,12 +13,10 @@ use ottla_protocol::record::batch::CRC_START;
 use ottla_protocol::record::legacy_record::lengths_agree;
 use ottla_protocol::record::stored::{Prefix, split_stored};
 
-use super::files::remove_segment;
+use super::files::{REMOVED_SUFFIX, remove_segment};
 use crate::fs::{File, Fs, OpenMode, read_up_to, remove_if_exists, temporary, write_all_at};
 use crate::segment::{LOG_SUFFIX, file_name};
 
-/// Suffix of removed files, and of files with removed batches.
-pub(crate) const REMOVED_SUFFIX: &str = ".removed";
 /// Number of bytes read at once.
 const CHUNK: usize = 1 << 20;
 /// A longer tail is kept without a closer look.
@@ -156,12 +154,6 @@ fn unused_path(fs: &dyn Fs, dir: &Path, base: Offset, position: u64) -> io::Resu
         path = dir.join(format!("{stem}-{number}{LOG_SUFFIX}{REMOVED_SUFFIX}"));
     }
     Ok(path)
-}
-
-/// Whether recovery or a repair has kept something under this name. A repair may add a number to the suffix.
-pub(crate) fn is_removed(name: &str) -> bool {
-    let without_number = name.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit());
-    without_number.ends_with(REMOVED_SUFFIX)
 }
 
 /// Copy up to `len` bytes from position `from` of `file` to position `to` of `out`. Returns their number.
