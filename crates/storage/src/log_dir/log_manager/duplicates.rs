@@ -6,15 +6,14 @@
 //! at the end of a move between two data directories, the old log is deleted.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 
-use super::load::Decide;
+use super::load::{Decide, has_no_files};
 use super::{Disposition, LogManager};
 use crate::checkpoint::partition_metadata;
 use crate::error::OpenError;
-use crate::fs::{EntryKind, Fs};
 use crate::lock::lock;
 use crate::log::recovery::files::check_present;
 use crate::log_dir::STRAY_SUFFIX;
@@ -127,9 +126,4 @@ impl LogManager {
         let parent = self.dirs[dir].log_dir.path();
         parent.join(partition.to_string())
     }
-}
-
-pub(super) fn has_no_files(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
-    let entries = fs.list(dir)?;
-    Ok(entries.iter().all(|entry| entry.kind == EntryKind::Dir))
 }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-use super::duplicates::has_no_files;
 use super::future_log::FutureLogs;
 use super::load_order::LoadOrder;
 use super::shared_dirs::check_targets;
@@ -19,7 +18,7 @@ use super::{
 use crate::checkpoint::partition_metadata;
 use crate::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
 use crate::error::OpenError;
-use crate::fs::Fs;
+use crate::fs::{EntryKind, Fs};
 use crate::lock::{lock, unpoisoned};
 use crate::log::Log;
 use crate::log::log_config::LogConfig;
@@ -415,4 +414,9 @@ impl DirState {
             log_start_offset: offset_in(&self.starts),
         }
     }
+}
+
+pub(super) fn has_no_files(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
+    let entries = fs.list(dir)?;
+    Ok(entries.iter().all(|entry| entry.kind == EntryKind::Dir))
 }
