@@ -21,6 +21,9 @@ pub(crate) use error::{is_no_space, is_out_of_descriptors, unreachable_link};
 pub use os::OsFs;
 pub use source::Source;
 
+/// Permissions of new files.
+const FILE_MODE: u32 = 0o600;
+
 /// Maximum number of bytes in one write call. Larger writes are slower, because allocating large folios in the page
 /// cache is expensive.
 const MAX_WRITE: usize = 256 * 1024;

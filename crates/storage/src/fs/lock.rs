@@ -20,8 +20,8 @@ use nix::libc;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
+use super::FILE_MODE;
 use super::error::at_path;
-use super::os::FILE_MODE;
 use super::{LockError, LockGuard};
 use crate::lock::lock;
 

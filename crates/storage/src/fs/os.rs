@@ -15,12 +15,11 @@ use ottla_protocol::ids::Timestamp;
 use rustix::fs::{AtFlags, CWD};
 use rustix::io::Errno;
 
+use super::FILE_MODE;
 use super::error::at_path;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
 use crate::platform::{self, FileSystem};
 
-/// Permissions of new files.
-pub(super) const FILE_MODE: u32 = 0o600;
 /// Permissions of new directories.
 const DIR_MODE: u32 = 0o700;
 
