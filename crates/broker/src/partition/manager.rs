@@ -43,9 +43,9 @@ mod directories;
 mod kept_markers;
 mod moves;
 mod open_logs;
-mod refusal;
 mod replicas;
 mod trash;
+mod unsupported_configs;
 
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
@@ -491,7 +491,7 @@ impl std::fmt::Debug for PartitionManager {
 fn rules(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicRules {
     let own = image.configs.topic(topic);
     let mut rules = TopicRules::new(&topic_config(&image.configs.layers(config, own)), config);
-    rules.refusal = refusal::refusal(topic, own);
+    rules.refusal = unsupported_configs::refusal(topic, own);
     rules
 }
 
