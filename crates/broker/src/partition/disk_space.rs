@@ -78,7 +78,7 @@ impl DiskSpace {
     }
 
     /// Whether `available` bytes are so few that producers' batches may soon be rejected. Deleted topics that are kept
-    /// in the trash are then deleted for good.
+    /// in the trash are then deleted permanently.
     pub fn is_tight(&self, available: u64) -> bool {
         let soon = self.reserve.saturating_mul(2).saturating_add(MIN_MARGIN);
         self.is_short(available) || available <= soon

@@ -303,7 +303,7 @@ impl LogManager {
         self.fs.remove_dir(&note).map(|()| true)
     }
 
-    /// Delete a topic in the trash for good. Its files are removed by the next call of [`Self::housekeeping`].
+    /// Delete a topic in the trash permanently. Its files are removed by the next call of [`Self::housekeeping`].
     pub fn discard(&self, id: TopicId, now: Timestamp) -> io::Result<()> {
         let Some(topic) = lock(&self.trash.0).remove(&id) else {
             return Ok(());
