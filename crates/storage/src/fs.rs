@@ -32,6 +32,12 @@ const MAX_WRITE: usize = 256 * 1024;
 pub trait Fs: Send + Sync {
     /// Open a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
+    /// Open an existing file for writes that bypass the page cache and are on disk when they return. Their position,
+    /// length and address must be multiples of the disk's block size, or they fail with `InvalidInput`. `None` if the
+    /// file system has no such writes.
+    fn open_direct(&self, _path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+        Ok(None)
+    }
     /// Metadata of a file or directory, or `None` if it does not exist.
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>>;
     /// List a directory, in no particular order. Names that are not UTF-8 are skipped, because the broker creates none.

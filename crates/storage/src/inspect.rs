@@ -2,7 +2,7 @@
 //! inspected in any state.
 //!
 //! [`BatchWalk`] reads the batches of a segment, [`entries`] reads index files, [`verify`] checks a log for damage, and
-//! [`repair`] plans and runs repairs.
+//! [`repair`] plans and runs repairs; [`journal`] does both for the journal.
 
 use std::io;
 use std::path::Path;
@@ -22,6 +22,7 @@ use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, parse_offset};
 
 pub mod entries;
+pub mod journal;
 pub mod repair;
 pub mod verify;
 

@@ -14,6 +14,7 @@ pub mod cleaner;
 pub mod error;
 pub mod fs;
 pub mod inspect;
+mod journal;
 mod lock;
 mod log;
 pub mod log_dir;
@@ -39,7 +40,9 @@ pub use log::retention::{Expiry, Retention};
 pub use log::truncate::remove_garbage;
 pub use log::{Log, SegmentMeta};
 pub use log::{append, leader_epoch, log_config, producer_state, read, retention};
-pub use log_dir::log_manager::{Disposition, LoadReport, LogManager, PartitionLog};
+pub use log_dir::log_manager::{
+    Disposition, Journal, JournalStats, LoadReport, LogManager, PartitionLog,
+};
 pub use log_dir::meta_properties::MetaProperties;
 pub use log_dir::{LogDir, LogDirError};
 pub use log_dir::{log_manager, meta_properties, properties};

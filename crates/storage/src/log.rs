@@ -4,7 +4,7 @@
 //! starts no threads, and flushes only when the caller requests it.
 //!
 //! Durability: if the process is killed, no appended record is lost. After a power failure, records from
-//! [`Log::recovery_point`] on may be lost; the remaining log is a prefix of the original one and ends after a whole
+//! [`Log::durable_offset`] on may be lost; the remaining log is a prefix of the original one and ends after a whole
 //! batch.
 
 pub mod append;
@@ -13,6 +13,7 @@ pub(crate) mod dir_name;
 pub(crate) mod flush;
 mod follower_append;
 mod invariants;
+pub(crate) mod journal_mark;
 pub mod leader_epoch;
 pub mod log_config;
 pub(crate) mod log_copy;
@@ -39,6 +40,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use crate::error::AppendError;
 use crate::fs::Fs;
+use crate::log::journal_mark::Mark;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
 use crate::log::log_dir_failure::LogDirFailure;
@@ -67,6 +69,8 @@ pub struct Log {
     end: Offset,
     /// Everything below this offset is on disk.
     recovery_point: Offset,
+    /// Set while the journal of the data directory takes the batches of a segment.
+    mark: Option<Mark>,
     /// Inactive segments that have not been synced yet.
     unsynced: Vec<Arc<Segment>>,
     /// Number of files created, renamed or deleted in the directory, and how many of these changes are on disk.
@@ -324,6 +328,7 @@ impl Log {
     pub(crate) fn retire(&mut self) {
         let deleted = || Arc::new(io::Error::other("the partition was deleted"));
         self.failure.get_or_init(deleted);
+        self.mark = None;
     }
 
     /// Handle an error that occurred before anything was changed. The log stays online if disk space, file descriptors

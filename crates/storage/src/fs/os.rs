@@ -47,6 +47,18 @@ impl Fs for OsFs {
         }))
     }
 
+    fn open_direct(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+        let opened = platform::current().open_direct(fs::OpenOptions::new().write(true), path);
+        let file = opened.map_err(|error| at_path(error, path))?;
+        let without_nowait = OnceLock::new();
+        Ok(file.map(|file| {
+            Arc::new(OsFile {
+                file,
+                without_nowait,
+            }) as _
+        }))
+    }
+
     fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
         let metadata = match fs::metadata(path) {
             Ok(metadata) => metadata,

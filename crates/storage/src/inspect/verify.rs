@@ -12,6 +12,7 @@ use ottla_protocol::ids::{Offset, TopicId};
 
 use crate::checkpoint::partition_metadata;
 use crate::fs::{EntryKind, Fs, OpenMode};
+use crate::log::journal_mark::MARK_SUFFIX;
 use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
 use crate::log::recovery::Opening;
@@ -352,7 +353,11 @@ impl LogCheck<'_> {
             ),
             (".tmp", "incomplete temporary file"),
         ];
-        for name in &self.names {
+        for name in self
+            .names
+            .iter()
+            .filter(|name| !name.ends_with(MARK_SUFFIX))
+        {
             let found = known.iter().find(|(suffix, _)| name.ends_with(suffix));
             if let Some((_, what)) = found {
                 let path = self.dir.join(name);

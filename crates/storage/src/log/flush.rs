@@ -10,9 +10,10 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::partition_metadata;
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, Source, is_no_space};
+use crate::fs::{File, Fs, OpenMode, Source, is_no_space, remove_if_exists};
 use crate::lock::lock;
 use crate::log::Log;
+use crate::log::journal_mark::{Generation, SegmentEnd};
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::snapshot;
 use crate::segment::Segment;
@@ -20,7 +21,7 @@ use crate::segment::Segment;
 /// The files to sync so that everything below an offset is on disk.
 #[must_use = "nothing is durable until the plan has run and its result was passed to `Log::flushed`"]
 pub struct FlushPlan {
-    upto: Offset,
+    end: SegmentEnd,
     files: Vec<Arc<dyn File>>,
     fs: Arc<dyn Fs>,
     dir: Arc<PathBuf>,
@@ -28,6 +29,8 @@ pub struct FlushPlan {
     dir_changes: Option<u64>,
     /// The directory is new, so its parent must be synced.
     new_dir: bool,
+    /// The mark of a segment that no longer needs the journal once it is synced.
+    outdated_mark: Option<Generation>,
     /// The leader epochs to write, with their version.
     epochs: Option<(LeaderEpochs, u64)>,
     saved_epochs: Arc<Mutex<u64>>,
@@ -38,7 +41,12 @@ pub struct FlushPlan {
 impl FlushPlan {
     /// Everything below this offset is on disk once the plan has run.
     pub fn upto(&self) -> Offset {
-        self.upto
+        self.end.offset
+    }
+
+    /// The end of the active segment when the flush was planned.
+    pub(crate) fn end(&self) -> &SegmentEnd {
+        &self.end
     }
 
     /// Whether there is nothing to sync.
@@ -53,6 +61,9 @@ impl FlushPlan {
             file.sync_data()?;
         }
         self.save_epochs()?;
+        if let Some(mark) = self.outdated_mark {
+            remove_if_exists(&*self.fs, &self.dir.join(mark.file_name()))?;
+        }
         if self.dir_changes.is_some() {
             self.fs.sync_dir(&self.dir)?;
         }
@@ -103,12 +114,16 @@ impl Log {
         self.dir_synced = self.dir_synced.max(plan.dir_changes.unwrap_or(0));
         self.new_dir &= !plan.new_dir;
         // The log may have been truncated in the meantime.
-        let upto = plan.upto.min(self.end);
+        let upto = plan.upto().min(self.end);
         self.recovery_point = self.recovery_point.max(upto);
+        self.segment_synced(&plan.end);
+        if let Some(mark) = plan.outdated_mark {
+            self.mark_removed(mark);
+        }
         self.unsynced.retain(|segment| {
             let synced = segment
                 .end(Source::Disk)
-                .is_ok_and(|(_, end)| end <= plan.upto);
+                .is_ok_and(|(_, end)| end <= plan.upto());
             if synced {
                 segment.offset_index.file().close();
                 segment.time_index.file().close();
@@ -167,6 +182,7 @@ impl Log {
                 self.flushed(&plan, outcome)?;
             }
         }
+        self.leave_journal()?;
         self.close_files();
         Ok(())
     }
@@ -213,6 +229,10 @@ impl Log {
         self.unsynced.clear();
         self.unflushed_since = None;
         self.changed = false;
+        if let Some(end) = self.only_in_journal() {
+            self.segment_synced(&end);
+        }
+        self.leave_journal()?;
         self.close_files();
         Ok(())
     }
@@ -243,12 +263,15 @@ impl Log {
             push_txn_index(&self.active, &mut files)?;
         }
         let epochs_changed = self.unsaved_epochs();
+        let outdated_mark = self.outdated_mark();
+        let names_change = self.dir_synced < self.dir_changes || outdated_mark.is_some();
         Ok(FlushPlan {
-            upto: self.end,
+            end: self.active_end(),
+            outdated_mark,
             files,
             fs: Arc::clone(&self.fs),
             dir: self.dir.get(),
-            dir_changes: (self.dir_synced < self.dir_changes).then_some(self.dir_changes),
+            dir_changes: names_change.then_some(self.dir_changes),
             new_dir: self.new_dir,
             epochs: epochs_changed.then(|| (self.epochs.clone(), self.epochs_version)),
             saved_epochs: Arc::clone(&self.saved_epochs),

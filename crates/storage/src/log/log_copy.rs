@@ -402,6 +402,7 @@ impl Log {
         self.hidden.clear();
         self.unsynced.clear();
         self.recovery_point = self.end;
+        self.mark = None;
         self.reserved = 0;
         self.dir_synced = self.dir_changes;
         self.new_dir = false;

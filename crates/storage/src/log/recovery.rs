@@ -194,6 +194,7 @@ impl Log {
             snapshots,
             end,
             recovery_point,
+            mark: None,
             unsynced,
             dir_changes: u64::from(changed),
             dir_synced: 0,

@@ -39,6 +39,7 @@ impl Log {
             }
             return Ok(());
         }
+        self.leave_journal_for_good()?;
         let first = self.reader.segments.load().first().base();
         let done = if to <= first {
             self.restart_at(to, now)
@@ -57,6 +58,7 @@ impl Log {
     /// Delete all records, and continue with an empty log at `offset`.
     pub fn truncate_fully(&mut self, offset: Offset, now: Timestamp) -> Result<(), AppendError> {
         self.check_online()?;
+        self.leave_journal_for_good()?;
         self.restart_at(offset, now).map_err(|error| match error {
             ReadError::Io(error) => self.fail(error),
             other => self.fail(io::Error::other(other.to_string())),

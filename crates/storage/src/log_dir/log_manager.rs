@@ -30,6 +30,7 @@ mod duplicates;
 mod future_log;
 mod high_watermarks;
 mod hold;
+mod journal;
 mod load;
 mod load_order;
 mod removal;
@@ -40,6 +41,7 @@ mod unopened;
 use checkpoints::Checkpoints;
 use future_log::FutureLogs;
 pub use future_log::{Assign, FutureLog};
+pub use journal::{Journal, JournalStats};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
 use removal::{PendingDelete, RenamedFiles};
@@ -60,6 +62,8 @@ pub struct PartitionLog {
     failure: Arc<OnceLock<Arc<io::Error>>>,
     /// Failure states of all data directories.
     dir_failures: Arc<[Arc<LogDirFailure>]>,
+    /// Journals of all data directories.
+    journals: Arc<[Arc<Journal>]>,
     /// Held while compaction renames files, mostly without the log's lock, and while the log is truncated.
     swapping: Mutex<()>,
     /// The log is being copied to another data directory, so it is not compacted.
@@ -71,8 +75,9 @@ impl PartitionLog {
         topic_partition: TopicPartition,
         dir: usize,
         mut log: Log,
-        dir_failures: &Arc<[Arc<LogDirFailure>]>,
+        manager: &LogManager,
     ) -> Self {
+        let dir_failures = &manager.dir_failures;
         log.set_dir_failure(Arc::clone(&dir_failures[dir]));
         Self {
             topic_partition,
@@ -82,6 +87,7 @@ impl PartitionLog {
             log: Mutex::new(log),
             flushing: Mutex::new(()),
             dir_failures: Arc::clone(dir_failures),
+            journals: Arc::clone(&manager.journals),
             swapping: Mutex::new(()),
             is_moving: AtomicBool::new(false),
         }
@@ -161,6 +167,7 @@ pub struct LogManager {
     dirs: Vec<Dir>,
     /// Failure states of the data directories.
     dir_failures: Arc<[Arc<LogDirFailure>]>,
+    journals: Arc<[Arc<Journal>]>,
     logs: RwLock<HashMap<TopicPartition, Arc<PartitionLog>>>,
     unopened: Unopened,
     requested: Mutex<RequestedTopics>,
@@ -320,14 +327,10 @@ impl LogManager {
         } = &self.dirs[dir];
         let path = log_dir.path().join(partition.to_string());
         let fs = Arc::clone(&self.fs);
-        let opened = Log::open(fs, &path, topic_id, config, opening, now);
+        let opened = (self.journals[dir].replay_for(partition, &path))
+            .and_then(|()| Log::open(fs, &path, topic_id, config, opening, now));
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;
-        let log = Arc::new(PartitionLog::new(
-            partition.clone(),
-            dir,
-            log,
-            &self.dir_failures,
-        ));
+        let log = Arc::new(PartitionLog::new(partition.clone(), dir, log, self));
         self.register(&log);
         Ok(log)
     }
@@ -389,6 +392,9 @@ impl LogManager {
             }
             log.lock().close_idle_files();
         });
+        self.journals
+            .iter()
+            .for_each(|journal| journal.checkpoint());
         let online = |dir: &usize| self.dirs[*dir].failure.error().is_none();
         let changed = unpoisoned(changed.into_inner());
         (changed.into_iter().filter(online)).try_for_each(|dir| self.write_checkpoints(dir))

@@ -5,11 +5,12 @@ mod imports;
 use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 8] = [
+const LAYERS: [&[&str]; 9] = [
     &["error", "lock", "platform"],
     &["fs"],
     &["checkpoint", "segment"],
     &["log"],
+    &["journal"],
     &["log_dir"],
     &["cleaner"],
     &["inspect"],

@@ -25,6 +25,8 @@ mod hostile;
 #[cfg(test)]
 mod inspect;
 #[cfg(test)]
+mod journal;
+#[cfg(test)]
 mod layout;
 #[cfg(test)]
 mod legacy;

@@ -13,6 +13,7 @@ use crate::checkpoint::{
     self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE,
 };
 use crate::fs::{EntryKind, Fs, read_small};
+use crate::inspect::journal;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
@@ -71,6 +72,7 @@ pub fn verify_dir(fs: &dyn Fs, dir: &Path, threads: usize) -> io::Result<DirRepo
     let starts = read_offsets(fs, dir, LOG_START_FILE, &mut report);
     read_offsets(fs, dir, HIGH_WATERMARK_FILE, &mut report);
     read_offsets(fs, dir, CLEANER_FILE, &mut report);
+    report.findings.extend(journal::verify(fs, dir, None));
     let mut logs = Vec::new();
     let mut links = Vec::new();
     for entry in entries.iter().filter(|entry| entry.kind != EntryKind::File) {

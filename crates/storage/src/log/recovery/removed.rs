@@ -145,7 +145,13 @@ pub(super) fn set_aside(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<Opt
     Ok(kept)
 }
 
-fn unused_path(fs: &dyn Fs, dir: &Path, base: Offset, position: u64) -> io::Result<PathBuf> {
+/// A new name for batches of the segment `base` from `position` on.
+pub(crate) fn unused_path(
+    fs: &dyn Fs,
+    dir: &Path,
+    base: Offset,
+    position: u64,
+) -> io::Result<PathBuf> {
     let stem = file_name(base, &format!("-at-{position}"));
     let mut path = dir.join(format!("{stem}{LOG_SUFFIX}{REMOVED_SUFFIX}"));
     let mut number = 1;

@@ -32,6 +32,7 @@ impl LogManager {
     /// first error is returned after all other logs were closed.
     pub fn close(&self, broker_epoch: i64) -> io::Result<()> {
         self.unopened.stop();
+        self.journals.iter().for_each(|journal| journal.stop());
         let closing = Mutex::new(Closing::default());
         self.for_each(&self.list(), |log| log.prepare_close(&closing));
         let mut closing = unpoisoned(closing.into_inner());
@@ -107,6 +108,7 @@ impl LogManager {
             // Files were renamed after the first sync. If this sync fails, the old recovery points remain valid.
             whole_fs.sync_all()?;
         }
+        self.journals[dir].checkpoint();
         if failure.error().is_none() {
             self.write_checkpoints(dir)?;
         }

@@ -13,7 +13,8 @@ use super::shared_dirs::check_targets;
 use super::trash::FoundTrash;
 use super::unopened::{Found, OnceOpened, Unopened};
 use super::{
-    Checkpoints, Dir, FutureLog, LogManager, Opening, PartitionLog, PendingDelete, Recovered,
+    Checkpoints, Dir, FutureLog, Journal, LogManager, Opening, PartitionLog, PendingDelete,
+    Recovered,
 };
 use crate::checkpoint::partition_metadata;
 use crate::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
@@ -80,7 +81,7 @@ impl LogManager {
     }
 
     /// Find the logs in `dirs` without opening them. `threads` is the number of logs that are later opened,
-    /// checkpointed and closed in parallel. The clean shutdown markers are deleted.
+    /// checkpointed and closed in parallel. The journals are replayed, and the clean shutdown markers deleted.
     ///
     /// # Errors
     /// No data directory is usable, or two logs use the same directory.
@@ -92,10 +93,16 @@ impl LogManager {
     ) -> io::Result<Self> {
         let mut found = FoundLogs::default();
         let mut scanned_dirs = Vec::with_capacity(dirs.len());
+        let mut journals = Vec::with_capacity(dirs.len());
         for (index, log_dir) in dirs.into_iter().enumerate() {
             let failure = Arc::<LogDirFailure>::default();
             let scanned = found.scan_dir(index, &log_dir, now);
             let state = failure.or_failed(scanned)?.unwrap_or_default();
+            let journal = Journal::new(&fs, log_dir.path(), &failure);
+            if failure.error().is_none() {
+                failure.or_failed(journal.recover(&log_dir, threads))?;
+            }
+            journals.push(Arc::new(journal));
             failure.or_failed(log_dir.clear_clean_shutdown())?;
             // If this is not available, files are synced separately.
             let whole_fs = fs.whole(log_dir.path()).unwrap_or_default();
@@ -137,6 +144,7 @@ impl LogManager {
                 .map(|dir| Arc::clone(&dir.failure))
                 .collect(),
             dirs: scanned_dirs,
+            journals: journals.into(),
             unopened: Unopened::new(found.logs),
             requested: Mutex::default(),
             duplicates: Mutex::new(found.duplicates),
@@ -257,6 +265,7 @@ impl LogManager {
             let error = io::Error::new(error.kind(), Arc::clone(error));
             return Err(OpenError::Io { dir: path, error });
         }
+        self.journals[dir].replay_for(tp, &path)?;
         let id = partition_metadata::read(&*self.fs, &path)?;
         let Disposition::Open(config, expected) = decide(tp, id) else {
             // The broker was stopped while it deleted the topic.
@@ -284,7 +293,7 @@ impl LogManager {
         }
         let fs = Arc::clone(&self.fs);
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
-        let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, &self.dir_failures));
+        let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
         self.register(&log);
         if recovered != Recovered::default() {
             lock(loaded).recovered.push((tp.clone(), recovered));

@@ -470,10 +470,10 @@ impl LogManager {
 }
 
 impl Log {
-    /// How to open the log again after it was moved to the trash: only what is not on disk yet needs recovery. Nothing is
-    /// synced here, because a topic may have thousands of partitions.
+    /// How to open the log again after it was moved to the trash: only what is not on disk yet needs recovery. A topic may
+    /// have thousands of partitions, so nothing is synced but batches in the journal, which a replay would not find there.
     pub(super) fn prepare_trash(&mut self, dir: usize) -> Found {
-        let clean = matches!(self.prepare_close(), Ok(false));
+        let clean = self.leave_journal().is_ok() && matches!(self.prepare_close(), Ok(false));
         Found {
             dir,
             opening: Opening {

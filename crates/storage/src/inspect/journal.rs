@@ -1,0 +1,67 @@
+//! Checks and replays the journal of a data directory without a broker.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::TopicPartition;
+
+use super::verify::{Finding, Severity};
+use crate::fs::Fs;
+pub use crate::journal::FILE_NAME;
+use crate::journal::replay::Replay;
+use crate::log_dir::CLEAN_SHUTDOWN_FILE;
+
+/// What is wrong with the journal of the data directory `dir`, and which of its batches the segments lack: those of
+/// one partition, or of all. [`replay`] repairs the warnings.
+pub fn verify(fs: &dyn Fs, dir: &Path, only: Option<&TopicPartition>) -> Vec<Finding> {
+    let finding = |severity, what| Finding {
+        severity,
+        path: dir.join(FILE_NAME),
+        position: None,
+        what,
+        remedy: None,
+    };
+    let check = || {
+        let mut findings = Vec::new();
+        let Some(replay) = read(fs, dir)? else {
+            return Ok(findings);
+        };
+        if replay.is_damaged() {
+            let what = "its header is damaged; the next start replays the entries that it finds";
+            findings.push(finding(Severity::Warning, what.to_owned()));
+        }
+        for (partition, bytes) in replay.missing(fs)? {
+            if only.is_none_or(|only| *only == partition) {
+                let what = format!(
+                    "has {bytes} bytes of acknowledged records that {partition} lacks: start Ottla once, or run `ottla log repair --yes`, before Apache Kafka or an older Ottla opens the directory"
+                );
+                findings.push(finding(Severity::Warning, what));
+            }
+        }
+        io::Result::Ok(findings)
+    };
+    check().unwrap_or_else(|error| {
+        let what = format!("cannot be replayed: {error}");
+        vec![finding(Severity::Error, what)]
+    })
+}
+
+/// Write the batches in the journal of the data directory `dir` to their segments, as a start does, and empty it. This
+/// has to come before any other repair. No other process may use the directory.
+pub fn replay(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<()> {
+    let Some(mut replay) = read(&**fs, dir)? else {
+        return Ok(());
+    };
+    replay.run(fs, None, 1)?;
+    replay.finish(&**fs)
+}
+
+/// The journal, unless a clean shutdown has made it useless.
+fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Replay>> {
+    let marker = fs.stat(&dir.join(CLEAN_SHUTDOWN_FILE))?;
+    match marker.is_some_and(|marker| !marker.is_dir) {
+        true => Ok(None),
+        false => Replay::read(fs, dir),
+    }
+}

@@ -1,0 +1,233 @@
+//! Creates and writes the file of the journal.
+//!
+//! The file is written in full when it is created. Later writes then change nothing but its data, so the file system has
+//! nothing of its own to sync. They bypass the page cache if the file system allows it.
+
+use std::io::{self, IoSlice};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::format::{BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, seal_frame};
+use crate::fs::{File, Fs, OpenMode, temporary, write_all_at};
+use crate::log::journal_mark::random_bits;
+
+/// The ring has room for at least this many frames of the maximum size.
+const MIN_FRAMES: usize = 8;
+/// A journal has at least this many blocks.
+const MIN_BLOCKS: usize = 16;
+/// Size of the smallest journal in bytes.
+pub(crate) const MIN_SIZE: u64 = (MIN_BLOCKS * BLOCKS[0]) as u64;
+
+/// The size of the file for a journal of at most `bytes`: whole blocks, whichever size they have.
+pub(crate) fn file_size(bytes: u64) -> u64 {
+    bytes - bytes % BLOCKS[BLOCKS.len() - 1] as u64
+}
+
+/// A place between two frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// Number of bytes before it, in all laps.
+    bytes: u64,
+    /// Sequence number of the next frame.
+    sequence: u64,
+}
+
+/// An open journal.
+pub(crate) struct Ring {
+    file: Arc<dyn File>,
+    is_direct: bool,
+    block: usize,
+    /// Size without the block of the header.
+    capacity: u64,
+    /// The frames between these two may be needed.
+    tail: Place,
+    head: Place,
+    /// Has the next frame from index `start` on, whose address is that of a block.
+    buffer: Vec<u8>,
+    start: usize,
+    frame_len: usize,
+    max_frame: usize,
+}
+
+impl Ring {
+    /// Create the file at `path` with `size` bytes. This gives up as soon as `is_wanted` returns false.
+    pub(crate) fn create(
+        fs: &dyn Fs,
+        path: &Path,
+        size: u64,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> io::Result<Self> {
+        let unfinished = temporary(path);
+        let create = || {
+            let file = fs.open(&unfinished, OpenMode::Truncate)?;
+            // In one piece, if the file system can. Otherwise the writes find out whether there is space.
+            let _optional = file.reserve(0, size);
+            let mut ring = Self::open(fs, &unfinished, size)?;
+            ring.buffer.fill(0);
+            let mut at = ring.block as u64;
+            while at < size {
+                if !is_wanted() {
+                    return Err(io::ErrorKind::Interrupted.into());
+                }
+                let len = (size - at).min(ring.max_frame as u64);
+                ring.write(len as usize, at)?;
+                at += len;
+            }
+            fs.rename(&unfinished, path)?;
+            fs.sync_dir(path.parent().unwrap_or(Path::new("")))?;
+            Ok(ring)
+        };
+        create().inspect_err(|_| drop(fs.remove_file(&unfinished)))
+    }
+
+    /// Begin an empty ring in the file at `path`, which has `size` bytes. Whatever it holds is given up.
+    pub(crate) fn open(fs: &dyn Fs, path: &Path, size: u64) -> io::Result<Self> {
+        if let Some(file) = fs.open_direct(path)? {
+            let fits = |block: &usize| (block * MIN_BLOCKS) as u64 <= size;
+            for block in BLOCKS.into_iter().filter(fits) {
+                match Self::begin(Arc::clone(&file), true, block, size) {
+                    // The blocks of the disk are larger.
+                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                    begun => return begun,
+                }
+            }
+        }
+        Self::begin(fs.open(path, OpenMode::Write)?, false, BLOCKS[0], size)
+    }
+
+    fn begin(file: Arc<dyn File>, is_direct: bool, block: usize, size: u64) -> io::Result<Self> {
+        let capacity = size - block as u64;
+        let max_frame = (capacity / MIN_FRAMES as u64).min(MAX_FRAME as u64) as usize;
+        let max_frame = max_frame - max_frame % block;
+        let buffer = vec![0; max_frame + block];
+        let first = Place {
+            bytes: 0,
+            sequence: random_bits(),
+        };
+        let mut ring = Self {
+            file,
+            is_direct,
+            block,
+            capacity,
+            tail: first,
+            head: first,
+            start: buffer.as_ptr().addr().wrapping_neg() % block,
+            buffer,
+            frame_len: FRAME_HEADER_LEN,
+            max_frame,
+        };
+        ring.free_up_to(first)?;
+        Ok(ring)
+    }
+
+    /// Whether writes bypass the page cache.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.is_direct
+    }
+
+    /// Number of bytes that frames can take.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.capacity
+    }
+
+    /// The place after the last frame.
+    pub(crate) fn head(&self) -> Place {
+        self.head
+    }
+
+    /// Number of bytes after `place`.
+    pub(crate) fn bytes_since(&self, place: Place) -> u64 {
+        self.head.bytes - place.bytes
+    }
+
+    /// Number of bytes that must not be overwritten.
+    pub(crate) fn used(&self) -> u64 {
+        self.bytes_since(self.tail)
+    }
+
+    /// Whether any frame can be written, also one that has to skip the end of the file.
+    pub(crate) fn has_room(&self) -> bool {
+        self.used() + 2 * self.max_frame as u64 <= self.capacity
+    }
+
+    /// Size of the largest entry in bytes.
+    pub(crate) fn max_entry(&self) -> usize {
+        self.max_frame - FRAME_HEADER_LEN
+    }
+
+    /// Begin the next frame.
+    pub(crate) fn begin_frame(&mut self) {
+        self.frame_len = FRAME_HEADER_LEN;
+    }
+
+    /// The place for an entry of `size` bytes in the next frame, if it fits. It counts after [`Self::keep_entry`].
+    pub(crate) fn next_entry(&mut self, size: usize) -> Option<&mut [u8]> {
+        let frame = &mut self.buffer[self.start..][..self.max_frame];
+        frame[self.frame_len..].get_mut(..size)
+    }
+
+    pub(crate) fn keep_entry(&mut self, size: usize) {
+        self.frame_len += size;
+    }
+
+    /// Write the entries as one frame, for which there must be [room](Self::has_room). They are on disk when this returns
+    /// the number of bytes that it has written.
+    pub(crate) fn write_frame(&mut self) -> io::Result<usize> {
+        let len = self.frame_len;
+        let padded = len.next_multiple_of(self.block);
+        let frame = &mut self.buffer[self.start..][..padded];
+        frame[len..].fill(0);
+        seal_frame(&mut frame[..len], self.head.sequence);
+        let before_end = self.capacity - self.head.bytes % self.capacity;
+        let skipped = match before_end < padded as u64 {
+            true => before_end,
+            false => 0,
+        };
+        let at = self.head.bytes + skipped;
+        self.write(padded, self.position(at))?;
+        self.head = Place {
+            bytes: at + padded as u64,
+            sequence: self.head.sequence.wrapping_add(1),
+        };
+        Ok(padded)
+    }
+
+    /// The frames before `tail` are no longer needed. A frame that was begun is lost.
+    pub(crate) fn free_up_to(&mut self, tail: Place) -> io::Result<()> {
+        let header = Header {
+            block: self.block,
+            position: self.position(tail.bytes),
+            sequence: tail.sequence,
+        };
+        let header = header.encode();
+        let block = &mut self.buffer[self.start..][..self.block];
+        block.fill(0);
+        block[..header.len()].copy_from_slice(&header);
+        self.write(self.block, 0)?;
+        self.tail = tail;
+        Ok(())
+    }
+
+    fn position(&self, bytes: u64) -> u64 {
+        self.block as u64 + bytes % self.capacity
+    }
+
+    /// Put the first `len` bytes of the buffer on disk at position `at`.
+    fn write(&self, len: usize, mut at: u64) -> io::Result<()> {
+        let mut bytes = &self.buffer[self.start..][..len];
+        if !self.is_direct {
+            write_all_at(&*self.file, &[bytes], at)?;
+            return self.file.sync_data();
+        }
+        // Not in pieces, each of which would wait for the disk.
+        while !bytes.is_empty() {
+            let written = self.file.write_vectored_at(&[IoSlice::new(bytes)], at)?;
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            bytes = &bytes[written..];
+            at += written as u64;
+        }
+        Ok(())
+    }
+}

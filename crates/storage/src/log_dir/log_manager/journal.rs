@@ -1,0 +1,527 @@
+//! Makes the logs of a data directory durable through its journal, and syncs their segments to free it.
+//!
+//! The journal only ever saves a flush. A log that it does not take is flushed: one without a mark for its active
+//! segment, one with a long run of batches, which are not worth writing twice, and all while there is no journal.
+//!
+//! It has no thread. The caller runs [`Journal::commit`] for those who wait, and [`Journal::maintain`] on another thread
+//! whenever [`Journal::take_due`] says so.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use ottla_protocol::ids::{Offset, TopicId, TopicPartition};
+use ottla_protocol::record::stored::split_stored;
+use uuid::Uuid;
+
+use super::{LogManager, PartitionLog};
+use crate::error::{AppendError, OpenError};
+use crate::fs::{Fs, WholeFs, is_no_space, is_out_of_descriptors, read_up_to, temporary};
+use crate::journal::FILE_NAME;
+use crate::journal::format::Entry;
+use crate::journal::replay::Replay;
+use crate::journal::ring::{MIN_SIZE, Place, Ring, file_size};
+use crate::lock::lock;
+use crate::log::journal_mark::{Mark, Run, SegmentEnd};
+use crate::log::log_dir_failure::LogDirFailure;
+use crate::log_dir::LogDir;
+
+/// A longer run of batches is flushed: a second copy of it would cost more than the sync of its segment.
+const MAX_RUN: usize = 256 << 10;
+/// The journal is needed after one flush for each of this many bytes of it, so that a broker with little to do has none.
+const BYTES_PER_FLUSH: u64 = 1 << 20;
+/// The journal takes at most the size of the file system divided by this.
+const MIN_TOTAL_TO_JOURNAL: u64 = 20;
+/// Segments are synced once the journal has this many bytes for each of them. More would keep the disk busy for so long
+/// that producers notice it.
+const BYTES_PER_SYNC: u64 = 2 << 20;
+/// With this many logs to sync and little time, the whole file system is synced.
+const MANY: usize = 64;
+
+/// The journal of a data directory.
+pub struct Journal {
+    fs: Arc<dyn Fs>,
+    path: PathBuf,
+    failure: Arc<LogDirFailure>,
+    /// Size that the file should have; 0 for no journal.
+    size: AtomicU64,
+    is_ready: AtomicBool,
+    is_due: AtomicBool,
+    /// Flushes that a journal could have saved.
+    flushes: AtomicU64,
+    /// Held during a commit. Logs are locked after it.
+    open: Mutex<Option<Open>>,
+    /// Held while the file is created or segments are synced, and locked before `open`. It has the file system if a sync of
+    /// all of it reports every failed write; that is not so after the first one.
+    maintenance: Mutex<Option<Box<dyn WholeFs>>>,
+    /// Tells which logs are on the same file system.
+    whole_fs: Option<Box<dyn WholeFs>>,
+    /// What a crash has left and could not be replayed yet. Until then the file is not written.
+    unreplayed: Mutex<Option<Replay>>,
+    used: AtomicU64,
+    writes: AtomicU64,
+    written: AtomicU64,
+    times_full: AtomicU64,
+}
+
+struct Open {
+    ring: Ring,
+    /// The logs with entries after `listed_from`, and those that could not be synced before.
+    logs: Vec<Weak<PartitionLog>>,
+    listed_from: Place,
+    /// Number of the list.
+    list: u64,
+}
+
+/// Figures of a journal since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JournalStats {
+    /// Size in bytes; 0 while it is not in use.
+    pub size: u64,
+    /// Bytes that cannot be overwritten before segments are synced.
+    pub used: u64,
+    /// Number of writes for those who wait.
+    pub writes: u64,
+    /// Bytes in these writes.
+    pub written: u64,
+    /// How often a write had to wait for room.
+    pub times_full: u64,
+}
+
+impl Journal {
+    /// The journal of `dir`, which is not used before [`LogManager::use_journals`].
+    pub(super) fn new(fs: &Arc<dyn Fs>, dir: &Path, failure: &Arc<LogDirFailure>) -> Self {
+        let whole_fs = || fs.whole(dir).unwrap_or_default();
+        Self {
+            fs: Arc::clone(fs),
+            path: dir.join(FILE_NAME),
+            failure: Arc::clone(failure),
+            size: AtomicU64::new(0),
+            is_ready: AtomicBool::new(false),
+            is_due: AtomicBool::new(false),
+            flushes: AtomicU64::new(0),
+            open: Mutex::default(),
+            maintenance: Mutex::new(whole_fs()),
+            whole_fs: whole_fs(),
+            unreplayed: Mutex::default(),
+            used: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
+            written: AtomicU64::new(0),
+            times_full: AtomicU64::new(0),
+        }
+    }
+
+    /// Whether [`Self::commit`] may take any log.
+    pub fn is_ready(&self) -> bool {
+        self.is_ready.load(Ordering::Relaxed)
+    }
+
+    /// Its figures.
+    pub fn stats(&self) -> JournalStats {
+        let get = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
+        JournalStats {
+            size: if self.is_ready() { get(&self.size) } else { 0 },
+            used: get(&self.used),
+            writes: get(&self.writes),
+            written: get(&self.written),
+            times_full: get(&self.times_full),
+        }
+    }
+
+    /// Make everything durable that was appended to `logs` so far, mostly with one write. Returns for each log whether that
+    /// is done; the others need [`PartitionLog::flush_for_journal`]. If the journal is full, this waits until segments
+    /// are synced.
+    pub fn commit(&self, logs: &[Arc<PartitionLog>]) -> Vec<bool> {
+        let mut done = Vec::with_capacity(logs.len());
+        while done.len() < logs.len()
+            && let Some(mut open) = self.lock_with_room()
+            && let Some(open) = open.as_mut()
+        {
+            self.write_frame(open, logs, &mut done);
+        }
+        done.resize(logs.len(), false);
+        done
+    }
+
+    /// Lock the journal once it has room for a frame. `None` if it cannot be written.
+    fn lock_with_room(&self) -> Option<MutexGuard<'_, Option<Open>>> {
+        let if_room = || {
+            let open = lock(&self.open);
+            let has_room = open.as_ref().is_some_and(|open| open.ring.has_room());
+            (has_room && self.is_ready()).then_some(open)
+        };
+        if_room().or_else(|| {
+            self.is_ready().then_some(())?;
+            self.times_full.fetch_add(1, Ordering::Relaxed);
+            let mut whole_fs = lock(&self.maintenance);
+            if_room().or_else(|| {
+                self.free(&mut whole_fs);
+                if_room()
+            })
+        })
+    }
+
+    /// Write one frame with the logs after those in `done`, as many as fit, and add them to `done`.
+    fn write_frame(&self, open: &mut Open, logs: &[Arc<PartitionLog>], done: &mut Vec<bool>) {
+        let mut runs = Vec::with_capacity(logs.len() - done.len());
+        open.ring.begin_frame();
+        for log in &logs[done.len()..] {
+            let Some((run, topic_id)) = self.run_of(log) else {
+                done.push(false);
+                continue;
+            };
+            let entry = entry_for(log.topic_partition(), topic_id, &run);
+            if run.size() == 0 || run.size() > MAX_RUN || entry.size() > open.ring.max_entry() {
+                done.push(run.size() == 0);
+                continue;
+            }
+            let Some(place) = open.ring.next_entry(entry.size()) else {
+                break;
+            };
+            if read_batches(&run, entry.encode(place)) {
+                open.ring.keep_entry(entry.size());
+                runs.push((done.len(), run));
+            }
+            done.push(false);
+        }
+        if runs.is_empty() {
+            return;
+        }
+        let written = match open.ring.write_frame() {
+            Ok(written) => written,
+            Err(error) => return self.give_up(error),
+        };
+        for (index, run) in runs {
+            let is_new = logs[index].lock().journaled(run, open.list);
+            done[index] = is_new.is_some();
+            if is_new == Some(true) {
+                open.logs.push(Arc::downgrade(&logs[index]));
+            }
+        }
+        self.writes.fetch_add(1, Ordering::Relaxed);
+        self.written.fetch_add(written as u64, Ordering::Relaxed);
+        self.used.store(open.ring.used(), Ordering::Relaxed);
+        let enough = (open.logs.len() as u64 * BYTES_PER_SYNC).min(open.ring.capacity() / 8 * 3);
+        if open.ring.bytes_since(open.listed_from) >= enough {
+            self.is_due.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// What `log` needs from this journal, and its topic id.
+    fn run_of(&self, log: &PartitionLog) -> Option<(Run, Option<TopicId>)> {
+        let locked = log.lock();
+        // It may have moved to another data directory.
+        let run = (locked.journal_run()).filter(|_| std::ptr::eq(self, &**log.journal()))?;
+        Some((run, locked.topic_id()))
+    }
+
+    /// Write no more after `error`. If the disk has failed, the data directory goes offline.
+    fn give_up(&self, error: io::Error) {
+        self.is_ready.store(false, Ordering::Relaxed);
+        self.size.store(0, Ordering::Relaxed);
+        tracing::error!(path = %self.path.display(), %error, "cannot write the journal: it is not used until the next start");
+        self.failure.report(&Arc::new(error));
+    }
+
+    /// Whether [`Self::maintain`] has work. Only one caller learns of it.
+    pub fn take_due(&self) -> bool {
+        self.is_due.load(Ordering::Relaxed) && self.is_due.swap(false, Ordering::Relaxed)
+    }
+
+    /// Create the journal if it is needed and `take_space` grants its size, or sync the segments of its entries. This takes
+    /// long, and commits go on meanwhile.
+    pub fn maintain(&self, take_space: &dyn Fn(u64) -> bool) {
+        let mut whole_fs = lock(&self.maintenance);
+        if lock(&self.open).is_some() {
+            return self.free(&mut whole_fs);
+        }
+        match self.open_ring(take_space) {
+            Ok(None) => {}
+            Ok(Some(ring)) => {
+                tracing::debug!(path = %self.path.display(), direct = ring.is_direct(), "the journal is in use");
+                *lock(&self.open) = Some(Open {
+                    listed_from: ring.head(),
+                    ring,
+                    logs: Vec::new(),
+                    list: 0,
+                });
+                self.is_ready.store(true, Ordering::Relaxed);
+            }
+            // The broker stops, or later flushes ask again.
+            Err(error)
+                if error.kind() == io::ErrorKind::Interrupted
+                    || is_no_space(&error)
+                    || is_out_of_descriptors(&error) => {}
+            // No record depends on it yet. If the disk has failed, the next flush finds that out.
+            Err(error) => {
+                self.size.store(0, Ordering::Relaxed);
+                tracing::warn!(path = %self.path.display(), %error, "cannot create the journal: segments are flushed instead until the next start");
+            }
+        }
+    }
+
+    fn open_ring(&self, take_space: &dyn Fn(u64) -> bool) -> io::Result<Option<Ring>> {
+        let (fs, size) = (&*self.fs, self.size.load(Ordering::Relaxed));
+        if size == 0 || lock(&self.unreplayed).is_some() || self.failure.error().is_some() {
+            return Ok(None);
+        }
+        if fs.stat(&self.path)?.is_some_and(|stat| stat.len == size) {
+            let ring = Ring::open(fs, &self.path, size)?;
+            // A killed broker may have given it its name.
+            fs.sync_dir(self.path.parent().unwrap_or(Path::new("")))?;
+            return Ok(Some(ring));
+        }
+        let is_wanted = || self.size.load(Ordering::Relaxed) > 0;
+        let create = || Ring::create(fs, &self.path, size, &is_wanted);
+        take_space(size).then(create).transpose()
+    }
+
+    /// Sync the segments of all entries so far, and free their room. `whole_fs` is the content of `maintenance`.
+    fn free(&self, whole_fs: &mut Option<Box<dyn WholeFs>>) {
+        let (listed, tail, capacity) = {
+            let mut open = lock(&self.open);
+            let Some(open) = open.as_mut().filter(|open| open.ring.used() > 0) else {
+                return;
+            };
+            self.is_due.store(false, Ordering::Relaxed);
+            (open.listed_from, open.list) = (open.ring.head(), open.list + 1);
+            let listed = std::mem::take(&mut open.logs);
+            (listed, open.listed_from, open.ring.capacity())
+        };
+        let mut unsynced = Vec::new();
+        for (index, weak) in listed.iter().enumerate() {
+            // One after the other, so that a commit never waits for the disk behind much.
+            let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
+            if is_urgent && listed.len() - index >= MANY {
+                sync_together(whole_fs, &listed[index..]);
+            }
+            if weak.upgrade().is_some_and(|log| !log.sync_journaled()) {
+                unsynced.push(Weak::clone(weak));
+            }
+        }
+        let mut open = lock(&self.open);
+        let Some(open) = open.as_mut() else { return };
+        if !unsynced.is_empty() || self.failure.error().is_some() {
+            // The journal has the only good copy of their batches, which the next start replays.
+            return open.logs.append(&mut unsynced);
+        }
+        if let Err(error) = open.ring.free_up_to(tail) {
+            self.give_up(error);
+        }
+        self.used.store(open.ring.used(), Ordering::Relaxed);
+    }
+
+    /// Count a flush that a journal could have saved.
+    fn count_flush(&self) {
+        let size = self.size.load(Ordering::Relaxed);
+        if size > 0 && self.flushes.fetch_add(1, Ordering::Relaxed) >= size / BYTES_PER_FLUSH {
+            self.flushes.store(0, Ordering::Relaxed);
+            self.is_due.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether the log in `dir` is on the disk of the journal. Another one may be missing when the journal is replayed.
+    fn covers(&self, dir: &Path) -> bool {
+        let is_held = |whole_fs: &dyn WholeFs| whole_fs.holds(dir).unwrap_or(false);
+        matches!(self.fs.read_link(dir), Ok(None)) && self.whole_fs.as_deref().is_none_or(is_held)
+    }
+
+    /// Replay what a crash has left, with `threads` logs at a time. A log for which this fails is not opened until
+    /// [`Self::replay_for`] succeeds.
+    pub(super) fn recover(&self, dir: &LogDir, threads: usize) -> io::Result<()> {
+        // Whoever has stopped cleanly had synced all logs, or deleted their marks.
+        if dir.clean_shutdown().is_none() {
+            *lock(&self.unreplayed) = Replay::read(&*self.fs, dir.path())?;
+            let _reported_with_its_log = self.replay(None, threads);
+        }
+        Ok(())
+    }
+
+    /// Replay the entries of a partition if that has failed so far, before its log in `dir` is opened.
+    pub(super) fn replay_for(
+        &self,
+        partition: &TopicPartition,
+        dir: &Path,
+    ) -> Result<(), OpenError> {
+        let replayed = self.replay(Some(partition), 1);
+        replayed.map_err(|error| OpenError::Io {
+            dir: dir.to_owned(),
+            error,
+        })
+    }
+
+    fn replay(&self, only: Option<&TopicPartition>, threads: usize) -> io::Result<()> {
+        let mut unreplayed = lock(&self.unreplayed);
+        let Some(replay) = unreplayed.as_mut() else {
+            return Ok(());
+        };
+        let outcome = replay.run(&self.fs, only, threads);
+        if let Some(replay) = unreplayed.take_if(|replay| replay.is_done())
+            && let Err(error) = replay.finish(&*self.fs)
+        {
+            // The next start replays it again.
+            let error = self.failure.report_error(error);
+            tracing::warn!(path = %self.path.display(), %error, "cannot empty the journal");
+        }
+        outcome
+    }
+
+    /// Free the journal after its logs were flushed, and retry what could not be replayed.
+    pub(super) fn checkpoint(&self) {
+        if self.failure.error().is_none() {
+            let _reported_with_its_log = self.replay(None, 1);
+            self.free(&mut lock(&self.maintenance));
+        }
+    }
+
+    /// Write no more, and give up a file that is being created.
+    pub(super) fn stop(&self) {
+        self.size.store(0, Ordering::Relaxed);
+        let _not_being_created = lock(&self.maintenance);
+        self.is_ready.store(false, Ordering::Relaxed);
+    }
+
+    /// Give the journal `size` bytes from now on, and delete files that are of no use for that.
+    fn set_size(&self, size: u64) {
+        self.size.store(size, Ordering::Relaxed);
+        let is_needed = lock(&self.unreplayed).is_some() || self.failure.error().is_some();
+        for (path, wanted) in [(&self.path, Some(size)), (&temporary(&self.path), None)] {
+            if let Ok(Some(stat)) = self.fs.stat(path)
+                && Some(stat.len) != wanted
+                && !is_needed
+                && let Err(error) = self.fs.remove_file(path)
+            {
+                tracing::warn!(%error, "cannot delete a journal that is no longer used");
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Journal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Journal").field(&self.path).finish()
+    }
+}
+
+fn entry_for<'a>(of: &'a TopicPartition, topic_id: Option<TopicId>, run: &Run) -> Entry<'a> {
+    Entry {
+        generation: run.generation,
+        topic_id: topic_id.unwrap_or(TopicId(Uuid::nil())),
+        topic: &of.topic,
+        partition: of.partition,
+        segment: run.end.segment.base(),
+        position: run.from,
+        len: run.size() as u32,
+    }
+}
+
+/// Read the batches of `run`, usually from the page cache. False unless they are intact: the kernel may have dropped what
+/// it could not write, which the flush then reports.
+fn read_batches(run: &Run, out: &mut [u8]) -> bool {
+    if !read_up_to(&*run.file, out, run.from.into()).is_ok_and(|read| read == run.size()) {
+        return false;
+    }
+    let mut rest = &*out;
+    while let Some((header, batch, after)) = split_stored(rest)
+        && header.matches_crc(batch)
+    {
+        rest = after;
+    }
+    rest.is_empty()
+}
+
+/// Sync the whole file system for these logs, if that is possible.
+fn sync_together(whole_fs: &mut Option<Box<dyn WholeFs>>, logs: &[Weak<PartitionLog>]) {
+    let Some(whole) = whole_fs else { return };
+    let needed = |log: Arc<PartitionLog>| {
+        let end = log.lock().only_in_journal()?;
+        Some((log, end))
+    };
+    let logs = logs.iter().filter_map(Weak::upgrade);
+    let ends: Vec<(Arc<PartitionLog>, SegmentEnd)> = logs.filter_map(needed).collect();
+    if ends.len() < MANY {
+        return;
+    }
+    if let Err(error) = whole.sync_all() {
+        tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately from now on");
+        *whole_fs = None;
+        return;
+    }
+    for (log, end) in &ends {
+        log.segment_synced(end);
+    }
+}
+
+impl PartitionLog {
+    /// The journal of its data directory.
+    pub fn journal(&self) -> &Arc<Journal> {
+        &self.journals[self.dir_index()]
+    }
+
+    /// As [`Self::flush`], for a log that [`Journal::commit`] has not taken, so that it can from now on.
+    pub fn flush_for_journal(&self) -> Result<Offset, AppendError> {
+        let _one_at_a_time = lock(&self.flushing);
+        let plan = self.lock().flush_plan()?;
+        let flushed = self.run_flush(&plan)?;
+        let (journal, log) = (self.journal(), self.lock());
+        if !log.allows_journal() || log.has_mark() {
+            return Ok(flushed);
+        }
+        let dir = log.dir();
+        drop(log);
+        if !journal.is_ready() {
+            journal.count_flush();
+        } else if journal.covers(&dir) {
+            match Mark::create(&*journal.fs, &dir, plan.end().clone()) {
+                Ok(mark) => self.lock().set_mark(mark),
+                // The next flush tries again, unless the disk has failed.
+                Err(error) => journal.failure.report(&Arc::new(error)),
+            }
+        }
+        Ok(flushed)
+    }
+
+    /// Sync the batches that are on disk only in the journal. False if it has to keep them.
+    fn sync_journaled(&self) -> bool {
+        let _one_at_a_time = lock(&self.flushing);
+        let Some(end) = self.lock().only_in_journal() else {
+            return true;
+        };
+        if self.failure().is_none()
+            && let Err(error) = end.segment.log.get().and_then(|file| file.sync_data())
+        {
+            self.lock().fail(error);
+        }
+        self.segment_synced(&end)
+    }
+
+    /// Note a successful sync. False if it proves nothing, because another one has failed.
+    fn segment_synced(&self, end: &SegmentEnd) -> bool {
+        let mut log = self.lock();
+        let is_online = log.failure().is_none();
+        if is_online {
+            log.segment_synced(end);
+        }
+        is_online
+    }
+}
+
+impl LogManager {
+    /// Let each data directory have a journal of `bytes` once it is needed, but of at most a twentieth of its file system.
+    /// With less than 64 KiB it has none. To be called once, before anything is appended.
+    pub fn use_journals(&self, bytes: u64) {
+        for (dir, journal) in self.dirs().zip(self.journals()) {
+            let most = dir.total().unwrap_or(u64::MAX) / MIN_TOTAL_TO_JOURNAL;
+            let size = file_size(bytes.min(most));
+            journal.set_size(if size < MIN_SIZE { 0 } else { size });
+        }
+    }
+
+    /// The journals of the data directories, in the order of [`Self::dirs`].
+    pub fn journals(&self) -> &[Arc<Journal>] {
+        &self.journals
+    }
+}
