@@ -16,6 +16,7 @@ mod fetch_limits;
 mod fetch_sessions;
 mod groups;
 mod handshakes;
+mod journal;
 mod kill;
 mod layout;
 mod list_config_resources;

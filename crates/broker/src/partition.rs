@@ -191,7 +191,7 @@ impl Partition {
         space: Arc<DiskSpace>,
     ) -> Self {
         let end = log.reader().log_end_offset();
-        let flushed = log.lock().recovery_point();
+        let flushed = log.lock().durable_offset();
         Self {
             id,
             topic_id,

@@ -47,7 +47,10 @@ config_keys! {
         /// How long a deleted topic is kept in the trash, from where it can be brought back with id, configs, records
         /// and committed offsets, ms; 0 deletes it at once. If the disk runs short, the trash is emptied first.
         ottla_topic_trash_retention_ms: i64, "ottla.topic.trash.retention.ms" = 0, ReadOnly, AtLeast(0), Applied;
-        /// Threads that flush partitions for producers with acks=all.
+        /// Size of the journal in each data directory, bytes, and at most a twentieth of its file system. One write to it
+        /// makes all waiting partitions durable. Below 65536 there is none, and each partition is flushed on its own.
+        ottla_journal_bytes: i64, "ottla.journal.bytes" = 134217728, ReadOnly, AtLeast(0), Applied;
+        /// Threads that write the journals and flush partitions for producers with acks=all.
         ottla_flush_threads: i32, "ottla.flush.threads" = 8, ReadOnly, Between(1, 512), Applied;
         /// Maximum duration of a controlled shutdown, ms. After that the remaining work is aborted.
         ottla_shutdown_timeout_ms: i64, "ottla.shutdown.timeout.ms" = 30000, ReadOnly, AtLeast(0), Applied;

@@ -13,18 +13,28 @@ impl Partition {
     /// Request that `records` are committed, sharing a flush with other requests, and add everything that is necessary for
     /// it to `wait`. Once `wait` is done, [`Self::check_committed`] returns whether they are committed.
     pub(super) fn commit_upto(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) {
-        if records.must_flush && self.flushed_offset.wait_for(records.upto, wait) {
-            self.flusher.submit(Arc::clone(self));
+        if self.queue_commit(records, wait) {
+            self.flusher.wake();
+        }
+    }
+
+    /// As [`Self::commit_upto`], if more partitions may follow. True if the caller must then wake the flusher.
+    pub(super) fn queue_commit(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) -> bool {
+        let is_queued = records.must_flush && self.flushed_offset.wait_for(records.upto, wait);
+        if is_queued {
+            self.flusher.queue(Arc::clone(self));
         }
         if records.must_replicate && self.has_followers() {
             self.wait_for_replicas(records, wait);
         }
+        is_queued
     }
 
     /// Request that `records` are committed, for a producer that does not wait for it.
     pub fn commit_soon(self: &Arc<Self>, records: Uncommitted) {
         if records.must_flush && self.flushed_offset.request(records.upto) {
-            self.flusher.submit(Arc::clone(self));
+            self.flusher.queue(Arc::clone(self));
+            self.flusher.wake();
         }
     }
 
@@ -73,11 +83,15 @@ impl Partition {
     /// Flush the log on this thread, commit the flushed records and complete the requests waiting for them. True if
     /// the caller must queue another flush.
     pub(super) fn flush(&self) -> bool {
-        let outcome = self.log.flush();
-        let is_done = (outcome.inspect_err(|error| self.write_failed(error))).is_ok();
+        let outcome = self.log.flush_for_journal();
+        self.after_flush((outcome.inspect_err(|error| self.write_failed(error))).is_ok())
+    }
+
+    /// The second half of [`Self::flush`], also after a write to the journal has taken its place.
+    pub(super) fn after_flush(&self, is_done: bool) -> bool {
         let mut log = self.log.lock();
         // Not what the flush has returned: the log may have been truncated since.
-        let flushed = is_done.then(|| log.recovery_point());
+        let flushed = is_done.then(|| log.durable_offset());
         if let Some(upto) = flushed {
             self.flushed_offset.advance(upto);
         }

@@ -63,6 +63,22 @@ impl DiskSpace {
         fits
     }
 
+    /// Subtract a journal of `bytes` from the remaining space; false unless as much as the reserve is left after it. With
+    /// less, deleted topics would have to make room for it.
+    pub fn take_for_journal(&self, bytes: u64) -> bool {
+        let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let needed = signed(
+            bytes
+                .saturating_add(self.reserve)
+                .saturating_add(MIN_MARGIN),
+        );
+        let take = |left: i64| (left > needed).then(|| left - signed(bytes));
+        (self
+            .remaining
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take))
+        .is_ok()
+    }
+
     /// An append has run out of space: reject producers' batches until the next measurement.
     pub fn ran_out(&self) {
         self.ran_out.store(true, Ordering::Relaxed);
@@ -179,6 +195,15 @@ mod tests {
         assert!(!space.take(1) && space.is_full());
         assert_eq!(space.observe(100 * MIB), Some(Change::Available));
         assert!(space.take(1));
+    }
+
+    #[test]
+    fn a_journal_is_counted_and_stays_clear_of_the_reserve() {
+        let space = DiskSpace::new(40 * MIB, 1000 * MIB);
+        assert_eq!(space.observe(100 * MIB), None);
+        assert!(!space.take_for_journal(20 * MIB) && space.refused() == 0);
+        assert!(space.take_for_journal(10 * MIB) && !space.is_tight(90 * MIB));
+        assert!(space.take(50 << 20) && !space.take(1));
     }
 
     #[test]

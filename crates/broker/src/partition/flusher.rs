@@ -1,8 +1,10 @@
-//! Thread pool that flushes partitions for waiting requests (group commit), and for followers before their next fetch.
+//! Thread pool that makes partitions durable for waiting requests (group commit), and for followers before their next
+//! fetch.
 //!
-//! The threads are started on demand, up to a limit, and take partitions from one queue. Each partition is queued at
-//! most once, so that one `fdatasync` serves all its waiting producers. Different partitions are flushed in parallel,
-//! because concurrent syncs cost little more than a single one. The async runtime's threads never block on a flush.
+//! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
+//! meanwhile form the next round, so nobody waits for a timer. A partition that the journal does not take is flushed;
+//! several of these in parallel, because concurrent syncs cost little more than a single one. Each partition is queued at
+//! most once. The threads are started on demand, up to a limit; the async runtime's threads never wait for the disk.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -11,9 +13,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 
+use ottla_storage::Journal;
+
 use crate::clock::Clock;
 use crate::lock::{lock, unpoisoned};
 use crate::partition::Partition;
+use crate::partition::disk_space::DiskSpace;
+use crate::partition::flushed_offset::CommitWait;
 use crate::telemetry::histogram::Histogram;
 use crate::telemetry::{Collect, Name, Page};
 
@@ -30,12 +36,30 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Queue {
-    partitions: VecDeque<Arc<Partition>>,
+    jobs: VecDeque<Job>,
+    /// One for each journal that has a round queued or running.
+    rounds: Vec<NextRound>,
     threads: usize,
+    /// Number of threads that sleep, and of those that are about to look for a job.
     idle: usize,
+    waking: usize,
     stopped: bool,
     /// The threads take nothing from the queue: a simulation decides when each flush happens.
     held: bool,
+}
+
+#[derive(Debug)]
+enum Job {
+    Round(Arc<Journal>),
+    Flush(Arc<Partition>),
+    /// Create a journal, or sync segments to free it.
+    Maintain(Arc<Journal>, Arc<DiskSpace>),
+}
+
+#[derive(Debug)]
+struct NextRound {
+    journal: Arc<Journal>,
+    partitions: Vec<Arc<Partition>>,
 }
 
 /// Histogram of flush times (`kafka.log:type=LogFlushStats`).
@@ -64,25 +88,27 @@ impl Flusher {
         &self.0.times
     }
 
-    /// Queue a flush of `partition`, which must not be queued already.
-    pub(super) fn submit(&self, partition: Arc<Partition>) {
-        let mut queue = self.0.lock();
-        queue.partitions.push_back(partition);
-        if queue.partitions.len() > queue.idle && queue.threads < self.0.max_threads {
-            // If no thread can be started, the existing ones flush the partition later.
-            if let Err(error) = self.0.spawn(&mut queue) {
-                tracing::debug!(%error, "cannot start another flush thread");
-            }
-        }
-        drop(queue);
-        self.0.work.notify_one();
+    /// Queue `partition`, which must not be queued already. [`Self::wake`] or [`Self::help`] must follow.
+    pub(super) fn queue(&self, partition: Arc<Partition>) {
+        self.0.lock().add(partition);
     }
 
-    /// As [`Self::submit`], but flush on this thread, which would only wait otherwise.
-    pub(super) fn flush_here(&self, partition: Arc<Partition>) {
-        if self.0.flush(&partition) {
-            self.submit(partition);
+    /// Have the threads begin with what is queued.
+    pub(super) fn wake(&self) {
+        self.0.wake(self.0.lock());
+    }
+
+    /// As [`Self::wake`], but take part on this thread, which would only sleep until `wait` is done.
+    pub(super) fn help(&self, wait: &CommitWait) {
+        let mut queue = self.0.lock();
+        let is_short = |job: &Job| !matches!(job, Job::Maintain(..));
+        while wait.is_unfinished()
+            && let Some(at) = queue.jobs.iter().position(is_short)
+            && let Some(job) = queue.jobs.remove(at)
+        {
+            queue = self.0.run_job(queue, job);
         }
+        self.0.wake(queue);
     }
 }
 
@@ -95,9 +121,9 @@ impl Partition {
 
     /// Run all queued flushes of this broker on this thread.
     pub(crate) fn run_flushes(&self) {
-        let next = || self.flusher.0.lock().partitions.pop_front();
-        while let Some(partition) = next() {
-            self.flusher.flush_here(partition);
+        let mut queue = self.flusher.0.lock();
+        while let Some(job) = queue.jobs.pop_front() {
+            queue = self.flusher.0.run_job(queue, job);
         }
     }
 }
@@ -117,54 +143,178 @@ impl Drop for Flusher {
     }
 }
 
+impl Queue {
+    fn add(&mut self, partition: Arc<Partition>) {
+        let journal = partition.log.journal();
+        if !journal.is_ready() {
+            return self.jobs.push_back(Job::Flush(partition));
+        }
+        match self.round_of(journal) {
+            Some(at) => self.rounds[at].partitions.push(partition),
+            None => {
+                let journal = Arc::clone(journal);
+                self.jobs.push_front(Job::Round(Arc::clone(&journal)));
+                let partitions = vec![partition];
+                self.rounds.push(NextRound {
+                    journal,
+                    partitions,
+                });
+            }
+        }
+    }
+
+    fn round_of(&self, journal: &Arc<Journal>) -> Option<usize> {
+        (self.rounds.iter()).position(|round| Arc::ptr_eq(&round.journal, journal))
+    }
+
+    /// A round has ended. Queue the next one if a partition waits for it.
+    fn end_round(&mut self, journal: Arc<Journal>) {
+        match self.round_of(&journal) {
+            Some(at) if self.rounds[at].partitions.is_empty() => drop(self.rounds.swap_remove(at)),
+            _ => self.jobs.push_back(Job::Round(journal)),
+        }
+    }
+
+    /// A thread that was asleep, or is new, looks for a job. It may have woken up by itself.
+    fn woke_up(&mut self) {
+        match self.waking {
+            0 => self.idle -= 1,
+            _ => self.waking -= 1,
+        }
+    }
+}
+
 impl Shared {
     fn spawn(self: &Arc<Self>, queue: &mut Queue) -> io::Result<()> {
         let shared = Arc::clone(self);
         let thread = thread::Builder::new().name("ottla-flush".to_owned());
         thread.spawn(move || shared.run())?;
         queue.threads += 1;
+        queue.waking += 1;
         Ok(())
     }
 
-    fn run(&self) {
-        while let Some(partition) = self.next() {
-            if self.flush(&partition) {
-                let mut queue = self.lock();
-                queue.partitions.push_back(partition);
+    /// Wake or start a thread for each job that has none coming.
+    fn wake(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
+        let mut sleepers = 0;
+        while !queue.held && queue.jobs.len() > queue.waking {
+            if queue.idle > 0 {
+                (queue.idle, queue.waking) = (queue.idle - 1, queue.waking + 1);
+                sleepers += 1;
+            } else if queue.threads >= self.max_threads {
+                break;
+            } else if let Err(error) = self.spawn(&mut queue) {
+                // The existing ones do the job later.
+                tracing::debug!(%error, "cannot start another flush thread");
+                break;
             }
         }
+        drop(queue);
+        (0..sleepers).for_each(|_| self.work.notify_one());
+    }
+
+    fn run(self: &Arc<Self>) {
+        let mut queue = self.lock();
+        loop {
+            queue.woke_up();
+            while !queue.held
+                && let Some(job) = queue.jobs.pop_front()
+            {
+                queue = self.run_job(queue, job);
+            }
+            if queue.stopped {
+                return;
+            }
+            queue.idle += 1;
+            queue = unpoisoned(self.work.wait(queue));
+        }
+    }
+
+    /// Run `job` without the lock, leave the rest of the queue to other threads, and queue what follows from the job.
+    ///
+    /// No partition is dropped while the queue is locked: the last one would drop the [`Flusher`].
+    fn run_job<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
+        job: Job,
+    ) -> MutexGuard<'a, Queue> {
+        match job {
+            Job::Round(journal) => {
+                let next = queue.round_of(&journal);
+                let partitions = next.map(|at| std::mem::take(&mut queue.rounds[at].partitions));
+                self.wake(queue);
+                let (again, jobs) = self.round(&journal, partitions.unwrap_or_default());
+                let mut queue = self.lock();
+                again.into_iter().for_each(|partition| queue.add(partition));
+                queue.end_round(journal);
+                queue.jobs.extend(jobs);
+                queue
+            }
+            Job::Flush(partition) => {
+                self.wake(queue);
+                let is_needed_again = self.flush(&partition);
+                let maintenance = maintenance(partition.log.journal(), &partition);
+                let again = is_needed_again.then_some(partition);
+                let mut queue = self.lock();
+                again.into_iter().for_each(|partition| queue.add(partition));
+                queue.jobs.extend(maintenance);
+                queue
+            }
+            Job::Maintain(journal, space) => {
+                self.wake(queue);
+                let maintain = || journal.maintain(&|bytes| space.take_for_journal(bytes));
+                let _logged_by_the_hook = catch_unwind(AssertUnwindSafe(maintain));
+                self.lock()
+            }
+        }
+    }
+
+    /// Write the journal for `partitions`. Returns those that must be queued again, and further jobs.
+    fn round(
+        &self,
+        journal: &Arc<Journal>,
+        partitions: Vec<Arc<Partition>>,
+    ) -> (Vec<Arc<Partition>>, Vec<Job>) {
+        let started = self.clock.monotonic();
+        let logs: Vec<_> = (partitions.iter().map(|it| Arc::clone(&it.log))).collect();
+        // A panic must not leave the producers of any partition waiting.
+        let taken = catch_unwind(AssertUnwindSafe(|| journal.commit(&logs))).unwrap_or_default();
+        if taken.contains(&true) {
+            (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
+        }
+        let maintenance = partitions.first().and_then(|any| maintenance(journal, any));
+        let (mut again, mut jobs) = (Vec::new(), Vec::new());
+        for (index, partition) in partitions.into_iter().enumerate() {
+            if taken.get(index) != Some(&true) {
+                jobs.push(Job::Flush(partition));
+            } else if catch_unwind(AssertUnwindSafe(|| partition.after_flush(true)))
+                .unwrap_or_else(|_| partition.flush_failed())
+            {
+                again.push(partition);
+            }
+        }
+        jobs.extend(maintenance);
+        (again, jobs)
     }
 
     /// Flush a partition. True if it must be queued again.
     fn flush(&self, partition: &Partition) -> bool {
         let started = self.clock.monotonic();
-        // A panic in one flush must not leave the producers of all other partitions waiting.
         let again = catch_unwind(AssertUnwindSafe(|| partition.flush()));
         let again = again.unwrap_or_else(|_| partition.flush_failed());
         (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
         again
     }
 
-    fn next(&self) -> Option<Arc<Partition>> {
-        let mut queue = self.lock();
-        loop {
-            if !queue.held
-                && let Some(partition) = queue.partitions.pop_front()
-            {
-                return Some(partition);
-            }
-            if queue.stopped {
-                return None;
-            }
-            queue.idle += 1;
-            queue = unpoisoned(self.work.wait(queue));
-            queue.idle -= 1;
-        }
-    }
-
     fn lock(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
+}
+
+/// The job that `journal` asks for, if any. `partition` is in its data directory.
+fn maintenance(journal: &Arc<Journal>, partition: &Partition) -> Option<Job> {
+    let job = || Job::Maintain(Arc::clone(journal), partition.space.load_full());
+    journal.take_due().then(job)
 }
 
 impl Collect for FlushTimes {

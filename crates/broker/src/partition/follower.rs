@@ -100,7 +100,7 @@ impl Partition {
     }
 
     fn must_flush_to_report(&self, log: &Log) -> bool {
-        log.recovery_point() < log.log_end_offset()
+        log.durable_offset() < log.log_end_offset()
             && (self.rules().flush_on_acks_all || log.flush_messages_reached())
     }
 
@@ -108,7 +108,7 @@ impl Partition {
         self.replication.has_unsaved_start.load(Ordering::Acquire)
     }
 
-    /// Add the flush to `wait` that the next fetch needs, if any. True if the caller must run or queue it.
+    /// Add the flush to `wait` that the next fetch needs, if any. True if the caller must queue it.
     fn request_flush_to_report(&self, epoch: LeaderEpoch, wait: &CommitWait) -> bool {
         // With the lock held, so that a change of the role ends the wait before the log can be truncated.
         let log = self.log.lock();
@@ -205,7 +205,7 @@ impl Partition {
     /// Lower everything that was beyond the end of a truncated log.
     fn after_truncation(&self, log: &mut Log, truncation: Truncation) {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        self.flushed_offset.truncate(log.recovery_point());
+        self.flushed_offset.truncate(log.durable_offset());
         let before = Offset(self.high_watermark.load(Ordering::Acquire));
         let high_watermark = before.clamp(start, end.max(start));
         // If the log begins again, it did not overlap with the leader's, which was reported then.
@@ -234,17 +234,17 @@ fn leading_markers(records: &[u8]) -> &[u8] {
 
 impl PartitionManager {
     /// Write to disk what these partitions are about to report to the leaders of these epochs, and wait for it. The logs are
-    /// flushed in parallel, and their log start offsets checkpointed in one write. A partition for which this has failed
+    /// flushed together, and their log start offsets checkpointed in one write. A partition for which this has failed
     /// still [needs a sync](Partition::needs_sync), unless its log is offline.
     pub fn sync_followers(&self, partitions: &[(Arc<Partition>, LeaderEpoch)]) {
         let wait = CommitWait::default();
-        let mut unqueued = (partitions.iter())
-            .filter(|(partition, epoch)| partition.request_flush_to_report(*epoch, &wait))
-            .map(|(partition, _)| Arc::clone(partition));
-        if let Some(first) = unqueued.next() {
-            let flusher = Arc::clone(&first.flusher);
-            unqueued.for_each(|partition| flusher.submit(partition));
-            flusher.flush_here(first);
+        for (partition, epoch) in partitions {
+            if partition.request_flush_to_report(*epoch, &wait) {
+                partition.flusher.queue(Arc::clone(partition));
+            }
+        }
+        if let Some((any, _)) = partitions.first() {
+            any.flusher.help(&wait);
         }
         wait.block();
         self.save_starts(partitions.iter().map(|(partition, _)| partition));

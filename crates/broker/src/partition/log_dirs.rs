@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ottla_protocol::ids::Timestamp;
-use ottla_storage::{LogDirFailure, LogManager};
+use ottla_storage::{Journal, LogDirFailure, LogManager};
 
 use crate::config::BrokerConfig;
 use crate::partition::disk_space::{Change, DiskSpace};
@@ -33,6 +33,7 @@ struct Dir {
     path: PathBuf,
     space: Arc<DiskSpace>,
     space_lines: Repeats,
+    journal: Arc<Journal>,
     failure: Arc<LogDirFailure>,
     /// The failure has been logged.
     failure_logged: AtomicBool,
@@ -64,12 +65,14 @@ impl LogDirs {
     /// The directories of `logs`, and those in `lost` that could not be opened.
     pub fn new(config: &BrokerConfig, logs: &LogManager, lost: Vec<PathBuf>) -> Self {
         let reserve = u64::try_from(config.ottla.ottla_disk_reserve_bytes).unwrap_or(0);
-        let dirs = logs.dirs().zip(logs.dir_failures()).map(|(dir, failure)| {
+        let dirs = logs.dirs().zip(logs.dir_failures()).zip(logs.journals());
+        let dirs = dirs.map(|((dir, failure), journal)| {
             let total = dir.total().unwrap_or(u64::MAX);
             Dir {
                 path: dir.path().to_owned(),
                 space: Arc::new(DiskSpace::new(reserve, total)),
                 space_lines: Repeats::new(SPACE_LINE_EVERY_MS),
+                journal: Arc::clone(journal),
                 failure: Arc::clone(failure),
                 failure_logged: AtomicBool::new(false),
             }
@@ -143,12 +146,18 @@ impl LogDirs {
         known.chain(lost.map(|path| (path.as_path(), LogDirState::Failed)))
     }
 
-    /// Report the disk space metrics of each directory.
+    /// Report the metrics of disk space and journal for each directory.
     pub fn collect(&self, page: &mut Page) {
         for dir in &self.dirs {
             let path = dir.path.to_string_lossy();
             page.flag(Name::LogDirFull, &[&path], dir.space.is_full());
             page.integer(Name::LogDirRefused, &[&path], dir.space.refused());
+            let journal = dir.journal.stats();
+            page.integer(Name::JournalSize, &[&path], journal.size);
+            page.integer(Name::JournalUsed, &[&path], journal.used);
+            page.integer(Name::JournalWrites, &[&path], journal.writes);
+            page.integer(Name::JournalWritten, &[&path], journal.written);
+            page.integer(Name::JournalFull, &[&path], journal.times_full);
         }
     }
 }

@@ -139,6 +139,7 @@ impl PartitionManager {
         let threads =
             usize::try_from(config.log.num_recovery_threads_per_data_dir).unwrap_or(1) * dirs.len();
         let logs = LogManager::find(Arc::clone(&fs), dirs, threads, clock.now())?;
+        logs.use_journals(u64::try_from(config.ottla.ottla_journal_bytes).unwrap_or(0));
         let flush_threads = usize::try_from(config.ottla.ottla_flush_threads).unwrap_or(1);
         let flusher = Flusher::start(flush_threads, Arc::clone(&clock))?;
         telemetry.add(Arc::clone(flusher.times()) as _);

@@ -4,12 +4,14 @@
 //! are committed. The partition decides when a record is committed.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use tokio::time::Instant;
 
 use crate::partition::flushed_offset::CommitWait;
+use crate::partition::flusher::Flusher;
 use crate::partition::{Partition, Uncommitted};
 
 /// Pending records of one or more partitions. `T` identifies what depends on one partition's records, such as the
@@ -18,6 +20,30 @@ use crate::partition::{Partition, Uncommitted};
 pub struct PendingCommits<T> {
     wait: CommitWait,
     pending: Vec<Pending<T>>,
+    wake_up: WakeUp,
+}
+
+/// Wakes the flusher once for all partitions, so that one write serves them; at the latest when it is dropped.
+#[derive(Debug, Default)]
+struct WakeUp {
+    flusher: Option<Arc<Flusher>>,
+    is_due: AtomicBool,
+}
+
+impl WakeUp {
+    fn run(&self) {
+        if let Some(flusher) = &self.flusher
+            && self.is_due.swap(false, Ordering::Relaxed)
+        {
+            flusher.wake();
+        }
+    }
+}
+
+impl Drop for WakeUp {
+    fn drop(&mut self) {
+        self.run();
+    }
 }
 
 #[derive(Debug)]
@@ -32,14 +58,20 @@ impl<T> Default for PendingCommits<T> {
         Self {
             wait: CommitWait::default(),
             pending: Vec::new(),
+            wake_up: WakeUp::default(),
         }
     }
 }
 
 impl<T> PendingCommits<T> {
-    /// Request that `records` of `partition` are committed, on which `dependent` depends.
+    /// Request that `records` of `partition` are committed, on which `dependent` depends. The flush begins at the latest
+    /// with [`Self::limit`] or [`Self::wait`].
     pub fn add(&mut self, dependent: T, partition: &Arc<Partition>, records: Uncommitted) {
-        partition.commit_upto(records, &self.wait);
+        if partition.queue_commit(records, &self.wait) {
+            let flusher = || Arc::clone(&partition.flusher);
+            self.wake_up.flusher.get_or_insert_with(flusher);
+            *self.wake_up.is_due.get_mut() = true;
+        }
         self.pending.push(Pending {
             dependent,
             partition: Arc::clone(partition),
@@ -49,6 +81,7 @@ impl<T> PendingCommits<T> {
 
     /// If other replicas are needed, wait no longer than `limit`. A broker on its own waits for its disk as long as it takes.
     pub fn limit(&self, limit: Duration) {
+        self.wake_up.run();
         if (self.pending.iter()).any(|pending| pending.partition.has_followers()) {
             self.wait.end_by(Instant::now() + limit);
         }
@@ -56,6 +89,7 @@ impl<T> PendingCommits<T> {
 
     /// Done once each partition has committed its records or failed to.
     pub fn wait(&self) -> &CommitWait {
+        self.wake_up.run();
         &self.wait
     }
 
@@ -77,7 +111,7 @@ impl<T> PendingCommits<T> {
 
     /// Wait, then return the dependents whose records could not be committed.
     pub async fn failed(self) -> Vec<T> {
-        self.wait.done().await;
+        self.wait().done().await;
         let failed = self.into_results().filter(|(_, outcome)| outcome.is_err());
         failed.map(|(dependent, _)| dependent).collect()
     }

@@ -147,7 +147,7 @@ impl Partition {
                     high_watermark
                 } else if self.rules().flush_on_acks_all {
                     // A producer may wait for any of the others, so `apply` requests a flush.
-                    log.recovery_point()
+                    log.durable_offset()
                 } else {
                     end
                 };

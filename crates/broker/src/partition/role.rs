@@ -101,13 +101,13 @@ impl Partition {
         let mut is_raised = self.set_replicas(&mut log, old, replicas.map(|known| &**known));
         if new.is_leader() && !self.has_followers() {
             // Nothing else commits records that were flushed while this broker had to wait for others.
-            let flushed = log.recovery_point();
+            let flushed = log.durable_offset();
             is_raised |= self.commit(&mut log, flushed);
         }
         let upto = log.log_end_offset();
         let is_incomplete = match self.has_followers() {
             true => {
-                !old.is_leader() && self.rules().flush_on_acks_all && log.recovery_point() < upto
+                !old.is_leader() && self.rules().flush_on_acks_all && log.durable_offset() < upto
             }
             false => self.offsets().high_watermark < upto,
         };

@@ -30,6 +30,16 @@ fn acknowledged_records_survive_and_all_replicas_are_equal() {
     run(seeds(60), None);
 }
 
+#[test]
+fn leaders_and_followers_use_their_journals() {
+    let mut simulation = Simulation::new(0, None);
+    let has_written = |_| {
+        simulation.step();
+        simulation.journal_writes().iter().all(|writes| *writes > 0)
+    };
+    assert!((0..2000).any(has_written));
+}
+
 /// The checks find what they are for.
 #[test]
 fn planted_faults_are_found() {

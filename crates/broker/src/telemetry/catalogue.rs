@@ -141,7 +141,7 @@ catalogue! {
     LogStartOffset Gauge "kafka_log_log_logstartoffset" ["topic", "partition"] "Log start offset";
     LogEndOffset Gauge "kafka_log_log_logendoffset" ["topic", "partition"] "Log end offset";
     LogSegments Gauge "kafka_log_log_numlogsegments" ["topic", "partition"] "Number of segments";
-    LogFlushTime Summary "kafka_log_logflushstats_logflushrateandtimems" [] "Time to flush a log on behalf of a waiting request, ms";
+    LogFlushTime Summary "kafka_log_logflushstats_logflushrateandtimems" [] "Time to flush a log, or to write the journal, on behalf of waiting requests, ms";
     OfflineLogDirectoryCount Gauge "kafka_log_logmanager_offlinelogdirectorycount" [] "Failed log directories";
     CleanerUncleanablePartitions Gauge "kafka_log_logcleanermanager_uncleanablepartitionscount" | "kafka_log_logcleanermanager_uncleanable_partitions_count" ["logDirectory"] "Partitions that the log cleaner cannot compact";
     CleanerTimeSinceLastRun Gauge "kafka_log_logcleanermanager_timesincelastrunms" | "kafka_log_logcleanermanager_time_since_last_run_ms" [] "Time since the log cleaner last looked for logs to compact, ms";
@@ -150,6 +150,11 @@ catalogue! {
     LogDirFull Gauge "ottla_log_dir_full" ["path"] "1 while the broker rejects produce requests because only ottla.disk.reserve.bytes of disk space are left";
     TopicTrashBytes Gauge "ottla_topic_trash_bytes" [] "Size of the deleted topics that are kept for ottla.topic.trash.retention.ms";
     LogDirRefused Counter "ottla_log_dir_full_refused_batches_total" ["path"] "Produced batches rejected because the disk is full";
+    JournalSize Gauge "ottla_journal_size_bytes" ["path"] "Size of the journal of a data directory, bytes; 0 while it is not in use";
+    JournalUsed Gauge "ottla_journal_used_bytes" ["path"] "Part of the journal whose segments are not synced yet, bytes";
+    JournalWrites Counter "ottla_journal_writes_total" ["path"] "Writes to the journal, each for all partitions that were waiting";
+    JournalWritten Counter "ottla_journal_written_bytes_total" ["path"] "Bytes written to the journal";
+    JournalFull Counter "ottla_journal_full_total" ["path"] "Times that a write to the journal had to wait until segments were synced";
     LogDirTotalBytes Gauge "ottla_log_dir_total_bytes" ["path"] "Size of the file system of a data directory, bytes";
 
     ActiveController Gauge "kafka_controller_kafkacontroller_activecontrollercount" [] "1 if this broker is the active controller, otherwise 0";

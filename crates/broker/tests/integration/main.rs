@@ -9,6 +9,7 @@ mod image;
 mod kafka_metadata_log;
 mod layers;
 mod limits;
+mod log_journal;
 mod log_tools;
 mod log_verify;
 mod metadata_schema;

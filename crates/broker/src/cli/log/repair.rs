@@ -3,8 +3,10 @@
 
 use std::io::{self, Write, stdout};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ottla_storage::fs::{Fs, LockError, LockGuard, OsFs};
+use ottla_storage::inspect::journal;
 use ottla_storage::inspect::repair::{Step, plan};
 use ottla_storage::inspect::verify::dir::DirReport;
 use ottla_storage::inspect::verify::{Finding, Severity};
@@ -34,6 +36,7 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
                 None
             }
         };
+        let mut lines = Vec::from_iter(replay_journal(&target, yes)?);
         let (report, meta) = check(&target, THREADS)?;
         let mut steps = plan(report.all_findings(), &OsFs, target.data_dir())?;
         if let (Target::Data(dir), Some(meta)) = (&target, meta) {
@@ -41,9 +44,10 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
             let text = meta.format();
             steps.push(Step::Write { path, text });
         }
+        lines.extend(steps.iter().map(Step::to_string));
         let text = match json {
-            true => format!("{}\n", plan_json(dir, &report, &steps, yes)),
-            false => plan_text(dir, &report, &steps, yes),
+            true => format!("{}\n", plan_json(dir, &report, &lines, yes)),
+            false => plan_text(dir, &report, &lines, yes),
         };
         stdout().lock().write_all(text.as_bytes())?;
         if yes {
@@ -51,11 +55,31 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
                 step.perform(&OsFs)?;
             }
         }
-        if unrepairable(&report).next().is_some() || (!yes && !steps.is_empty()) {
+        if unrepairable(&report).next().is_some() || (!yes && !lines.is_empty()) {
             exit = Exit::Failure;
         }
     }
     Ok(exit)
+}
+
+/// With `yes`, replays the journal: what looks like damage may only be missing from a segment, and no later replay must
+/// undo a repair. Returns the description of this step, if it restores anything.
+fn replay_journal(target: &Target, yes: bool) -> io::Result<Option<String>> {
+    let Some(data) = target.data_dir() else {
+        return Ok(None);
+    };
+    let findings = journal::verify(&OsFs, data, None);
+    if yes {
+        journal::replay(&(Arc::new(OsFs) as _), data)?;
+    }
+    let path = data.join(journal::FILE_NAME);
+    let is_needed = findings.iter().any(|it| it.severity == Severity::Warning);
+    Ok(is_needed.then(|| {
+        format!(
+            "{}: its batches are written to their segments, which may make other repairs unnecessary",
+            path.display()
+        )
+    }))
 }
 
 fn lock(data: &Path) -> Result<Box<dyn LockGuard>, (Exit, String)> {
@@ -80,7 +104,7 @@ fn unrepairable(report: &DirReport) -> impl Iterator<Item = &Finding> {
     findings.filter(|finding| finding.severity == Severity::Error && finding.remedy.is_none())
 }
 
-fn plan_text(dir: &Path, report: &DirReport, steps: &[Step], yes: bool) -> String {
+fn plan_text(dir: &Path, report: &DirReport, steps: &[String], yes: bool) -> String {
     let mut text = String::new();
     for finding in report.all_findings() {
         text += &format!("{}\n", finding_text(finding));
@@ -103,11 +127,11 @@ fn plan_text(dir: &Path, report: &DirReport, steps: &[Step], yes: bool) -> Strin
     text
 }
 
-fn plan_json(dir: &Path, report: &DirReport, steps: &[Step], yes: bool) -> Value {
+fn plan_json(dir: &Path, report: &DirReport, steps: &[String], yes: bool) -> Value {
     json!({
         "dir": dir.display().to_string(),
         "done": yes,
-        "steps": steps.iter().map(Step::to_string).collect::<Vec<_>>(),
+        "steps": steps,
         "unmended": unrepairable(report).map(finding_json).collect::<Vec<_>>(),
     })
 }

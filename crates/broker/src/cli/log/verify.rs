@@ -8,6 +8,7 @@ use std::slice;
 use ottla_protocol::ids::{TopicId, TopicPartition};
 use ottla_storage::Opening;
 use ottla_storage::fs::Fs;
+use ottla_storage::inspect::journal;
 use ottla_storage::inspect::verify::dir::{DirReport, opening_of, verify_dir};
 use ottla_storage::inspect::verify::{Finding, LogReport, Severity, verify_log};
 use ottla_storage::log_dir::DirName;
@@ -108,6 +109,9 @@ fn check_with(
                 clean: opening.clean,
                 ..DirReport::default()
             };
+            if let (Some(data), Some(partition)) = (data, &partition) {
+                report.findings = journal::verify(fs, data, Some(partition));
+            }
             let log = verify_log(fs, dir, &opening)?;
             report.logs.insert(partition.unwrap_or_else(unnamed), log);
             Ok((report, None))

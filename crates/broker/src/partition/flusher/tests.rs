@@ -19,14 +19,17 @@ use ottla_storage::{Disposition, Fs, LogConfig, LogDir, LogManager, PartitionLog
 use super::*;
 use crate::clock::SystemClock;
 use crate::config::{BrokerConfig, TopicConfig};
-use crate::partition::disk_space::DiskSpace;
-use crate::partition::flushed_offset::CommitWait;
+use crate::partition::pending_commits::PendingCommits;
 use crate::partition::topic_rules::TopicRules;
 
 const PRODUCERS: usize = 3;
 const BATCHES: usize = 25;
 
 fn open(fs: &Arc<dyn Fs>) -> Arc<PartitionLog> {
+    open_with_journal(fs, 0)
+}
+
+fn open_with_journal(fs: &Arc<dyn Fs>, bytes: u64) -> Arc<PartitionLog> {
     let config = LogConfig {
         segment_bytes: 1500,
         ..LogConfig::default()
@@ -35,6 +38,7 @@ fn open(fs: &Arc<dyn Fs>) -> Arc<PartitionLog> {
     let decide = |_: &TopicPartition, id| Disposition::Open(config.clone(), id);
     let now = Timestamp(0);
     let (logs, _) = LogManager::open(Arc::clone(fs), vec![dir], &decide, 1, now).unwrap();
+    logs.use_journals(bytes);
     let id = TopicPartition {
         topic: "t".to_owned(),
         partition: PartitionIndex(0),
@@ -75,11 +79,12 @@ async fn produce(partition: &Arc<Partition>, size: usize) -> Option<Offset> {
 }
 
 /// Simulate a power failure after each disk write. Returns their number, and a message for each one that lost records.
-/// With `early`, batches are acknowledged before the sync.
+/// With `early`, batches are acknowledged before the sync. Even seeds have a journal.
 fn simulate_power_failures(seed: u64, early: bool) -> (usize, Vec<String>) {
     let disk = CrashFs::default();
     let fs: Arc<dyn Fs> = Arc::new(disk.clone());
-    let partition = lead(open(&fs));
+    let journal_bytes = if seed.is_multiple_of(2) { 64 << 10 } else { 0 };
+    let partition = lead(open_with_journal(&fs, journal_bytes));
     let promised = Arc::new(AtomicI64::new(0));
     let (points, missing) = (
         Arc::new(AtomicUsize::new(0)),
@@ -149,6 +154,31 @@ fn a_power_failure_loses_no_acknowledged_or_visible_record() {
 fn the_simulation_detects_an_acknowledgement_before_the_sync() {
     let (_, missing) = simulate_power_failures(1, true);
     assert!(!missing.is_empty());
+}
+
+#[test]
+fn requests_that_wait_together_share_one_write_to_the_journal() {
+    let disk = CrashFs::default();
+    let fs: Arc<dyn Fs> = Arc::new(disk.clone());
+    let partition = lead(open_with_journal(&fs, 64 << 10));
+    partition.hold_flushes();
+    let round = |batches: usize| {
+        let mut commits = PendingCommits::default();
+        for _ in 0..batches {
+            let produced = partition.produce(batch(10), None, true, Timestamp(5));
+            commits.add((), &partition, produced.unwrap().commit_upto.unwrap());
+        }
+        assert!(!commits.wait().is_done());
+        partition.run_flushes();
+        assert!(commits.into_results().all(|(_, outcome)| outcome.is_ok()));
+        partition.log().journal().stats().writes
+    };
+    // The first flush asks for the journal, and the second one marks the log.
+    assert_eq!([1, 1, 5, 1].map(round), [0, 0, 1, 2]);
+    assert_eq!(partition.log().lock().recovery_point(), Offset(2));
+    assert_eq!(partition.offsets().high_watermark, Offset(8));
+    let left: Arc<dyn Fs> = Arc::new(disk.crash(1, 0));
+    assert_eq!(open(&left).reader().log_end_offset(), Offset(8));
 }
 
 #[tokio::test]

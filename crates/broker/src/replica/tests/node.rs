@@ -50,6 +50,8 @@ pub(super) struct Setup {
     /// Flushes happen only when the simulation runs them, so that a seed is the same history each time. A fetcher can then
     /// have one partition only.
     pub(super) holds_flushes: bool,
+    /// There is a journal, of the smallest size.
+    pub(super) has_journal: bool,
 }
 
 pub(super) struct Node {
@@ -91,7 +93,9 @@ impl Node {
     ) -> Self {
         let (image, applied) = (Arc::new(metadata.image.clone()), metadata.records.len());
         let (node_id, flushes) = (id.to_string(), setup.flushes.to_string());
+        let journal_bytes = if setup.has_journal { "65536" } else { "0" };
         let overrides = [
+            ("ottla.journal.bytes", journal_bytes),
             ("node.id", &*node_id),
             ("ottla.flush.on.acks.all", &*flushes),
         ];

@@ -129,6 +129,7 @@ impl Simulation {
         let setup = Setup {
             flushes: is_durable && fault != Some(Fault::NoFlush),
             holds_flushes: true,
+            has_journal: seed % 5 != 4,
         };
         let mut simulation = Self::start(seed, metadata, setup);
         (simulation.min_isr, simulation.is_durable) = (min_isr, is_durable);
@@ -195,6 +196,18 @@ impl Simulation {
             known.leader, known.leader_epoch, known.isr, known.eligible_leader_replicas
         );
         self.history.push(line);
+    }
+
+    /// Number of writes to the journals of the running brokers, as leaders and as followers.
+    pub(super) fn journal_writes(&mut self) -> [u64; 2] {
+        let mut writes = [0; 2];
+        for id in BROKERS {
+            if let Some(node) = self.node(id) {
+                let journal = node.manager.logs().journals()[0].stats();
+                writes[usize::from(node.led().is_none())] += journal.writes;
+            }
+        }
+        writes
     }
 
     fn node(&mut self, id: BrokerId) -> Option<&mut Node> {

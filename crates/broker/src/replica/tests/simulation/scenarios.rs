@@ -28,6 +28,7 @@ impl Simulation {
         let setup = Setup {
             flushes: true,
             holds_flushes: false,
+            has_journal: false,
         };
         let mut cluster = Self::start(0, Metadata::new(&BROKERS, 2), setup);
         cluster.is_healing = true;
