@@ -14,9 +14,26 @@ const END: &str = "<!-- reference: end -->\n";
 const COMMAND: &str = "OTTLA_REWRITE=1 cargo test --workspace --test integration reference::";
 
 /// The sections of the page of metrics. A metric is in the first one that has the start of its name.
-const SECTIONS: [(&str, &[&str]); 12] = [
+const SECTIONS: [(&str, &[&str]); 13] = [
     ("Traffic", &["kafka_server_brokertopicmetrics_"]),
-    ("Requests", &["kafka_network_"]),
+    (
+        "Requests",
+        &[
+            "kafka_network_",
+            "kafka_server_kafkarequesthandlerpool_",
+            "kafka_server_delayedoperation",
+            "kafka_server_fetchsessioncache_",
+        ],
+    ),
+    (
+        "Quotas",
+        &[
+            "kafka_server_quota_",
+            "kafka_server_produce_",
+            "kafka_server_fetch_",
+            "kafka_server_request_",
+        ],
+    ),
     (
         "Connections",
         &[
@@ -52,6 +69,7 @@ const SECTIONS: [(&str, &[&str]); 12] = [
             "kafka_broker",
             "kafka_controller_",
             "kafka_server_raft",
+            "kafka_server_brokermetadatametrics_",
             "ottla_cluster_",
         ],
     ),
