@@ -42,6 +42,7 @@ pub mod flusher;
 pub mod follower;
 pub mod follower_fetch;
 pub mod in_sync_replicas;
+mod invariants;
 mod last_stable_offset;
 mod leader_epoch_fencing;
 pub mod leader_state;
@@ -376,6 +377,7 @@ impl Partition {
         }
         let unstable = self.reader().first_unstable_offset();
         log.on_high_watermark(to);
+        self.assert_offsets(log);
         let has_ended_transaction = unstable != self.reader().first_unstable_offset();
         has_ended_transaction || !self.delivery_delay.holds_back(before)
     }

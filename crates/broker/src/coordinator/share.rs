@@ -96,10 +96,39 @@ impl ShareShard {
 
     /// Append the record, then send the response.
     fn append(&mut self, record: ShareRecord, to: ReplyTo, response: ShareResponse) {
+        if cfg!(debug_assertions) {
+            self.assert_follows(&record);
+        }
         self.effects.push_back(Effect::Append {
             records: vec![record],
             then: AfterAppend::Reply(to, response),
         });
+    }
+
+    /// Check a record that is about to be written. Only a snapshot can set the progress back.
+    fn assert_follows(&self, record: &ShareRecord) {
+        let (ShareRecord::Snapshot(key, _) | ShareRecord::Update(key, _)) = record;
+        let key = SharePartitionKey {
+            group: key.group_id.as_str().into(),
+            topic_id: key.topic_id,
+            partition: key.partition,
+        };
+        let Some(State { current, .. }) = self.states.get(&key) else {
+            return;
+        };
+        match record {
+            ShareRecord::Snapshot(_, None) => {}
+            ShareRecord::Snapshot(_, Some(new)) => assert!(
+                new.snapshot_epoch > current.snapshot_epoch
+                    && new.state_epoch >= current.state_epoch,
+                "invariant: epochs only rise: {current:?}, then {new:?}"
+            ),
+            ShareRecord::Update(_, new) => assert!(
+                new.snapshot_epoch == current.snapshot_epoch
+                    && new.start_offset >= current.start_offset,
+                "invariant: an update continues its snapshot: {current:?}, then {new:?}"
+            ),
+        }
     }
 
     fn delete_topics(&mut self, topics: &[TopicId]) {

@@ -136,6 +136,11 @@ impl TransactionShard {
         updated: &TransactionMetadata,
         then: impl FnOnce(Change) -> AfterAppend,
     ) {
+        if cfg!(debug_assertions)
+            && let Some(current) = self.transactions.get(id)
+        {
+            updated.assert_follows(current);
+        }
         // Version 1 of the value, which is flexible, requires `transaction.version` 1.
         let version = i16::from((self.level)() >= 1);
         let change = Change {

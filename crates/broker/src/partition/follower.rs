@@ -161,6 +161,7 @@ impl Partition {
             let unsaved = &self.replication.has_unsaved_start;
             unsaved.store(true, Ordering::Release);
             has_changed = true;
+            self.assert_offsets(&log);
         }
         drop(log);
         if has_changed {
@@ -215,6 +216,7 @@ impl Partition {
         self.high_watermark
             .store(high_watermark.0, Ordering::Release);
         log.on_high_watermark(high_watermark);
+        self.assert_offsets(log);
         self.delivery_delay.forget();
     }
 }

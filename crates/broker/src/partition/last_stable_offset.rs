@@ -27,7 +27,8 @@ impl Isolation {
     }
 }
 
-/// Offsets of a partition for a response. They are read one after the other, not as an atomic snapshot.
+/// Offsets of a partition for a response. They are read one after the other, not as an atomic snapshot, but are
+/// always in order: log start <= last stable offset <= high watermark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionOffsets {
     /// Log start offset.
@@ -70,7 +71,8 @@ impl Partition {
         let log_start = self.reader().log_start_offset();
         PartitionOffsets {
             log_start,
-            high_watermark,
+            // More records may have been committed and deleted since the high watermark was read.
+            high_watermark: high_watermark.max(log_start),
             // The first records of an open transaction may have been deleted.
             last_stable: last_stable.max(log_start),
         }

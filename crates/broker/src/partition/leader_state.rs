@@ -112,6 +112,7 @@ impl LeaderState {
             high_watermark: offsets.high_watermark,
         };
         state.set_followers(registration, now);
+        state.assert_leader_in_isr();
         state
     }
 
@@ -128,6 +129,10 @@ impl LeaderState {
             return;
         }
         let epochs = registration.leader_epoch.0 - self.leader_epoch.0;
+        debug_assert!(
+            epochs >= 0,
+            "invariant: the leader epoch only rises: {self:?}, then {registration:?}"
+        );
         if epochs > 1 {
             // Another broker may have led the partition in between, and the followers may have truncated their logs.
             let offsets = LeaderOffsets {
@@ -148,6 +153,15 @@ impl LeaderState {
         }
         self.partition_epoch = registration.partition_epoch;
         self.set_followers(registration, now);
+        self.assert_leader_in_isr();
+    }
+
+    /// The leader counts itself for `min.insync.replicas` by being in the ISR.
+    fn assert_leader_in_isr(&self) {
+        debug_assert!(
+            self.isr.committed().contains(&self.leader),
+            "invariant: a leader is in its ISR: {self:?}"
+        );
     }
 
     fn set_followers(&mut self, registration: &PartitionRegistration, now: Duration) {
@@ -212,7 +226,15 @@ impl LeaderState {
     }
 
     fn propose(&mut self, change: IsrChange, cluster: &ClusterImage) -> IsrProposal {
+        debug_assert!(
+            !self.isr.is_changing(),
+            "invariant: one change of the ISR is pending at a time: {self:?}"
+        );
         let (id, isr) = self.isr.propose(change);
+        debug_assert!(
+            isr.contains(&self.leader),
+            "invariant: a leader does not leave its ISR: {self:?}"
+        );
         let epoch = |broker: BrokerId| {
             let epoch = match broker == self.leader {
                 true => cluster.broker(broker).map(BrokerRegistration::epoch),
@@ -244,6 +266,7 @@ impl LeaderState {
                 }
                 self.isr.commit(isr);
                 self.partition_epoch = partition_epoch;
+                self.assert_leader_in_isr();
                 Answered::Changed
             }
             IsrAnswer::Refused(error) => match Refusal::of(error) {

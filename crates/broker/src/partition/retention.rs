@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_storage::Retention;
 use ottla_storage::error::{AppendError, ReadError};
 use ottla_storage::fs::Source;
+use ottla_storage::retention::{Expiry, Retention};
 
+use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 
@@ -69,10 +70,21 @@ impl Partition {
             return Ok(false);
         }
         let before = reader.log_start_offset();
-        self.log.lock().expire(&expiry, now)?;
+        self.apply_expiry(expiry, now)?;
         tracing::debug!(partition = %self.id, from = %before, to = %expiry.start, "deleted expired records");
         self.waiters().wake_all();
         Ok(true)
+    }
+
+    /// Delete what was found to have expired. That was done without the log's lock: a follower may have truncated its log
+    /// since, and fetched other records that are not committed yet.
+    pub(super) fn apply_expiry(&self, expiry: Expiry, now: Timestamp) -> Result<(), AppendError> {
+        let _no_truncation = lock(&self.replication.role_change);
+        let mut log = self.log.lock();
+        let start = expiry.start.min(self.offsets().high_watermark);
+        log.expire(&Expiry { start, ..expiry }, now)?;
+        self.assert_offsets(&log);
+        Ok(())
     }
 
     /// Advance the log start offset to `offset` and return the resulting one. It is not checkpointed yet.
@@ -100,8 +112,14 @@ impl Partition {
             if let Some(error) = log.failure() {
                 return Err(DeleteRecordsError::Storage(error.to_string()));
             }
+            // This broker may have followed another leader in the meantime, and truncated its log.
+            let committed = self.offsets().high_watermark;
+            if offset > committed {
+                return Err(DeleteRecordsError::OutOfRange(offset, committed));
+            }
             let advanced = log.advance_start(offset);
             advanced.map_err(|error| DeleteRecordsError::Storage(error.to_string()))?;
+            self.assert_offsets(&log);
         }
         self.waiters().wake_all();
         Ok(self.reader().log_start_offset())

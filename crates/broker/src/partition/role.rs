@@ -104,6 +104,7 @@ impl Partition {
             let flushed = log.durable_offset();
             is_raised |= self.commit(&mut log, flushed);
         }
+        self.assert_offsets(&log);
         let upto = log.log_end_offset();
         let is_incomplete = match self.has_followers() {
             true => {
@@ -214,6 +215,11 @@ impl AtomicAssignment {
     }
 
     pub(super) fn store(&self, assignment: Assignment) {
+        debug_assert!(
+            self.load().leader_epoch <= assignment.leader_epoch,
+            "invariant: the leader epoch only rises: {:?}, then {assignment:?}",
+            self.load()
+        );
         self.0.store(pack(assignment), Ordering::Release);
     }
 }

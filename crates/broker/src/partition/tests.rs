@@ -85,3 +85,47 @@ fn a_marker_that_waits_for_its_flush_holds_back_no_consumer_once_a_later_batch_i
     partition.produce(plain, None, false, now).unwrap();
     assert_eq!(partition.offsets().last_stable, Offset(3));
 }
+
+/// A partition with one record that waits for its flush, and so is not committed.
+fn with_uncommitted_record() -> Arc<Partition> {
+    let partition = partition(&(Arc::new(CrashFs::default()) as Arc<dyn Fs>));
+    let produced = partition.produce(testing::batch(), None, true, Timestamp(0));
+    assert!(produced.unwrap().commit_upto.is_some());
+    assert_eq!(partition.offsets().high_watermark, Offset(0));
+    partition
+}
+
+/// What has expired is found without the log's lock, and a truncation may replace those records before they are deleted.
+#[test]
+fn retention_deletes_no_uncommitted_record_whatever_it_has_found_before() {
+    let partition = with_uncommitted_record();
+    let outdated = ottla_storage::Expiry {
+        start: Offset(1),
+        roll: false,
+        looked: true,
+    };
+    partition.apply_expiry(outdated, Timestamp(0)).unwrap();
+    assert_eq!(partition.reader().log_start_offset(), Offset(0));
+}
+
+/// A reader can see a high watermark from before a record was committed, and a log start from after it was deleted.
+#[test]
+fn offsets_are_in_order_even_if_the_high_watermark_was_read_early() {
+    let partition = with_uncommitted_record();
+    partition.log.lock().advance_start(Offset(1)).unwrap();
+    let offsets = partition.offsets();
+    let found = [
+        offsets.log_start,
+        offsets.last_stable,
+        offsets.high_watermark,
+    ];
+    assert_eq!(found, [Offset(1); 3]);
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "high watermark 2 <= log end 1")]
+fn a_high_watermark_beyond_the_log_end_is_noticed() {
+    let partition = with_uncommitted_record();
+    partition.raise_high_watermark(&mut partition.log.lock(), Offset(2));
+}

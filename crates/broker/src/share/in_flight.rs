@@ -195,7 +195,11 @@ impl InFlight {
         if from >= to {
             return;
         }
-        debug_assert!(from <= self.end, "a gap from {} to {from}", self.end);
+        debug_assert!(
+            from <= self.end,
+            "invariant: no gap from {} to {from}",
+            self.end
+        );
         self.end = self.end.max(to);
         self.remove(from, to);
         self.insert(from, to, record.clone());
@@ -236,6 +240,30 @@ impl InFlight {
             self.complete -= run.end - self.start;
             self.start = run.end;
         }
+        if cfg!(debug_assertions) {
+            self.assert_invariants();
+        }
+    }
+
+    /// Check what the fields say about the runs.
+    fn assert_invariants(&self) {
+        let (mut next, mut complete, mut previous) = (self.start, 0, None);
+        for (&first, Run { end, record }) in &self.runs {
+            assert!(
+                first == next && first < *end && previous != Some(record),
+                "invariant: runs follow each other and differ: {self:?}"
+            );
+            assert!(
+                record.state != State::Available || first >= self.available_from,
+                "invariant: no available record is overlooked: {self:?}"
+            );
+            complete += if record.is_complete() { end - first } else { 0 };
+            (next, previous) = (*end, Some(record));
+        }
+        assert!(
+            next == self.end && complete == self.complete,
+            "invariant: the runs add up: {self:?}"
+        );
     }
 
     /// Remove all runs between two offsets, and cut those that overlap them.

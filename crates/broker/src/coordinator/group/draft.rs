@@ -1,6 +1,6 @@
 //! A draft copy of a group, and the records that turn the original into it.
 
-use super::modern_group::{GroupType, ModernGroup};
+use super::modern_group::{GroupType, INITIAL_EPOCH, ModernGroup};
 use super::records::GroupRecord;
 
 /// Each record is also applied to the draft right away, so that later decisions take it into account.
@@ -19,7 +19,17 @@ impl<T: GroupType> Draft<T> {
     }
 
     pub(super) fn push(&mut self, record: GroupRecord) {
+        let (epoch, target_epoch) = (self.group.epoch, self.group.target_epoch);
         self.group.replay(record.clone());
+        // A new group takes its epoch from the classic group that it replaces, which may be at generation 0.
+        debug_assert!(
+            self.group.epoch >= epoch || epoch == INITIAL_EPOCH,
+            "invariant: the group epoch only rises: {epoch}, then {record:?}"
+        );
+        debug_assert!(
+            [target_epoch, self.group.epoch, -1].contains(&self.group.target_epoch),
+            "invariant: a new target assignment is for the group epoch {epoch}: {record:?}"
+        );
         self.records.push(record);
     }
 

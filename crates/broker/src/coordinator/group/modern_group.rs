@@ -15,7 +15,7 @@ use super::records::{ConsumerGroupKey, ConsumerGroupMemberKey, GroupRecord};
 use super::shard_state::ShardState;
 
 /// Epoch of a new group. Its first member joins in the next one.
-const INITIAL_EPOCH: i32 = 1;
+pub(super) const INITIAL_EPOCH: i32 = 1;
 /// Epoch of a member that has left, and of a request to leave.
 pub(super) const LEAVE: i32 = -1;
 /// Epoch of a static member that has left temporarily, and of the request to do so.

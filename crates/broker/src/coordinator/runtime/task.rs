@@ -269,6 +269,12 @@ impl<S: Shard> ShardTask<S> {
         };
         let appended = appended.map_err(|error| self.append_failure(&error))?;
         let first = appended.base_offset;
+        debug_assert!(
+            first >= self.end_offset
+                && appended.last_offset.0 - first.0 + 1 == records.len() as i64,
+            "invariant: each record is replayed once, in the order of the log: {appended:?} after {}",
+            self.end_offset
+        );
         self.end_offset = appended.last_offset.plus(1);
         for (at, record) in (0..).zip(records) {
             let mut origin = RecordOrigin::at(Offset(first.0 + at));

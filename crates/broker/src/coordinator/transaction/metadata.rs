@@ -251,6 +251,19 @@ impl TransactionMetadata {
         }
     }
 
+    /// Check a transition that the coordinator is about to write.
+    pub(super) fn assert_follows(&self, previous: &Self) {
+        assert!(
+            self.state.may_follow(previous.state),
+            "invariant: a transaction follows its state diagram: {previous:?}, then {self:?}"
+        );
+        assert!(
+            self.producer_id != previous.producer_id
+                || self.producer_epoch.0 >= previous.producer_epoch.0,
+            "invariant: the epoch of a producer id only rises: {previous:?}, then {self:?}"
+        );
+    }
+
     /// The metadata as a record, with its value in `version`.
     pub fn to_record(&self, transactional_id: &str, version: i16) -> TransactionRecord {
         let partitions = self.partitions.iter().map(|(topic, indexes)| {

@@ -58,6 +58,18 @@ impl TransactionState {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 
+    /// Whether the coordinator may change a transaction from `previous` to this state. Above all, a transaction that is
+    /// prepared ends as it was prepared.
+    pub(super) fn may_follow(self, previous: Self) -> bool {
+        match self {
+            Self::Empty => previous != Self::Ongoing && !previous.is_prepared(),
+            Self::Ongoing | Self::PrepareAbort => !previous.is_prepared(),
+            Self::PrepareCommit => previous == Self::Ongoing,
+            Self::CompleteCommit => previous == Self::PrepareCommit,
+            Self::CompleteAbort => previous == Self::PrepareAbort,
+        }
+    }
+
     /// The prepared state for a commit or an abort.
     pub(super) fn prepared(committed: bool) -> Self {
         match committed {

@@ -164,6 +164,17 @@ impl ClassicGroup {
 
     /// Move to another state.
     pub(super) fn transition(&mut self, state: State, shard: &ShardState) {
+        debug_assert!(
+            state.may_follow(self.state),
+            "invariant: group {} cannot change from {} to {state}",
+            self.id,
+            self.state
+        );
+        debug_assert!(
+            state != State::Empty || self.members.is_empty(),
+            "invariant: the empty group {} has no members",
+            self.id
+        );
         self.state = state;
         self.state_since = Some(shard.now.wall);
     }

@@ -41,6 +41,15 @@ impl State {
     pub(super) fn is_preparing(self) -> bool {
         matches!(self, Self::PreparingRebalance { .. })
     }
+
+    /// Whether a group may change from `previous` to this state. A rebalance can begin at any time.
+    pub(super) fn may_follow(self, previous: Self) -> bool {
+        match self {
+            Self::PreparingRebalance { .. } => true,
+            Self::Empty | Self::CompletingRebalance => previous.is_preparing(),
+            Self::Stable => previous == Self::CompletingRebalance,
+        }
+    }
 }
 
 impl fmt::Display for State {
