@@ -6,6 +6,7 @@ mod backups;
 mod bad_input;
 mod client_quotas;
 mod client_telemetry;
+mod commands;
 mod compaction;
 mod connections;
 mod delay_topics;

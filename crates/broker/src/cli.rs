@@ -11,7 +11,9 @@ use crate::metadata::record::MetadataVersion;
 mod acl;
 mod backup;
 mod certificates;
+mod cluster;
 mod config;
+mod configs;
 mod connect;
 mod consume;
 mod data_owner;
@@ -31,11 +33,14 @@ mod place;
 mod printable;
 mod produce;
 mod progress;
+mod quota;
 mod record_json;
+mod restore;
 mod serve;
 mod signals;
 mod table;
 mod topic;
+mod transaction;
 mod user;
 
 pub use exit::Exit;
@@ -88,12 +93,21 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Print the records of topics
     Consume(consume::ConsumeArgs),
-    /// List, describe, create, alter and delete topics
+    /// List, describe, create, alter, trim and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// List and describe consumer groups with their lag, reset their offsets, and delete them
+    /// List and describe consumer, share and streams groups with their lag, reset their offsets, and delete them
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// List open transactions and abort them
+    #[command(subcommand)]
+    Transaction(transaction::TransactionCommand),
+    /// Show the health of a cluster, change the configs of its brokers, and move replicas between them
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// List, set and remove quotas of users, client ids and IP addresses
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
     /// List, add and remove access control lists
     #[command(subcommand)]
     Acl(acl::AclCommand),
@@ -102,6 +116,8 @@ enum Command {
     User(user::UserCommand),
     /// Back up the data directories, also while the broker runs
     Backup(backup::BackupArgs),
+    /// Restore a whole backup to a stopped broker, or one of its topics to a running cluster
+    Restore(restore::RestoreArgs),
     /// Make certificates for a trial of TLS: a CA, a broker and a client
     Certificates(certificates::CertificatesArgs),
     /// Check whether a running broker is ready; exits with 0 if it is, 1 if not
@@ -214,9 +230,13 @@ pub fn run() -> ExitCode {
         Command::Consume(args) => consume::run(&args),
         Command::Topic(command) => topic::run(command),
         Command::Group(command) => group::run(command),
+        Command::Transaction(command) => transaction::run(&command),
+        Command::Cluster(command) => cluster::run(&command),
+        Command::Quota(command) => quota::run(&command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),
         Command::Backup(args) => backup::run(&args),
+        Command::Restore(args) => restore::run(&args),
         Command::Certificates(args) => certificates::run(&args),
         Command::Healthcheck(args) => healthcheck::run(&args),
         Command::Completions { shell } => print(&completions(shell)),

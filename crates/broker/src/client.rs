@@ -16,6 +16,7 @@ pub mod membership;
 mod offsets;
 pub(crate) mod place;
 pub mod producer;
+mod reassignments;
 mod retry;
 
 pub use brokers::{Brokers, Lane};
@@ -25,4 +26,5 @@ pub use connection::{Connection, Reply};
 pub use error::{ClientError, check};
 pub use groups::{GroupMember, group_id};
 pub use offsets::{OffsetSpec, is_unknown};
+pub use reassignments::{Move, broker_ids, topic_partition};
 pub use retry::Retry;

@@ -13,7 +13,7 @@
 //! the recovery point is the end of the log, so that a start does not repair earlier segments. Recovery scans the
 //! metadata log from its start and rewrites its indexes, so these are not shared.
 //!
-//! A backup is restored by copying it. The next start recognizes that ([`restored`]).
+//! A backup is restored by copying it ([`replace()`]). The next start recognizes that ([`restored`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -24,15 +24,23 @@ use serde_json::{Value, json};
 use crate::error::ReadError;
 use crate::log::leader_epoch::LeaderEpochs;
 
+pub mod committed;
 pub mod destination;
 mod files;
+mod finished;
+mod manifest;
+mod prune;
+mod replace;
 pub mod restored;
 mod socket;
 pub mod staging;
 pub mod stopped;
 pub mod store;
 
+pub use committed::Committed;
 pub use destination::{Destination, DestinationError};
+pub use finished::{Backup, BackupLog};
+pub use replace::{DataDirs, is_former, replace};
 pub use socket::SocketPath;
 pub use staging::{MetadataLogFiles, Staging};
 pub use store::Stored;

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use ottla_storage::backup::{Destination, DestinationError, Image, SocketPath, Stored, stopped};
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, LogDir, LogDirError, OsFs};
@@ -19,11 +19,20 @@ use crate::clock::{Clock, SystemClock};
 use crate::computation::sort::ColdSort;
 use crate::telemetry::log::rfc3339;
 
+mod list;
+
 /// Arguments of `ottla backup`.
 #[derive(Args, Clone, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
     /// An existing directory. The backup is a new directory in it, named after the time
-    dir: PathBuf,
+    #[arg(required = true)]
+    dir: Option<PathBuf>,
+    /// Afterwards remove the older backups of this broker, so that N remain. Renamed ones stay
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    keep: Option<i32>,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -31,17 +40,40 @@ pub(super) struct BackupArgs {
     config: ConfigArgs,
 }
 
+#[derive(Clone, Debug, Subcommand)]
+enum BackupCommand {
+    /// List the backups in a directory, the oldest first
+    List {
+        /// Count only what they have of this topic
+        #[arg(short, long)]
+        topic: Option<String>,
+        /// Print one JSON object per line
+        #[arg(long)]
+        json: bool,
+        /// The directory of the backups
+        dir: PathBuf,
+    },
+}
+
 /// Why there is no backup.
 type Failure = (Exit, String);
 
 pub(super) fn run(args: &BackupArgs) -> Exit {
-    match back_up(args) {
+    if let Some(BackupCommand::List { topic, json, dir }) = &args.command {
+        return match list::run(dir, topic.as_deref(), *json) {
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => {
+                fail(Exit::Io, &error.to_string())
+            }
+            _ => Exit::Success,
+        };
+    }
+    match back_up(args, &args.dir.clone().unwrap_or_default()) {
         Ok(line) => print(&line),
         Err((exit, reason)) => fail(exit, &reason),
     }
 }
 
-fn back_up(args: &BackupArgs) -> Result<String, Failure> {
+fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
     let loaded = load::from_args(&args.config);
     let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
     let config = config.map_err(|error| (Exit::Config, error))?;
@@ -49,7 +81,7 @@ fn back_up(args: &BackupArgs) -> Result<String, Failure> {
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     // Otherwise the broker could not open the files after they are restored.
     data_owner::check(&dirs[0])?;
-    let destination = Destination::open(&fs, &args.dir, &dirs).map_err(refused)?;
+    let destination = Destination::open(&fs, to, &dirs).map_err(refused)?;
     let mut source = Source::open(&fs, &dirs, &config.metadata_log_dir())?;
     // A backup has its data directories in the order of `log.dirs`.
     let known: Vec<_> = dirs.iter().map(|dir| dir.canonicalize().ok()).collect();
@@ -66,10 +98,21 @@ fn back_up(args: &BackupArgs) -> Result<String, Failure> {
     });
     progress.clear();
     let (path, stored) = stored.map_err(|error| source.explain(error))?;
+    // The broker may delete its files again.
+    drop(source.keeper);
+    let prune = |keep: i32| destination.prune(&path, keep.unsigned_abs() as usize);
+    let removed = args.keep.map(prune).transpose().map_err(|error| {
+        let what = format!(
+            "{} is written, but older backups stay: {error}",
+            path.display()
+        );
+        (Exit::Io, what)
+    })?;
     let result = Outcome {
         path: &path,
         image: &source.image,
         stored,
+        removed: removed.unwrap_or_default(),
     };
     Ok(match args.json {
         true => format!("{}\n", result.json()),
@@ -87,7 +130,7 @@ fn refused(error: DestinationError) -> Failure {
 }
 
 /// `2026-12-22T22-50-00Z`: the time without characters that have a meaning in a shell or on other file systems.
-fn backup_name(time: &str) -> String {
+pub(super) fn backup_name(time: &str) -> String {
     let seconds = time.split('.').next().unwrap_or(time);
     format!("{}Z", seconds.replace(':', "-"))
 }
@@ -170,6 +213,8 @@ struct Outcome<'a> {
     path: &'a Path,
     image: &'a Image,
     stored: Stored,
+    /// Older backups that are gone.
+    removed: Vec<PathBuf>,
 }
 
 impl Outcome<'_> {
@@ -183,8 +228,12 @@ impl Outcome<'_> {
             0 => String::new(),
             us => format!(", appends held for {:.1} ms", us as f64 / 1000.0),
         };
+        let mut removed = String::new();
+        for path in &self.removed {
+            removed += &format!("\nremoved {}", path.display());
+        }
         format!(
-            "{}: {} partitions, {} linked, {} copied{held}",
+            "{}: {} partitions, {} linked, {} copied{held}{removed}",
             self.path.display(),
             self.image.partitions(),
             size(linked_bytes as f64),
@@ -199,6 +248,7 @@ impl Outcome<'_> {
             "linked_bytes": self.stored.linked_bytes,
             "copied_bytes": self.stored.copied_bytes,
             "held_us": self.image.held_us,
+            "removed": self.removed,
         })
     }
 }

@@ -1,7 +1,6 @@
-//! `ottla group`: lists and describes groups with their lag, resets their offsets and deletes them.
+//! `ottla group`: lists and describes groups with their lag, resets their offsets, configures and deletes them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Write, stdout};
 
 use clap::Subcommand;
 use ottla_protocol::ResponseError;
@@ -12,12 +11,15 @@ use ottla_protocol::messages::{
 };
 use serde_json::{Value, json};
 
+use super::configs::{self, ChangeArgs, GROUP, OF_GROUP};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::place::Place;
-use super::table::Table;
+use super::table::{Table, report};
 use crate::client::membership::assigned_partitions;
 use crate::client::{Client, ClientError, GroupMember, OffsetSpec, check, group_id};
+
+mod share;
 
 /// Subcommands of `ottla group`.
 #[derive(Debug, Subcommand)]
@@ -49,6 +51,15 @@ pub(super) enum GroupCommand {
         /// Commit the new offsets. The group must have no members
         #[arg(long)]
         execute: bool,
+        /// Name of the group
+        group: String,
+    },
+    /// Show or change the configs of a group, such as share.auto.offset.reset. The group need not exist yet
+    Config {
+        #[command(flatten)]
+        common: Common,
+        #[command(flatten)]
+        change: ChangeArgs,
         /// Name of the group
         group: String,
     },
@@ -92,6 +103,13 @@ pub(super) fn run(command: GroupCommand) -> Exit {
         } => connect::run(&common.connect, async |client| {
             reset_offsets(&client, &group, to, &topics, execute, common.json).await
         }),
+        GroupCommand::Config {
+            common,
+            change,
+            group,
+        } => connect::run(&common.connect, async |client| {
+            config(&client, &group, &change, common.json).await
+        }),
         GroupCommand::Delete { common, groups } => connect::run(&common.connect, async |client| {
             let mut outcome = Ok(Exit::Success);
             for group in groups {
@@ -101,11 +119,8 @@ pub(super) fn run(command: GroupCommand) -> Exit {
                 for result in coordinator.call(&request, 2).await?.results {
                     match check(result.error_code, None, format!("group {group}")) {
                         Ok(()) => {
-                            let line = match common.json {
-                                true => json!({"group": group, "result": "deleted"}).to_string(),
-                                false => format!("deleted {group}"),
-                            };
-                            writeln!(stdout(), "{line}")?;
+                            let object = json!({"group": group, "result": "deleted"});
+                            report(common.json, &object, &format!("deleted {group}"))?;
                         }
                         Err(error) => outcome = Err(error.into()),
                     }
@@ -114,6 +129,33 @@ pub(super) fn run(command: GroupCommand) -> Exit {
             outcome
         }),
     }
+}
+
+async fn config(
+    client: &Client,
+    group: &str,
+    args: &ChangeArgs,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let (connection, changes) = (
+        client.any().await?,
+        configs::changes(&args.set, &args.delete),
+    );
+    if !changes.is_empty() {
+        configs::alter(&connection, GROUP, &[(group.to_owned(), changes)]).await?;
+        let object = json!({"group": group, "result": "altered"});
+        report(json, &object, &format!("altered {group}"))?;
+        return Ok(Exit::Success);
+    }
+    let mut table = Table::new(json, &["group", "config", "value"]);
+    for config in configs::of(&connection, GROUP, group).await? {
+        if args.all_configs || config.config_source == OF_GROUP {
+            let value = json!(config.value.as_deref());
+            table.row([group.into(), config.name.to_string().into(), value]);
+        }
+    }
+    table.print()?;
+    Ok(Exit::Success)
 }
 
 /// What a broker says about a group in a list.
@@ -169,8 +211,18 @@ async fn describe(
         ],
     );
     for group in groups {
-        let (exists, members) = members(client, &group).await?;
-        let committed = client.committed_offsets(&group).await?;
+        let (exists, members, committed, lags) = match share::describe(client, &group).await? {
+            Some(share) => (true, share.members, share.offsets, Some(share.lags)),
+            None => {
+                let (exists, members) = members(client, &group).await?;
+                (
+                    exists,
+                    members,
+                    client.committed_offsets(&group).await?,
+                    None,
+                )
+            }
+        };
         if !exists && committed.is_empty() && !is_all {
             return Err(CommandError::Failed(format!(
                 "there is no group {group}; `ottla group list` shows the groups"
@@ -183,7 +235,10 @@ async fn describe(
         for partition in partitions {
             let offset = committed.get(&partition).map(|offset| offset.0);
             let end = ends.get(&partition).map(|offset| offset.0);
-            let lag = offset.zip(end).map(|(offset, end)| (end - offset).max(0));
+            let lag = match &lags {
+                Some(lags) => lags.get(&partition).copied(),
+                None => offset.zip(end).map(|(offset, end)| (end - offset).max(0)),
+            };
             let member = members.get(&partition);
             table.row([
                 group.clone().into(),
@@ -202,7 +257,7 @@ async fn describe(
 }
 
 /// Who reads a partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Member {
     client_id: String,
     host: String,
@@ -306,7 +361,10 @@ async fn reset_offsets(
     execute: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
-    let committed = client.committed_offsets(group).await?;
+    let (is_share, committed) = match share::describe(client, group).await? {
+        Some(share) => (true, share.offsets),
+        None => (false, client.committed_offsets(group).await?),
+    };
     let mut wanted = BTreeMap::new();
     for topic in topics {
         let (name, partition) = selected(topic)?;
@@ -355,7 +413,9 @@ async fn reset_offsets(
             "there is no such partition".to_owned(),
         ));
     }
-    if execute {
+    if execute && is_share {
+        share::set_offsets(client, group, &offsets).await?;
+    } else if execute {
         client
             .commit_offsets(group, &GroupMember::NONE, &offsets)
             .await?;

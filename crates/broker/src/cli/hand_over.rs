@@ -162,8 +162,7 @@ fn next_steps(controllers: &[NewController], dir: &Path, delayed: &[String]) -> 
          share.coordinator.state.topic.replication.factor=1\n\
          3. When the topics have three replicas, let acks=all wait for two of them. The value in the metadata outranks settings \
          files:\n   \
-         kafka-configs.sh --bootstrap-server HOST:PORT --alter --entity-type brokers --entity-default --add-config \
-         min.insync.replicas=2\n\
+         ottla cluster config -b HOST:PORT --set min.insync.replicas=2\n\
          To take it back before step 1: ottla metadata standalone\n",
         addresses.collect::<Vec<_>>().join(",")
     );

@@ -16,6 +16,9 @@ mod records;
 mod repair;
 mod verify;
 
+pub(super) use counted::with_progress;
+pub(super) use verify::finding_text;
+
 /// Subcommands of `ottla log`.
 #[derive(Debug, Subcommand)]
 pub(super) enum LogCommand {

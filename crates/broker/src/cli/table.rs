@@ -46,11 +46,19 @@ impl Table {
     fn json_lines(&self) -> String {
         let mut text = String::new();
         for row in &self.rows {
-            let names = self.columns.iter().map(|name| (*name).to_owned());
-            let object: serde_json::Map<_, _> = names.zip(row.iter().cloned()).collect();
-            text += &format!("{}\n", Value::Object(object));
+            text += &format!("{}\n", self.object(row));
         }
         text
+    }
+
+    /// The rows as JSON objects.
+    pub(super) fn objects(&self) -> Vec<Value> {
+        self.rows.iter().map(|row| self.object(row)).collect()
+    }
+
+    fn object(&self, row: &[Value]) -> Value {
+        let names = self.columns.iter().map(|name| (*name).to_owned());
+        Value::Object(names.zip(row.iter().cloned()).collect())
     }
 
     /// Whether there are no rows.
@@ -80,6 +88,14 @@ impl Table {
             text.push('\n');
         }
         text
+    }
+}
+
+/// Prints what a command has done, as a JSON object or as a line.
+pub(super) fn report(json: bool, object: &Value, line: &str) -> io::Result<()> {
+    match json {
+        true => writeln!(stdout(), "{object}"),
+        false => writeln!(stdout(), "{line}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `ottla topic`: lists, describes, creates, alters and deletes topics.
+//! `ottla topic`: lists, describes, creates, alters, trims and deletes topics.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write, stdout};
@@ -7,48 +7,36 @@ use std::time::Duration;
 use clap::Subcommand;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use ottla_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-    ListPartitionReassignmentsRequest,
-};
+use ottla_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use serde_json::{Value, json};
 
+use super::cluster::is_drained;
+use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
-use super::table::Table;
-use crate::client::{Client, ClientError, OffsetSpec, Retry, check, is_unknown, topic_name};
+use super::place::Place;
+use super::table::{Table, report};
+use crate::client::{
+    Client, ClientError, Move, OffsetSpec, Retry, broker_ids, check, is_unknown, topic_name,
+    topic_partition,
+};
 use crate::computation::sort::ColdSort;
 use crate::partition::trash::ONLY;
 
-mod leaders;
+mod deleted;
 mod replicas;
+mod trim;
 
 /// How long the controller may take.
-const TIMEOUT_MS: i32 = 30_000;
+pub(super) const TIMEOUT_MS: i32 = 30_000;
 /// How long brokers may take to hear of a new partition.
 const PROPAGATION: Duration = Duration::from_secs(5);
-/// `ConfigResource.Type.TOPIC`.
-const TOPIC: i8 = 2;
-/// `ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG`: set for the topic itself.
-const OF_TOPIC: i8 = 1;
-/// `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+/// How long new replicas may take to catch up before elections are left to the controllers.
+const CATCH_UP: Duration = Duration::from_secs(10);
 
 /// Subcommands of `ottla topic`.
 #[derive(Debug, Subcommand)]
@@ -60,6 +48,9 @@ pub(super) enum TopicCommand {
         /// Also list the topics in which the cluster keeps groups and transactions
         #[arg(long)]
         internal: bool,
+        /// List the deleted topics that `undelete` can bring back instead
+        #[arg(long, conflicts_with = "internal")]
+        deleted: bool,
     },
     /// Show the partitions of topics with their offsets, and the configs that differ from the defaults
     Describe {
@@ -123,6 +114,23 @@ pub(super) enum TopicCommand {
         /// Name of the topic
         topic: String,
     },
+    /// Show which records are before a place; with --execute, delete them
+    Trim {
+        #[command(flatten)]
+        common: Common,
+        /// The place: end, an offset, -N to keep the last N of each partition, a time such as 2026-01-31T12:30:00Z (UTC) or
+        /// @MILLISECONDS, or a time ago such as -7d
+        #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+        before: Place,
+        /// Only this partition; repeatable
+        #[arg(short, long = "partition", value_name = "INDEX")]
+        partitions: Vec<i32>,
+        /// Delete the records. Only a backup brings them back
+        #[arg(long)]
+        execute: bool,
+        /// Name of the topic
+        topic: String,
+    },
     /// Delete topics with all their records
     Delete {
         #[command(flatten)]
@@ -139,8 +147,22 @@ pub(super) enum TopicCommand {
 /// Runs the subcommand.
 pub(super) fn run(command: TopicCommand) -> Exit {
     match command {
-        TopicCommand::List { common, internal } => connect::run(&common.connect, async |client| {
-            list(&client, internal, common.json).await
+        TopicCommand::List {
+            common,
+            internal,
+            deleted,
+        } => connect::run(&common.connect, async |client| match deleted {
+            true => deleted::list(&client, common.json).await,
+            false => list(&client, internal, common.json).await,
+        }),
+        TopicCommand::Trim {
+            common,
+            before,
+            partitions,
+            execute,
+            topic,
+        } => connect::run(&common.connect, async |client| {
+            trim::run(&client, &topic, &partitions, before, execute, common.json).await
         }),
         TopicCommand::Describe {
             common,
@@ -210,7 +232,10 @@ pub(super) fn run(command: TopicCommand) -> Exit {
             if let Some(factor) = replication_factor {
                 change_replicas(&client, &topic, usize::try_from(factor).unwrap_or(1)).await?;
             }
-            alter_configs(&client, &topic, &configs, &deleted).await?;
+            let changes = configs::changes(&configs, &deleted);
+            if !changes.is_empty() {
+                configs::alter(&*client.any().await?, TOPIC, &[(topic.clone(), changes)]).await?;
+            }
             done("altered", &topic, common.json)
         }),
         TopicCommand::Delete {
@@ -223,19 +248,10 @@ pub(super) fn run(command: TopicCommand) -> Exit {
     }
 }
 
-fn key_and_value(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("it must be KEY=VALUE")?;
-    Ok((key.trim().to_owned(), value.to_owned()))
-}
-
-fn creatable_config(key: &str, value: &str) -> CreatableTopicConfig {
+pub(super) fn creatable_config(key: &str, value: &str) -> CreatableTopicConfig {
     CreatableTopicConfig::default()
         .with_name(text(key))
         .with_value(Some(text(value)))
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn replication_factor(topic: &MetadataResponseTopic) -> usize {
@@ -306,14 +322,11 @@ async fn describe(
             };
             let offset =
                 |offsets: &BTreeMap<_, Offset>| offsets.get(&partition).map(|offset| offset.0);
-            let nodes = |nodes: &[ottla_protocol::messages::BrokerId]| {
-                nodes.iter().map(|node| node.0).collect::<Vec<_>>()
-            };
             let detail = json!({
                 "partition": known.partition_index,
                 "leader": Some(known.leader_id.0).filter(|leader| *leader >= 0),
-                "replicas": nodes(&known.replica_nodes),
-                "inSyncReplicas": nodes(&known.isr_nodes),
+                "replicas": broker_ids(&known.replica_nodes),
+                "inSyncReplicas": broker_ids(&known.isr_nodes),
                 "startOffset": offset(&starts),
                 "endOffset": offset(&ends),
             });
@@ -362,28 +375,18 @@ async fn configs_of(
     topic: &str,
     all: bool,
 ) -> Result<BTreeMap<String, Value>, CommandError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = client.any().await?.call(&request, 4).await?;
-    let mut configs = BTreeMap::new();
-    for result in response.results {
-        let message = result.error_message.as_ref();
+    let described = match configs::of(&*client.any().await?, TOPIC, topic).await {
         // Who may see the topic need not be allowed to see its configs.
-        if result.error_code == ResponseError::TopicAuthorizationFailed.code() {
-            continue;
-        }
-        check(result.error_code, message, format!("configs of {topic}"))?;
-        let shown =
-            |config: &&DescribeConfigsResourceResult| all || config.config_source == OF_TOPIC;
-        for config in result.configs.iter().filter(shown) {
-            let value = config.value.as_deref().map(ToString::to_string);
-            configs.insert(config.name.to_string(), json!(value));
+        Err(error) if error.code() == Some(ResponseError::TopicAuthorizationFailed) => Vec::new(),
+        described => described?,
+    };
+    let mut shown = BTreeMap::new();
+    for config in described {
+        if all || config.config_source == OF_TOPIC {
+            shown.insert(config.name.to_string(), json!(config.value.as_deref()));
         }
     }
-    Ok(configs)
+    Ok(shown)
 }
 
 async fn create(
@@ -448,14 +451,13 @@ async fn add_partitions(client: &Client, topic: &str, count: i32) -> Result<(), 
 /// Have the partitions of a topic kept by this number of brokers.
 async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(), CommandError> {
     let metadata = client.metadata(Some(&[name.to_owned()]), false).await?;
-    let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
     let mut topic = Vec::new();
     for found in &metadata.topics {
         check(found.error_code, None, format!("topic {name}"))?;
         topic.extend(found.partitions.iter().map(|partition| replicas::Replicas {
             partition: partition.partition_index,
-            brokers: ids(&partition.replica_nodes),
-            in_sync: ids(&partition.isr_nodes),
+            brokers: broker_ids(&partition.replica_nodes),
+            in_sync: broker_ids(&partition.isr_nodes),
         }));
     }
     topic.cold_sort_by_key(|partition| partition.partition);
@@ -473,70 +475,43 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
         let reason = format!("topic {name} cannot have {factor} replicas: {running}");
         return Err(ClientError::Invalid(reason).into());
     }
-    let partitions = topic.iter().map(|partition| partition.partition);
-    if are_moving(client, name, partitions).await? {
+    for at in (0..brokers.len()).rev() {
+        if brokers.len() > factor && is_drained(client, brokers[at].id).await {
+            brokers.remove(at);
+        }
+    }
+    let running = client.running_moves().await?;
+    if running.iter().any(|one| one.partition.topic == name) {
         let reason = format!("replicas of topic {name} are being moved already: try again later");
         return Err(ClientError::Invalid(reason).into());
     }
-    let assigned = replicas::assign(&topic, &brokers, factor);
-    if !assigned.is_empty() {
-        reassign(client, name, &assigned).await?;
+    let mut assigned = replicas::assign(&topic, &brokers, factor);
+    let (mut moves, mut leaders) = (Vec::new(), BTreeMap::new());
+    for one in topic {
+        let partition = topic_partition(name, one.partition);
+        let after = assigned.remove(&one.partition);
+        if let Some(leader) = after.as_ref().unwrap_or(&one.brokers).first() {
+            leaders.insert(partition.clone(), *leader);
+        }
+        moves.extend(after.map(|after| Move {
+            partition,
+            before: one.brokers,
+            after,
+        }));
     }
-    leaders::elect_preferred(client, name, &assigned).await
-}
-
-/// Start to move partitions to these brokers.
-async fn reassign(
-    client: &Client,
-    name: &str,
-    assigned: &BTreeMap<i32, Vec<i32>>,
-) -> Result<(), CommandError> {
-    let partitions = assigned.iter().map(|(partition, brokers)| {
-        ReassignablePartition::default()
-            .with_partition_index(*partition)
-            .with_replicas(Some(brokers.iter().copied().map(BrokerId).collect()))
-    });
-    let wanted = ReassignableTopic::default()
-        .with_name(topic_name(name))
-        .with_partitions(partitions.collect());
-    let request = AlterPartitionReassignmentsRequest::default()
-        .with_topics(vec![wanted])
-        .with_timeout_ms(TIMEOUT_MS);
-    let response = client.to_controller(&request, 1).await?;
-    let what = format!("topic {name}");
-    check(response.error_code, response.error_message.as_ref(), &what)?;
-    let mut partitions = response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions);
-    partitions.try_for_each(|partition| {
-        let message = partition.error_message.as_ref();
-        check(partition.error_code, message, &what)
-    })?;
+    client.reassign(&moves, false).await?;
+    match client.elect_preferred(&leaders, CATCH_UP).await? {
+        0 => {}
+        left => eprintln!(
+            "ottla: {left} partitions of {name} get their new leader when it is in sync: from the controllers within leader.imbalance.check.interval.seconds, or when this command is repeated"
+        ),
+    }
     Ok(())
-}
-
-/// Whether a reassignment of these partitions is running. Metadata then list the old and the new replicas.
-async fn are_moving(
-    client: &Client,
-    name: &str,
-    partitions: impl Iterator<Item = i32>,
-) -> Result<bool, CommandError> {
-    let topic = ListPartitionReassignmentsTopics::default()
-        .with_name(topic_name(name))
-        .with_partition_indexes(partitions.collect());
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_topics(Some(vec![topic]))
-        .with_timeout_ms(TIMEOUT_MS);
-    let response = client.to_controller(&request, 0).await?;
-    let message = response.error_message.as_ref();
-    check(response.error_code, message, format!("topic {name}"))?;
-    Ok(!response.topics.is_empty())
 }
 
 /// Wait until the brokers know the new partitions, so that the next command can use them. The controller of Apache Kafka
 /// answers earlier.
-async fn wait_for_partitions(
+pub(super) async fn wait_for_partitions(
     client: &Client,
     topic: &str,
     count: usize,
@@ -551,35 +526,6 @@ async fn wait_for_partitions(
             return Ok(());
         }
     }
-}
-
-async fn alter_configs(
-    client: &Client,
-    topic: &str,
-    set: &[(String, String)],
-    deleted: &[String],
-) -> Result<(), CommandError> {
-    if set.is_empty() && deleted.is_empty() {
-        return Ok(());
-    }
-    let set = set.iter().map(|(key, value)| (key, SET, Some(text(value))));
-    let deleted = deleted.iter().map(|key| (key, DELETE, None));
-    let configs = set.chain(deleted).map(|(key, operation, value)| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_config_operation(operation)
-            .with_value(value)
-    });
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(topic))
-        .with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    for result in client.to_controller(&request, 1).await?.responses {
-        let message = result.error_message.as_ref();
-        check(result.error_code, message, format!("topic {topic}"))?;
-    }
-    Ok(())
 }
 
 async fn delete(
@@ -620,10 +566,7 @@ async fn delete(
 
 /// Prints what happened to a topic.
 fn done(what: &str, topic: &str, json: bool) -> Result<Exit, CommandError> {
-    let line = match json {
-        true => json!({"topic": topic, "result": what}).to_string(),
-        false => format!("{what} {topic}"),
-    };
-    writeln!(stdout(), "{line}")?;
+    let object = json!({"topic": topic, "result": what});
+    report(json, &object, &format!("{what} {topic}"))?;
     Ok(Exit::Success)
 }

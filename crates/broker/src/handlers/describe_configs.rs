@@ -3,6 +3,8 @@
 //!
 //! Versions 0-4. v0 has its own format, which the protocol crate encodes. v1: synonyms. v3: types, and documentation on
 //! request. Both a null and an empty list of keys request all configs, as in Kafka. Passwords are returned as null.
+//!
+//! The topic `ottla:deleted` lists the trash.
 
 use std::ops::RangeInclusive;
 
@@ -23,10 +25,13 @@ use crate::metadata::controller::error_text;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
+use crate::partition::trash::LISTING;
 use crate::request::RequestContext;
 use crate::response_budget::{self, ResponseBudget};
 use crate::security::Operation;
 use crate::telemetry::log::loggers;
+
+mod trash;
 
 /// The source of a log level (`ConfigSource`).
 const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;
@@ -71,6 +76,9 @@ impl Handler for DescribeConfigs {
                 .with_resource_name(resource.resource_name.clone());
             let described = budget.put(DescribeConfigsResult::VERSIONS.max, || {
                 let configs = match are_types_valid {
+                    true if key == (ConfigResourceType::TOPIC.0, LISTING) => {
+                        trash::list(broker, context)
+                    }
                     true => match denied::config_resource(
                         broker,
                         context,

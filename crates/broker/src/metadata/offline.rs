@@ -7,7 +7,7 @@ use std::path::Path;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::fs::Fs;
 use ottla_storage::inspect::verify::dir::DirReport;
-use ottla_storage::inspect::verify::{Finding, Remedy, Severity};
+use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
 use ottla_storage::meta_properties::{self, MetaProperties};
 use ottla_storage::partition_metadata;
 
@@ -61,6 +61,23 @@ pub fn check_metadata(
         check_topics(fs, dir, image, report)?;
     }
     Ok(check_identity(fs, dir, &found, report))
+}
+
+/// The metadata in the metadata log at `dir`. `log` is the report from checking its files.
+///
+/// # Errors
+/// The log is damaged.
+pub fn read_image(fs: &dyn Fs, dir: &Path, log: &LogReport) -> io::Result<MetadataImage> {
+    let found = OfflineLog::read(fs, dir, log);
+    let mut findings = log.findings.iter().chain(&found.findings);
+    let what = match findings.find(|finding| finding.severity == Severity::Error) {
+        Some(finding) => format!("{}: {}", finding.path.display(), finding.what),
+        None => match found.image() {
+            Some(image) => return Ok(image.clone()),
+            None => format!("{} cannot be read", dir.display()),
+        },
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
 fn error(path: &Path, what: String, remedy: Option<Remedy>) -> Finding {

@@ -13,6 +13,8 @@ use crate::lock::lock;
 const LATEST: &str = "latest";
 /// The value that selects a topic only if the trash has no other one with its name.
 pub const ONLY: &str = "only";
+/// The name of a topic, which none can have, whose configs list the trash.
+pub const LISTING: &str = "ottla:deleted";
 
 /// A topic in the trash.
 #[derive(Clone, Debug, PartialEq, Eq)]

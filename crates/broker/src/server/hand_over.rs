@@ -88,7 +88,7 @@ pub enum HandOverError {
     IsStandalone,
     /// Other brokers have replicas.
     #[error(
-        "{partition} {} not only on this broker: move everything to it with kafka-reassign-partitions, and stop it again",
+        "{partition} {} not only on this broker: move everything to it with `ottla topic alter` and `ottla cluster drain`, and stop it again",
         match .others { 0 => "is".to_owned(), others => format!("and {others} more partitions are") }
     )]
     OtherReplicas {

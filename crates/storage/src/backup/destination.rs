@@ -12,7 +12,7 @@ use super::files::is_backup;
 use super::store::{Store, Stored};
 use crate::fs::{EntryKind, Fs, LockError, LockGuard, OpenMode};
 
-const UNFINISHED: &str = ".unfinished";
+pub(super) const UNFINISHED: &str = ".unfinished";
 const LOCK_FILE: &str = ".lock";
 /// With more new files than this, the whole file system is synced if possible, which is faster than each file.
 const MANY: usize = 64;
@@ -49,8 +49,8 @@ pub enum DestinationError {
 
 /// A directory for backups, locked by this process.
 pub struct Destination {
-    fs: Arc<dyn Fs>,
-    dir: PathBuf,
+    pub(super) fs: Arc<dyn Fs>,
+    pub(super) dir: PathBuf,
     previous: Option<PathBuf>,
     _lock: Box<dyn LockGuard>,
 }
@@ -134,7 +134,7 @@ impl Destination {
             store.dir(dir, &place(&unfinished), previous.as_deref())?;
         }
         let stored = store.stored;
-        self.sync(&unfinished, stored.new_files)?;
+        sync_all(&*self.fs, &unfinished, stored.new_files)?;
         let path = self.free_path(name)?;
         self.fs.rename(&unfinished, &path)?;
         if let Err(error) = self.fs.sync_dir(&self.dir) {
@@ -155,24 +155,24 @@ impl Destination {
         Ok(path)
     }
 
-    /// Sync a backup, including files that it shares with the data directory.
-    fn sync(&self, dir: &Path, new_files: usize) -> io::Result<()> {
-        let whole = match new_files > MANY {
-            true => self.fs.whole(dir)?,
-            false => None,
-        };
-        match whole {
-            Some(whole) => whole.sync_all(),
-            None => sync_tree(&*self.fs, dir),
-        }
-    }
-
     /// Remove an unfinished backup.
-    fn discard(&self) -> io::Result<()> {
+    pub(super) fn discard(&self) -> io::Result<()> {
         match self.fs.remove_dir(&self.dir.join(UNFINISHED)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         }
+    }
+}
+
+/// Sync a directory tree, including files that it shares with another one.
+pub(super) fn sync_all(fs: &dyn Fs, dir: &Path, new_files: usize) -> io::Result<()> {
+    let whole = match new_files > MANY {
+        true => fs.whole(dir)?,
+        false => None,
+    };
+    match whole {
+        Some(whole) => whole.sync_all(),
+        None => sync_tree(fs, dir),
     }
 }
 

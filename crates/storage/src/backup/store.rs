@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::files::{OF_DATA_DIR, is_metadata, is_of_no_segment};
-use super::{DirImage, LogImage, read_error, restored};
+use super::{DirImage, LogImage, manifest, read_error, restored};
 use crate::checkpoint::{self, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, partition_metadata};
 use crate::fs::{
     EntryKind, Fs, OpenMode, Source, Stat, is_no_space, read_small, remove_if_exists, write_all_at,
@@ -93,6 +93,7 @@ impl<'a> Store<'a> {
             (self.progress)(&self.stored);
         }
         starts.retain(|_, start| *start > Offset(0));
+        manifest::write(&**self.fs, to)?;
         checkpoint::write_offsets(&**self.fs, to, LOG_START_FILE, &starts)?;
         checkpoint::write_offsets(&**self.fs, to, RECOVERY_POINT_FILE, &ends)
     }

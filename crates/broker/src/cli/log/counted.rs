@@ -16,7 +16,7 @@ use super::super::progress::Progress;
 const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Run `work`, which reads the files in `paths`. Its progress is on standard error if `wanted` is set and that is a terminal.
-pub(super) fn with_progress<T>(
+pub(in crate::cli) fn with_progress<T>(
     paths: &[PathBuf],
     wanted: bool,
     work: impl FnOnce(&dyn Fs) -> T,

@@ -162,7 +162,7 @@ fn headline(report: &DirReport) -> String {
 }
 
 /// A finding as text.
-pub(super) fn finding_text(finding: &Finding) -> String {
+pub(in crate::cli) fn finding_text(finding: &Finding) -> String {
     let place = match finding.position {
         Some(position) => format!("{} at byte {position}", finding.path.display()),
         None => finding.path.display().to_string(),

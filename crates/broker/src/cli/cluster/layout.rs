@@ -1,0 +1,128 @@
+//! Where the replicas of a cluster are, and how large they are.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::declared::describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult};
+use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::messages::{BrokerId, MetadataResponse};
+
+use super::planner::Broker;
+use crate::client::{Client, ClientError, broker_ids, check, topic_partition};
+
+/// The first version of DescribeLogDirs that knows cordoned directories (KIP-1066).
+const CORDONS: i16 = 5;
+
+/// The metadata of all topics.
+pub(super) struct Layout {
+    /// The brokers that are running, by id.
+    pub(super) brokers: Vec<Broker>,
+    pub(super) partitions: BTreeMap<TopicPartition, Placed>,
+}
+
+/// The brokers of a partition.
+pub(super) struct Placed {
+    /// Negative if there is none.
+    pub(super) leader: i32,
+    pub(super) replicas: Vec<i32>,
+    pub(super) in_sync: Vec<i32>,
+}
+
+impl Layout {
+    pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
+        Ok(Self::of(&client.metadata(None, false).await?))
+    }
+
+    pub(super) fn of(metadata: &MetadataResponse) -> Self {
+        let mut partitions = BTreeMap::new();
+        for topic in &metadata.topics {
+            let name = topic.name.clone().unwrap_or_default();
+            for one in &topic.partitions {
+                let placed = Placed {
+                    leader: one.leader_id.0,
+                    replicas: broker_ids(&one.replica_nodes),
+                    in_sync: broker_ids(&one.isr_nodes),
+                };
+                partitions.insert(topic_partition(&name, one.partition_index), placed);
+            }
+        }
+        Self {
+            brokers: running_brokers(metadata),
+            partitions,
+        }
+    }
+
+    pub(super) fn is_running(&self, id: i32) -> bool {
+        self.brokers.iter().any(|broker| broker.id == id)
+    }
+
+    pub(super) fn replicas_on(&self, id: i32) -> usize {
+        let all = self.partitions.values();
+        all.filter(|placed| placed.replicas.contains(&id)).count()
+    }
+
+    /// The names of the topics, in order.
+    pub(super) fn topics(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for partition in self.partitions.keys() {
+            if names.last() != Some(&partition.topic) {
+                names.push(partition.topic.clone());
+            }
+        }
+        names
+    }
+}
+
+/// The brokers in metadata, by id.
+pub(super) fn running_brokers(metadata: &MetadataResponse) -> Vec<Broker> {
+    let mut brokers = Vec::new();
+    for broker in &metadata.brokers {
+        let (id, rack) = (broker.node_id.0, broker.rack.as_deref().map(str::to_owned));
+        let at = brokers.partition_point(|other: &Broker| other.id < id);
+        brokers.insert(at, Broker { id, rack });
+    }
+    brokers
+}
+
+/// The data directories of a running broker, with the sizes of its replicas if they are wanted.
+pub(super) async fn log_dirs(
+    client: &Client,
+    broker: i32,
+    with_sizes: bool,
+) -> Result<Vec<DescribeLogDirsResult>, ClientError> {
+    let request = DescribeLogDirsRequest {
+        topics: (!with_sizes).then(Vec::new),
+    };
+    let connection = client.broker(BrokerId(broker)).await?;
+    let response = connection.call(&request, CORDONS).await?;
+    let what = format!("data directories of broker {broker}");
+    check(response.error_code, None, what)?;
+    Ok(response.results)
+}
+
+/// Passes the size of each replica in these directories to `each`.
+pub(super) fn sizes(dirs: &[DescribeLogDirsResult], each: &mut dyn FnMut(TopicPartition, u64)) {
+    for topic in dirs.iter().flat_map(|dir| &dir.topics) {
+        for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
+            let bytes = u64::try_from(one.partition_size).unwrap_or(0);
+            each(topic_partition(&topic.name, one.partition_index), bytes);
+        }
+    }
+}
+
+/// Whether all directories that work are cordoned, so that the controllers give the broker no replicas.
+pub(super) fn are_cordoned(dirs: &[DescribeLogDirsResult]) -> bool {
+    let mut online = dirs.iter().filter(|dir| dir.error_code == 0).peekable();
+    online.peek().is_some() && online.all(|dir| dir.is_cordoned)
+}
+
+/// Whether a running broker can be cordoned.
+pub(super) async fn knows_cordons(client: &Client, broker: i32) -> Result<bool, ClientError> {
+    let connection = client.broker(BrokerId(broker)).await?;
+    Ok(connection.version::<DescribeLogDirsRequest>(CORDONS)? == CORDONS)
+}
+
+/// Whether a running broker is known to take no replicas.
+pub(in crate::cli) async fn is_drained(client: &Client, broker: i32) -> bool {
+    let dirs = log_dirs(client, broker, false).await;
+    dirs.is_ok_and(|dirs| are_cordoned(&dirs))
+}

@@ -1,0 +1,127 @@
+//! `ottla restore`: brings back a whole backup in place of the data directories, or one topic in a running cluster.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use ottla_storage::backup::Backup;
+use ottla_storage::{Fs, OsFs};
+
+use super::ConfigArgs;
+use super::connect::{self, Common};
+use super::exit::{Exit, fail};
+
+mod records;
+mod target;
+mod topic;
+mod whole;
+
+/// Arguments of `ottla restore`.
+#[derive(Args, Clone, Debug)]
+#[command(mut_arg("bootstrap_server", |arg| arg.requires("topic")))]
+#[command(mut_arg("command_config", |arg| arg.requires("topic")))]
+pub(super) struct RestoreArgs {
+    /// A backup, or the directory of backups. Of those the newest is taken, with --topic the newest that has records of it
+    backup: PathBuf,
+    /// Write the records of this topic to a running cluster. Without it, the data directories of a stopped broker are
+    /// replaced
+    #[arg(short, long, conflicts_with_all = ["config", "overrides", "strict"])]
+    topic: Option<String>,
+    /// Write them to the topic with this name. One that does not exist is created with the configs in the backup
+    #[arg(long = "as", value_name = "NAME", requires = "topic")]
+    name: Option<String>,
+    /// Only this partition; repeatable
+    #[arg(short, long = "partition", value_name = "INDEX", requires = "topic")]
+    partitions: Vec<i32>,
+    /// Write them even if the topic has records, behind these
+    #[arg(long, requires = "topic")]
+    append: bool,
+    #[command(flatten)]
+    config: ConfigArgs,
+    #[command(flatten)]
+    common: Common,
+}
+
+/// Why nothing is restored.
+type Failure = (Exit, String);
+
+/// Runs the command.
+pub(super) fn run(args: &RestoreArgs) -> Exit {
+    let restored = find(&args.backup, args.topic.as_deref()).and_then(|backup| match &args.topic {
+        None => whole::run(&backup, &args.config, args.common.json),
+        Some(name) => {
+            let source = topic::Source::read(&backup, name, &args.partitions)?;
+            Ok(connect::run(&args.common.connect, async |client| {
+                topic::run(&client, &source, args).await
+            }))
+        }
+    });
+    restored.unwrap_or_else(|(exit, reason)| fail(exit, &reason))
+}
+
+fn unreadable(error: std::io::Error) -> Failure {
+    (Exit::Io, error.to_string())
+}
+
+/// The backup that `path` means.
+fn find(path: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
+    let shown = path.display();
+    match OsFs.stat(path).map_err(unreadable)? {
+        Some(stat) if stat.is_dir => {}
+        Some(_) => return Err((Exit::Config, format!("{shown} is not a directory"))),
+        None => return Err((Exit::Config, format!("{shown} does not exist"))),
+    }
+    let backup = match Backup::at(&OsFs, path).map_err(unreadable)? {
+        Some(backup) => backup,
+        None => newest(path, topic)?,
+    };
+    match backup.in_use().map_err(unreadable)? {
+        Some(holder) => Err((
+            Exit::Locked,
+            format!("{holder}: it is no backup while a broker runs on it"),
+        )),
+        None => Ok(backup),
+    }
+}
+
+fn newest(dir: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
+    let shown = dir.display();
+    let mut backups = Backup::list(&OsFs, dir).map_err(unreadable)?;
+    if backups.is_empty() {
+        let what = format!("{shown} is no backup, as it has no meta.properties, and contains none");
+        return Err((Exit::Config, what));
+    }
+    // After the loss of a disk, the newest ones may be of the empty broker that has replaced it.
+    let mut brokers = backups.iter().filter_map(|backup| backup.meta(&OsFs).ok());
+    if let Some(first) = brokers.next()
+        && brokers.any(|meta| meta.cluster_id != first.cluster_id || meta.node_id != first.node_id)
+    {
+        let what = format!(
+            "{shown} has backups of several brokers: name one of those that `ottla backup list {shown}` shows"
+        );
+        return Err((Exit::Config, what));
+    }
+    while let Some(backup) = backups.pop() {
+        let has_records = || {
+            let logs = backup.logs(&OsFs, topic).map_err(unreadable);
+            logs.map(|logs| logs.iter().any(|log| log.start < log.end))
+        };
+        if topic.is_none() || has_records()? {
+            eprintln!("Restoring from {}.", backup.path.display());
+            return Ok(backup);
+        }
+    }
+    let what = format!(
+        "no backup in {shown} has records of topic {}",
+        topic.unwrap_or_default()
+    );
+    Err((Exit::Failure, what))
+}
+
+/// The reason for refusing a backup.
+fn damaged(backup: &Backup, what: &dyn std::fmt::Display) -> Failure {
+    let path = backup.path.display();
+    (
+        Exit::Failure,
+        format!("{what}\nthe backup {path} is damaged; nothing is changed"),
+    )
+}

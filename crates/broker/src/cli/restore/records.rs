@@ -1,0 +1,92 @@
+//! Hands the committed records of logs in a backup to a producer.
+
+use std::fmt::Display;
+
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::record::{LegacyBatch, ValidBatch};
+use ottla_storage::backup::committed::next_intact;
+use ottla_storage::backup::{BackupLog, Committed};
+use ottla_storage::fs::OpenMode;
+use ottla_storage::inspect::{Batch, BatchWalk};
+use ottla_storage::{Fs, OsFs};
+
+use crate::cli::connect::CommandError;
+use crate::cli::progress::Progress;
+use crate::client::producer::{Producer, ProducerRecord};
+
+/// Decompressed records of a batch, bytes. They are read as a stream, so this is no matter of memory.
+const MAX_CONTENT: usize = 2 << 30;
+
+/// Writes each log to the partition with its index, and adds its number of records to `counts`.
+pub(super) async fn write(
+    producer: &mut Producer<'_>,
+    logs: &[(BackupLog, Committed)],
+    counts: &mut Vec<u64>,
+) -> Result<(), CommandError> {
+    let total: u64 = logs.iter().map(|(_, committed)| committed.bytes).sum();
+    let (mut progress, mut read) = (Progress::new(true), 0);
+    for (log, committed) in logs {
+        let mut count = 0;
+        for (base, path) in &log.segments {
+            let file = OsFs.open(path, OpenMode::Read)?;
+            let mut walk = BatchWalk::new(&*file, *base)?;
+            while let Some(batch) = next_intact(&mut walk, path)? {
+                if !committed.contains(&batch.header) {
+                    continue;
+                }
+                count += append(producer, log, &batch, walk.body(&batch)?)?;
+                read += batch.size;
+                while !producer.has_room() {
+                    producer.progress().await.map_err(|error| error.error)?;
+                    producer.recover().await.map_err(|error| error.error)?;
+                }
+                progress.show(producer.written().records, read, Some((read, total)));
+            }
+        }
+        counts.push(count);
+    }
+    Ok(producer.finish().await.map_err(|error| error.error)?)
+}
+
+/// Returns the number of records.
+fn append(
+    producer: &mut Producer<'_>,
+    log: &BackupLog,
+    batch: &Batch,
+    body: Vec<u8>,
+) -> Result<u64, CommandError> {
+    let failed = |error: &dyn Display| {
+        let (dir, offset) = (log.dir.display(), batch.header.base_offset());
+        CommandError::Failed(format!("{dir}, offset {offset}: {error}"))
+    };
+    let body = bytes::Bytes::from(body);
+    let valid = match batch.header.is_legacy() {
+        true => LegacyBatch::parse(&body)
+            .and_then(|message| message.up_convert())
+            .map_err(|error| failed(&error))?,
+        false => ValidBatch::trusted(batch.header, body),
+    };
+    let header = valid.header();
+    let mut records = valid.records(MAX_CONTENT).map_err(|error| failed(&error))?;
+    let mut count = 0;
+    while let Some(record) = records.next().map_err(|error| failed(&error))? {
+        if header.base_offset().plus(record.offset_delta.into()) < log.start {
+            continue;
+        }
+        let timestamp = match header.is_log_append_time() {
+            true => header.max_timestamp(),
+            false => Timestamp((header.base_timestamp().0).saturating_add(record.timestamp_delta)),
+        };
+        let headers: Vec<_> = record.headers.collect();
+        let record = ProducerRecord {
+            partition: Some(log.partition.partition.0),
+            timestamp,
+            key: record.key,
+            value: record.value,
+            headers: &headers,
+        };
+        producer.append(&record).map_err(|error| error.error)?;
+        count += 1;
+    }
+    Ok(count)
+}

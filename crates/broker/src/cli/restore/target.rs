@@ -1,0 +1,254 @@
+//! The topic into which records are restored: it is created or checked, and made to accept and keep old timestamps.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+use super::topic::Source;
+use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
+use crate::cli::connect::CommandError;
+use crate::cli::place::Place;
+use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
+use crate::clock::{Clock, SystemClock};
+use crate::telemetry::log::rfc3339;
+
+const NO_LIMIT: &str = "9223372036854775807";
+const RETENTION: &str = "retention.ms";
+
+/// A topic that is ready for the records.
+pub(super) struct Target {
+    name: String,
+    /// The end offsets before the restore.
+    pub(super) ends: BTreeMap<TopicPartition, Offset>,
+    /// The configs to change while records are written, and the changes that undo this.
+    lifted: Vec<Change>,
+    reset: Vec<Change>,
+}
+
+impl Target {
+    /// A topic that exists is not changed yet.
+    pub(super) async fn prepare(
+        client: &Client,
+        source: &Source,
+        name: &str,
+        append: bool,
+    ) -> Result<Self, CommandError> {
+        let names = [name.to_owned()];
+        let metadata = client.metadata(Some(&names), false).await?;
+        let topic = metadata.topics.first().cloned().unwrap_or_default();
+        let (is_new, count) = (is_unknown(topic.error_code), source.partition_count);
+        if is_new {
+            create(client, source, name, metadata.brokers.len()).await?;
+        } else {
+            check(topic.error_code, None, format!("topic {name}"))?;
+            if topic.partitions.len() < count {
+                return Err(CommandError::Failed(format!(
+                    "topic {name} has {} partitions, but {count} in the backup: add them with `ottla topic alter {name} --partitions {count}`",
+                    topic.partitions.len()
+                )));
+            }
+        }
+        let mut ends = BTreeMap::new();
+        for (partition, located) in Place::End.locate(client, &names, false).await? {
+            let logs = &source.logs;
+            let found =
+                logs.binary_search_by_key(&partition.partition, |one| one.0.partition.partition);
+            if found.is_ok() && located.start < located.end && !append {
+                return Err(CommandError::Failed(format!(
+                    "{partition} has records: restore to another topic with --as NAME, or behind them with --append"
+                )));
+            }
+            ends.insert(partition, located.end);
+        }
+        let configs = configs::of(&*client.any().await?, TOPIC, name).await?;
+        let (now, times) = (SystemClock.now(), times(source));
+        check_retention(client, source, name, &configs, is_new).await?;
+        let lifted = obstacles(&configs, times, now);
+        let reset = lifted.iter().map(|(key, _)| {
+            let is_own = |one: &&DescribeConfigsResourceResult| {
+                *one.name == **key && one.config_source == OF_TOPIC
+            };
+            let old = configs
+                .iter()
+                .find(is_own)
+                .and_then(|one| one.value.as_deref());
+            (key.clone(), old.map(str::to_owned))
+        });
+        Ok(Self {
+            name: name.to_owned(),
+            ends,
+            reset: reset.collect(),
+            lifted,
+        })
+    }
+
+    /// Changes the configs that would refuse or overwrite the timestamps, and waits until the leaders know it.
+    pub(super) async fn accept_timestamps(&self, client: &Client) -> Result<(), ClientError> {
+        if self.lifted.is_empty() {
+            return Ok(());
+        }
+        let name = &self.name;
+        for (key, old) in &self.reset {
+            let old = old.as_deref().unwrap_or("its default");
+            eprintln!(
+                "To keep the timestamps, {key} of {name} is changed until the end, and then set back to {old}."
+            );
+        }
+        alter(client, name, &self.lifted).await?;
+        let mut leaders = Vec::new();
+        for leader in client
+            .leaders(std::slice::from_ref(name))
+            .await?
+            .into_values()
+        {
+            if !leaders.contains(&leader) {
+                leaders.push(leader);
+            }
+        }
+        let mut retry = Retry::within(PATIENCE);
+        while let Some(&leader) = leaders.last() {
+            let known = configs::of(&*client.broker(leader).await?, TOPIC, name).await?;
+            let is_known = |(key, value): &Change| configs::value(&known, key) == value.as_deref();
+            if self.lifted.iter().all(is_known) {
+                leaders.pop();
+            } else {
+                let what = format!("broker {} does not take the configs of {name}", leader.0);
+                retry.after(ClientError::NotAvailable(what)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Undoes [`Self::accept_timestamps`].
+    pub(super) async fn reset_configs(&self, client: &Client) -> Result<(), ClientError> {
+        match self.reset.is_empty() {
+            true => Ok(()),
+            false => alter(client, &self.name, &self.reset).await,
+        }
+    }
+}
+
+async fn alter(client: &Client, name: &str, changes: &[Change]) -> Result<(), ClientError> {
+    let resource = (name.to_owned(), changes.to_vec());
+    configs::alter(&*client.any().await?, TOPIC, &[resource]).await
+}
+
+/// Creates the topic as it is in the backup. It gets the cluster's number of replicas if it had one, or had more than there
+/// are `brokers`.
+async fn create(
+    client: &Client,
+    source: &Source,
+    name: &str,
+    brokers: usize,
+) -> Result<(), CommandError> {
+    let factor = Some(source.replication_factor).filter(|factor| (2..=brokers).contains(factor));
+    let configs = source.configs.iter();
+    let configs = configs.filter(|(key, _)| !key.ends_with(".throttled.replicas"));
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(source.partition_count as i32)
+        .with_replication_factor(factor.map_or(-1, |factor| factor as i16))
+        .with_configs(
+            configs
+                .map(|(key, value)| creatable_config(key, value))
+                .collect(),
+        );
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS);
+    for created in client.to_controller(&request, 7).await?.topics {
+        let message = created.error_message.as_ref();
+        check(created.error_code, message, format!("topic {name}"))?;
+    }
+    wait_for_partitions(client, name, source.partition_count).await
+}
+
+/// The times of the oldest and the newest batch.
+fn times(source: &Source) -> Option<(Timestamp, Timestamp)> {
+    let all = source.logs.iter().filter_map(|(_, log)| log.times);
+    all.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)))
+}
+
+fn number(configs: &[DescribeConfigsResourceResult], key: &str) -> Option<i64> {
+    configs::value(configs, key)?.parse().ok()
+}
+
+/// The changes without which the broker would refuse or overwrite timestamps from these `times`.
+fn obstacles(
+    configs: &[DescribeConfigsResourceResult],
+    times: Option<(Timestamp, Timestamp)>,
+    now: Timestamp,
+) -> Vec<Change> {
+    let mut changes = Vec::new();
+    let mut lift = |key: &str, is_needed: bool, value: &str| {
+        if is_needed {
+            changes.push((key.to_owned(), Some(value.to_owned())));
+        }
+    };
+    let key = "message.timestamp.type";
+    let is_overwritten = configs::value(configs, key) == Some("LogAppendTime");
+    lift(key, is_overwritten, "CreateTime");
+    // A delay is only allowed with the broker's time.
+    let key = "ottla.delivery.delay.ms";
+    lift(key, number(configs, key).is_some_and(|ms| ms > 0), "0");
+    let key = "message.timestamp.before.max.ms";
+    let is_limited = number(configs, key).is_some_and(|ms| ms < i64::MAX);
+    lift(key, is_limited, NO_LIMIT);
+    let key = "message.timestamp.after.max.ms";
+    let ahead = times.map_or(0, |(_, newest)| newest.0.saturating_sub(now.0));
+    lift(
+        key,
+        number(configs, key).is_some_and(|ms| ahead > ms),
+        NO_LIMIT,
+    );
+    changes
+}
+
+/// Retention goes by the timestamps of the records, so it may delete them again within minutes. A wrong `retention.ms` is
+/// also how topics get emptied.
+async fn check_retention(
+    client: &Client,
+    source: &Source,
+    name: &str,
+    configs: &[DescribeConfigsResourceResult],
+    is_new: bool,
+) -> Result<(), CommandError> {
+    if configs::value(configs, "cleanup.policy").is_some_and(|policy| !policy.contains("delete")) {
+        return Ok(());
+    }
+    let largest = source.logs.iter().map(|(_, log)| log.bytes).max();
+    let limit = number(configs, "retention.bytes").and_then(|bytes| u64::try_from(bytes).ok());
+    if limit.is_some() && largest > limit {
+        eprintln!(
+            "A partition is larger than retention.bytes of {name}, so its oldest records may be deleted again."
+        );
+    }
+    let retention = number(configs, RETENTION).filter(|ms| *ms >= 0);
+    let (Some(ms), Some((oldest, newest))) = (retention, times(source)) else {
+        return Ok(());
+    };
+    let expired = Timestamp(SystemClock.now().0.saturating_sub(ms));
+    if newest < expired && is_new {
+        alter(
+            client,
+            name,
+            &[(RETENTION.to_owned(), Some("-1".to_owned()))],
+        )
+        .await?;
+        eprintln!("All records are older than {RETENTION}={ms}, so {name} has {RETENTION}=-1.");
+    } else if newest < expired {
+        return Err(CommandError::Failed(format!(
+            "all records are older than {RETENTION}={ms} of {name}, and would be deleted again: raise it first with `ottla topic alter {name} --config {RETENTION}=...`"
+        )));
+    } else if oldest < expired {
+        let time = rfc3339(expired);
+        eprintln!(
+            "Records from before {time} are older than {RETENTION} of {name}, and may be deleted again."
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! `ottla topic trim`: deletes the records before a place in each partition.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest};
+
+use crate::cli::connect::CommandError;
+use crate::cli::exit::Exit;
+use crate::cli::place::Place;
+use crate::cli::table::Table;
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
+
+/// How long the followers may take. It is below the time for which the client waits.
+const TIMEOUT_MS: i32 = 25_000;
+
+pub(super) async fn run(
+    client: &Client,
+    topic: &str,
+    partitions: &[i32],
+    before: Place,
+    execute: bool,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let located = before.locate(client, &[topic.to_owned()], false).await?;
+    let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
+    if let Some(index) = partitions.iter().find(is_unknown) {
+        let count = located.len();
+        let what = format!("topic {topic} has no partition {index}, but {count} from 0");
+        return Err(CommandError::Failed(what));
+    }
+    let columns = &[
+        "topic",
+        "partition",
+        "startOffset",
+        "newStartOffset",
+        "endOffset",
+    ];
+    let (mut table, mut offsets) = (Table::new(json, columns), BTreeMap::new());
+    for (partition, located) in located {
+        if !partitions.is_empty() && !partitions.contains(&partition.partition.0) {
+            continue;
+        }
+        table.row([
+            topic.into(),
+            partition.partition.0.into(),
+            located.start.0.into(),
+            located.offset.0.into(),
+            located.end.0.into(),
+        ]);
+        if located.offset > located.start {
+            offsets.insert(partition, located.offset);
+        }
+    }
+    if execute {
+        let attempt = async || delete_records(client, topic, &offsets).await;
+        Retry::within(PATIENCE).run(attempt).await?;
+    }
+    table.print()?;
+    if !execute {
+        eprintln!(
+            "Nothing is changed yet; --execute deletes the records before the new start offsets for good."
+        );
+    }
+    Ok(Exit::Success)
+}
+
+async fn delete_records(
+    client: &Client,
+    topic: &str,
+    offsets: &BTreeMap<TopicPartition, Offset>,
+) -> Result<(), ClientError> {
+    let mut by_leader = BTreeMap::<BrokerId, Vec<DeleteRecordsPartition>>::new();
+    for (partition, leader) in client.leaders(&[topic.to_owned()]).await? {
+        if let Some(offset) = offsets.get(&partition) {
+            let wanted = DeleteRecordsPartition::default()
+                .with_partition_index(partition.partition.0)
+                .with_offset(offset.0);
+            by_leader.entry(leader).or_default().push(wanted);
+        }
+    }
+    for (leader, partitions) in by_leader {
+        let wanted = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions);
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![wanted])
+            .with_timeout_ms(TIMEOUT_MS);
+        let response = client.broker(leader).await?.call(&request, 2).await?;
+        for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            if one.error_code == ResponseError::PolicyViolation.code() {
+                return Err(ClientError::Invalid(format!(
+                    "topic {topic} cannot be trimmed: its cleanup.policy does not include delete"
+                )));
+            }
+            check(
+                one.error_code,
+                None,
+                topic_partition(topic, one.partition_index),
+            )?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! Hanging transactions: open in a partition, but not according to any coordinator, so that no marker will come.
+
+use std::collections::BTreeMap;
+
+use ottla_protocol::declared::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::messages::describe_producers_request::TopicRequest;
+use ottla_protocol::messages::describe_producers_response::ProducerState;
+use ottla_protocol::messages::{BrokerId, DescribeProducersRequest};
+use serde_json::json;
+
+use super::{time, transactions};
+use crate::cli::connect::CommandError;
+use crate::cli::table::Table;
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
+
+/// The leader and the producer's state, by partition, producer id and first offset.
+type Open = BTreeMap<(TopicPartition, i64, i64), (BrokerId, ProducerState)>;
+
+pub(super) async fn list(client: &Client, json: bool) -> Result<(), CommandError> {
+    print(&find(client).await?, json)
+}
+
+/// Writes abort markers, as a coordinator would.
+pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<(), CommandError> {
+    let mut hanging = find(client).await?;
+    hanging.retain(|(_, id, _), _| *id == producer);
+    if hanging.is_empty() {
+        return Err(CommandError::Failed(format!(
+            "producer {producer} has no hanging transaction; `ottla transaction list --hanging` shows them"
+        )));
+    }
+    for ((partition, ..), (leader, state)) in &hanging {
+        let marker = WritableTxnMarker {
+            producer_id: producer,
+            producer_epoch: state.producer_epoch as i16,
+            transaction_result: false,
+            topics: vec![WritableTxnMarkerTopic {
+                name: partition.topic.clone(),
+                partition_indexes: vec![partition.partition.0],
+            }],
+            coordinator_epoch: state.coordinator_epoch.max(0),
+            transaction_version: 0,
+        };
+        let request = WriteTxnMarkersRequest {
+            markers: vec![marker],
+        };
+        let response = client.broker(*leader).await?.call(&request, 1).await?;
+        for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
+            for written in &topic.partitions {
+                check(written.error_code, None, partition)?;
+            }
+        }
+    }
+    print(&hanging, json)
+}
+
+/// A transaction that was open in a partition both before and after the coordinators were asked must be known to them.
+async fn find(client: &Client) -> Result<Open, ClientError> {
+    let retry = Retry::within(PATIENCE);
+    let before = retry.run(async || open_in_partitions(client).await).await?;
+    let mut known = BTreeMap::new();
+    for (_, state) in transactions(client, false).await?.into_values() {
+        known.insert(state.producer_id.0, state);
+    }
+    let mut open = retry.run(async || open_in_partitions(client).await).await?;
+    open.retain(|key, _| {
+        let (partition, producer, _) = key;
+        let is_known = known.get(producer).is_some_and(|state| {
+            // Once it ends, the coordinator no longer lists all partitions.
+            &*state.transaction_state != "Ongoing"
+                || state.topics.iter().any(|topic| {
+                    *topic.topic.0 == *partition.topic
+                        && topic.partitions.contains(&partition.partition.0)
+                })
+        });
+        before.contains_key(key) && !is_known
+    });
+    Ok(open)
+}
+
+async fn open_in_partitions(client: &Client) -> Result<Open, ClientError> {
+    let mut requests = BTreeMap::<BrokerId, DescribeProducersRequest>::new();
+    for topic in client.metadata(None, false).await?.topics {
+        let name = topic.name.unwrap_or_default();
+        for one in &topic.partitions {
+            if one.leader_id.0 < 0 {
+                // Without it, the transactions of its coordinator would all look as if they were hanging.
+                if &*name.0 == crate::metadata::topic_name::TRANSACTIONS_TOPIC {
+                    let partition = topic_partition(&name, one.partition_index);
+                    return Err(ClientError::NotAvailable(format!(
+                        "{partition} has no leader"
+                    )));
+                }
+                continue;
+            }
+            let topics = &mut requests.entry(one.leader_id).or_default().topics;
+            if topics.last().is_none_or(|last| last.name != name) {
+                topics.push(TopicRequest::default().with_name(name.clone()));
+            }
+            if let Some(last) = topics.last_mut() {
+                last.partition_indexes.push(one.partition_index);
+            }
+        }
+    }
+    let mut open = Open::new();
+    for (leader, request) in requests {
+        for topic in client.broker(leader).await?.call(&request, 0).await?.topics {
+            for one in topic.partitions {
+                let partition = topic_partition(&topic.name, one.partition_index);
+                check(one.error_code, one.error_message.as_ref(), &partition)?;
+                for state in one.active_producers {
+                    let (id, first) = (state.producer_id.0, state.current_txn_start_offset);
+                    if first >= 0 {
+                        open.insert((partition.clone(), id, first), (leader, state));
+                    }
+                }
+            }
+        }
+    }
+    Ok(open)
+}
+
+fn print(open: &Open, json: bool) -> Result<(), CommandError> {
+    let columns = &[
+        "topic",
+        "partition",
+        "producerId",
+        "startOffset",
+        "lastWrite",
+    ];
+    let mut table = Table::new(json, columns);
+    for ((partition, producer, first), (_, state)) in open {
+        table.row([
+            partition.topic.clone().into(),
+            partition.partition.0.into(),
+            (*producer).into(),
+            (*first).into(),
+            json!(time(state.last_timestamp)),
+        ]);
+    }
+    Ok(table.print()?)
+}

@@ -1,0 +1,471 @@
+//! The commands for operators as processes beside a broker: `restore`, `backup --keep` and `list`, `transaction`,
+//! `topic trim` and `cluster`. `compat-tests` runs them against Apache Kafka and in a cluster.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use ottla_tests::TestBroker;
+use ottla_tests::records;
+use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
+use tempfile::TempDir;
+
+const TIMEOUT_MS: i32 = 600_000;
+
+/// Runs lines in a shell that has `ottla`, in a directory of its own with `backups` in it.
+struct Shell {
+    dir: TempDir,
+    address: String,
+    data: PathBuf,
+}
+
+impl Shell {
+    fn new(broker: &TestBroker) -> Self {
+        let dir = TempDir::new().expect("a directory");
+        fs::create_dir(dir.path().join("backups")).expect("a directory");
+        Self {
+            dir,
+            address: broker.addr().to_string(),
+            data: broker.data_dir().to_owned(),
+        }
+    }
+
+    /// Exit code, standard output and standard error.
+    async fn run(&self, line: &str) -> (i32, String, String) {
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", &format!("ottla() {{ \"$OTTLA\" \"$@\"; }}\n{line}")])
+            .current_dir(self.dir.path())
+            .env("OTTLA", env!("CARGO_BIN_EXE_ottla-under-test"))
+            .env("OTTLA_BOOTSTRAP_SERVER", &self.address)
+            .env("KAFKA_LOG_DIRS", &self.data);
+        let output = tokio::task::spawn_blocking(move || command.output());
+        let output = output.await.expect("a result").expect("the shell runs");
+        let text = |bytes| String::from_utf8(bytes).expect("text");
+        let code = output.status.code().expect("an exit code");
+        (code, text(output.stdout), text(output.stderr))
+    }
+
+    async fn ok(&self, line: &str) -> String {
+        let (code, output, errors) = self.run(line).await;
+        assert_eq!(code, 0, "{line}: {output}{errors}");
+        output
+    }
+
+    async fn fails(&self, line: &str, expected: i32, words: &str) {
+        let (code, _, errors) = self.run(line).await;
+        assert!(
+            code == expected && errors.contains(words),
+            "{line}: {code} {errors}"
+        );
+    }
+
+    async fn back_up(&self, options: &str) -> PathBuf {
+        let line = self.ok(&format!("ottla backup backups {options}")).await;
+        let (path, _) = line.split_once(": ").expect("PATH: ...");
+        self.dir.path().join(path)
+    }
+
+    /// The records of a topic with all but topic and offset, by partition.
+    async fn records(&self, topic: &str) -> Vec<String> {
+        let output = self.ok(&format!("ottla consume {topic} --json")).await;
+        let mut records = Vec::new();
+        for partition in 0..3 {
+            let wanted = format!("\"partition\":{partition},");
+            for line in output.lines().filter(|line| line.contains(&wanted)) {
+                let (_, rest) = line.split_once("\"timestamp\"").expect("a timestamp");
+                records.push(format!("{partition} {rest}"));
+            }
+        }
+        records
+    }
+}
+
+fn first_segment(backup: &Path, log: &str) -> PathBuf {
+    backup.join(log).join("00000000000000000000.log")
+}
+
+fn flip_last_byte(path: &Path) {
+    let mut bytes = fs::read(path).expect("a file");
+    *bytes.last_mut().expect("a byte") ^= 1;
+    // It may have a second name.
+    fs::remove_file(path).expect("a file");
+    fs::write(path, bytes).expect("a file");
+}
+
+#[tokio::test]
+async fn an_emptied_topic_gets_its_committed_records_back_as_they_were() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell
+        .ok(r#"ottla topic create t --partitions 3 --config retention.ms=-1
+            echo '{"key":"k","value":null,"headers":[{"key":"h","valueBase64":"/w=="}],"timestamp":5}' | ottla produce t --json -p 2
+            seq 1000 | ottla produce t -p 1 -z zstd
+            ottla topic trim t -p 1 --before 10 --execute"#)
+        .await;
+    let client = broker.client().await;
+    let mut producer = TransactionalProducer::begin(client, "p", Version::V2, TIMEOUT_MS).await;
+    for (value, commits) in [("aborted", false), ("committed", true)] {
+        assert_eq!(producer.write("t", 0, &[value]).await.0, 0);
+        assert_eq!(producer.end(commits).await, 0);
+    }
+    assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
+    let before = shell.records("t").await;
+    assert_eq!(before.len(), 1 + 990 + 1);
+    shell.back_up("").await;
+    shell.ok("ottla transaction abort p").await;
+
+    shell
+        .fails("ottla restore backups --topic t", 1, "--append")
+        .await;
+    shell.ok("ottla topic trim t --before end").await;
+    assert_eq!(shell.records("t").await, before, "only a plan");
+    shell.ok("ottla topic trim t --before end --execute").await;
+    assert!(shell.records("t").await.is_empty());
+    // The newest backup is of the empty topic.
+    shell.back_up("").await;
+    shell
+        .ok("ottla topic alter t --config retention.ms=0")
+        .await;
+    shell
+        .fails("ottla restore backups --topic t", 1, "retention.ms=0")
+        .await;
+    shell
+        .ok("ottla topic alter t --config retention.ms=-1 --config message.timestamp.type=LogAppendTime --config message.timestamp.before.max.ms=1000")
+        .await;
+    let configs = "ottla topic describe t | grep -A 9 CONFIG";
+    let configured = shell.ok(configs).await;
+    let table = shell.ok("ottla restore backups --topic t --json").await;
+    assert!(
+        table.contains(r#""newStart":1000"#) && table.contains(r#""newEnd":1990"#),
+        "{table}"
+    );
+    assert_eq!(shell.records("t").await, before);
+    assert_eq!(shell.ok(configs).await, configured);
+
+    shell.ok("ottla restore backups --topic t --as u").await;
+    assert_eq!(shell.records("u").await, before);
+    assert!(
+        shell
+            .ok("ottla topic describe u")
+            .await
+            .contains("retention.ms")
+    );
+    shell
+        .ok("ottla restore backups --topic t --as u -p 2 --append")
+        .await;
+    assert_eq!(shell.records("u").await.len(), before.len() + 1);
+}
+
+#[tokio::test]
+async fn a_restore_that_is_refused_changes_nothing() {
+    let mut broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell.ok("ottla topic create t -p 2; seq 9 | ottla produce t -p 0; ottla topic create small -p 1").await;
+    let backup = shell.back_up("").await;
+    for (line, code, words) in [
+        ("ottla restore none", 78, "does not exist"),
+        ("ottla restore .", 78, "is no backup"),
+        ("ottla restore backups", 75, "stop the broker"),
+        ("ottla restore backups -b localhost:1", 2, "--topic"),
+        (
+            "ottla restore backups --override node.id=7",
+            78,
+            "node.id is 7",
+        ),
+        (
+            "ottla restore backups --override log.dirs=a,b",
+            78,
+            "log.dirs names 2",
+        ),
+        (
+            "ottla restore backups --override log.dirs=.",
+            78,
+            "outside of each other",
+        ),
+        (
+            "mkdir home; touch home/letter; ottla restore backups --override log.dirs=home",
+            74,
+            "no data directory",
+        ),
+        ("ottla restore backups/2* --topic x", 1, "has no topic x"),
+        (
+            "ottla restore backups/2* --topic small",
+            1,
+            "is empty in this backup",
+        ),
+        (
+            "ottla restore backups/2* --topic __consumer_offsets",
+            1,
+            "internal",
+        ),
+        ("ottla restore backups --topic t -p 2", 1, "no partition 2"),
+        (
+            "ottla restore backups --topic t --as small",
+            1,
+            "--partitions 2",
+        ),
+        ("ottla restore backups --topic t --as a/b", 1, "a/b"),
+    ] {
+        shell.fails(line, code, words).await;
+    }
+    broker.stop().await;
+    let listing = "cd $KAFKA_LOG_DIRS; ls -lRA";
+    let before = shell.ok(listing).await;
+    let segment = first_segment(&backup, "t-0");
+    flip_last_byte(&segment);
+    for words in ["at byte 0", "is missing"] {
+        shell.fails("ottla restore backups", 1, words).await;
+        shell
+            .fails("ottla restore backups/2* --topic t --as u", 1, words)
+            .await;
+        let _gone = fs::remove_file(&segment);
+    }
+    assert_eq!(shell.ok(listing).await, before);
+    assert!(
+        shell
+            .ok("ottla backup list backups")
+            .await
+            .contains("incomplete")
+    );
+}
+
+#[tokio::test]
+async fn a_whole_backup_replaces_the_data_and_keeps_the_former() {
+    let temp = TempDir::new().expect("a directory");
+    let path = |name: &str| temp.path().join(name).display().to_string();
+    let one = vec![("log.dirs", path("one"))];
+    let several = vec![
+        ("log.dirs", format!("{},{}", path("a"), path("b"))),
+        ("metadata.log.dir", path("metadata")),
+    ];
+    for settings in [one, several] {
+        let overrides: Vec<_> = settings
+            .iter()
+            .map(|(key, value)| (*key, &**value))
+            .collect();
+        let options = settings
+            .iter()
+            .map(|(key, value)| format!("--override {key}={value}"));
+        let options = options.collect::<Vec<_>>().join(" ");
+        let mut broker = TestBroker::start_with(&overrides).await;
+        let mut shell = Shell::new(&broker);
+        shell.ok("ottla topic create t -p 2; echo a | ottla produce t -p 0; echo b | ottla produce t -p 1").await;
+        let backup = shell.back_up(&options).await;
+        for is_disk_lost in [false, true] {
+            shell
+                .ok("echo later | ottla produce t -p 0; ottla topic create later")
+                .await;
+            broker.stop().await;
+            if is_disk_lost {
+                fs::remove_dir_all(temp.path()).expect("a directory");
+            }
+            let output = shell.ok(&format!("ottla restore backups {options}")).await;
+            assert_eq!(
+                output.contains("the former content is in"),
+                !is_disk_lost,
+                "{output}"
+            );
+            broker.run().await;
+            shell.address = broker.addr().to_string();
+            assert_eq!(shell.ok("ottla consume t | sort").await, "a\nb\n");
+            assert!(!shell.ok("ottla topic list").await.contains("later"));
+        }
+        let listed = shell.ok("ottla backup list backups --topic t --json").await;
+        let name = backup.file_name().expect("a name").to_string_lossy();
+        for part in [&*name, r#""offsets":2"#, r#""state":"complete""#] {
+            assert!(listed.contains(part), "{listed}");
+        }
+        broker.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn keep_removes_only_older_backups_of_the_same_broker() {
+    let (mut broker, other) = (TestBroker::start().await, TestBroker::start().await);
+    let shell = Shell::new(&broker);
+    shell.ok("seq 9 | ottla produce t").await;
+    let foreign = format!("--override log.dirs={}", other.data_dir().display());
+    let foreign = shell.back_up(&foreign).await;
+    let mut own = Vec::new();
+    for _ in 0..4 {
+        own.push(shell.back_up("").await);
+    }
+    let at = |name: &str| shell.dir.path().join("backups").join(name);
+    let (renamed, link) = (at("2001-01-01T00-00-00Z-audit"), at("2002-01-01T00-00-00Z"));
+    let (folder, file) = (at("2003-01-01T00-00-00Z"), at("2004-01-01T00-00-00Z"));
+    // Its name stays taken, so that the next backup is not sorted before the others.
+    fs::rename(&own[0], &renamed).expect("a backup");
+    fs::create_dir(&own[0]).expect("a directory");
+    std::os::unix::fs::symlink(&renamed, &link).expect("a link");
+    fs::create_dir_all(folder.join("letters")).expect("a directory");
+    fs::write(&file, "text").expect("a file");
+    // An incomplete backup does not count.
+    fs::remove_file(first_segment(&own[3], "t-0")).expect("a segment");
+    let new = shell.back_up("--keep 2").await;
+    assert!(!own[1].exists());
+    for path in [
+        &new, &own[2], &own[3], &foreign, &renamed, &link, &folder, &file,
+    ] {
+        assert!(path.exists(), "{}", path.display());
+    }
+    shell
+        .fails("ottla restore backups --topic t", 78, "several brokers")
+        .await;
+    shell
+        .fails("ottla backup backups --keep 0", 2, "--keep")
+        .await;
+
+    shell.ok("seq 9 | ottla produce t").await;
+    broker.stop().await;
+    flip_last_byte(&first_segment(broker.data_dir(), "t-0"));
+    shell
+        .fails("ottla backup backups --keep 1", 74, "older backups stay")
+        .await;
+    assert!(new.exists() && own[2].exists());
+}
+
+#[tokio::test]
+async fn open_and_hanging_transactions_are_listed_and_aborted() {
+    let unverified = [("transaction.partition.verification.enable", "false")];
+    let broker = TestBroker::start_with(&unverified).await;
+    let (shell, mut client) = (Shell::new(&broker), broker.client().await);
+    client.create_topic("t", 1, &[]).await;
+    for version in Version::ALL {
+        let mut producer =
+            TransactionalProducer::begin(broker.client().await, "p", version, TIMEOUT_MS).await;
+        shell
+            .fails("ottla transaction abort p", 1, "no open transaction")
+            .await;
+        assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
+        let listed = shell.ok("ottla transaction list").await;
+        assert!(
+            listed.contains("Ongoing") && listed.contains("t-0"),
+            "{listed}"
+        );
+        let as_hanging = format!("ottla transaction abort --hanging {}", producer.producer_id);
+        shell.fails(&as_hanging, 1, "no hanging transaction").await;
+        assert_eq!(shell.ok("ottla transaction abort p").await, "aborted p\n");
+        assert_ne!(producer.end(true).await, 0, "it is fenced");
+        assert_eq!(shell.ok("ottla transaction list --json").await, "");
+    }
+    assert!(
+        shell
+            .ok("ottla transaction list --all")
+            .await
+            .contains("\np ")
+    );
+
+    // It never tells its coordinator about the partition.
+    let mut producer =
+        TransactionalProducer::begin(broker.client().await, "h", Version::V1, TIMEOUT_MS).await;
+    assert_eq!(producer.produce(11, "t", 0, &["hanging"]).await.0, 0);
+    let batch = records::batch(&["behind"]);
+    assert_eq!(client.produce("t", 0, batch).await.error_code, 0);
+    assert_eq!(shell.ok("ottla consume t").await, "");
+    let id = producer.producer_id;
+    let listed = shell.ok("ottla transaction list --hanging --json").await;
+    assert!(
+        listed.contains(&format!("\"producerId\":{id},")),
+        "{listed}"
+    );
+    shell
+        .ok(&format!("ottla transaction abort --hanging {id}"))
+        .await;
+    assert_eq!(committed_values(&mut client, "t").await, ["behind"]);
+}
+
+#[tokio::test]
+async fn mistakes_of_operators_are_named() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell.ok("ottla topic create t -p 1 --config cleanup.policy=compact; echo k:v | ottla produce t -K :").await;
+    for (line, code, words) in [
+        (
+            "ottla topic trim t --before end --execute",
+            1,
+            "cleanup.policy",
+        ),
+        ("ottla topic trim t --before end -p 1", 1, "no partition 1"),
+        ("ottla topic trim none --before end", 1, "no such topic"),
+        (
+            "ottla topic list --deleted",
+            1,
+            "ottla.topic.trash.retention.ms",
+        ),
+        ("ottla cluster drain 1 --execute", 1, "0 brokers remain"),
+        ("ottla cluster drain 7", 1, "broker 7 is not running"),
+        ("ottla cluster unregister 1", 1, "has 1 replicas"),
+        ("ottla cluster rebalance --topic none", 1, "no topic none"),
+        ("ottla cluster rebalance --throttle 0", 2, "off"),
+        (
+            "ottla cluster config --set log.retention.mss=1",
+            78,
+            "no config log.retention.mss",
+        ),
+        (
+            "ottla cluster config --set retention.ms=1",
+            78,
+            "ottla topic alter",
+        ),
+        ("ottla cluster config --set node.id=2", 1, "node.id"),
+        (
+            "ottla cluster config --broker 7",
+            1,
+            "broker 7 is not running",
+        ),
+        ("ottla quota set producer_byte_rate=1MB", 78, "--user"),
+        (
+            "ottla quota set --user a producer_rate=1",
+            2,
+            "producer_byte_rate",
+        ),
+        (
+            "ottla quota set --user a producer_byte_rate=0",
+            2,
+            "above 0",
+        ),
+        (
+            "ottla quota set --ip 192.0.2.1 producer_byte_rate=1",
+            1,
+            "producer_byte_rate",
+        ),
+        ("ottla quota remove --user a", 1, "no such quota"),
+        (
+            "ottla group config g --set share.nonsense=1",
+            1,
+            "share.nonsense",
+        ),
+    ] {
+        shell.fails(line, code, words).await;
+    }
+    assert_eq!(shell.ok("ottla consume t").await, "v\n");
+    let unchanged =
+        "ottla cluster config --json | grep -v min.insync || true; ottla quota list --json";
+    assert_eq!(shell.ok(unchanged).await, "");
+    assert_eq!(shell.ok("ottla cluster rebalance --execute").await, "");
+    assert!(
+        shell
+            .ok("ottla cluster status")
+            .await
+            .ends_with(" is healthy\n")
+    );
+}
+
+#[tokio::test]
+async fn deleted_topics_are_listed_with_the_id_that_brings_them_back() {
+    let broker = TestBroker::start_with(&[("ottla.topic.trash.retention.ms", "3600000")]).await;
+    let shell = Shell::new(&broker);
+    assert_eq!(shell.ok("ottla topic list --deleted --json").await, "");
+    shell.ok("for value in first second; do echo $value | ottla produce t; ottla topic delete t; done").await;
+    let listed = shell.ok("ottla topic list --deleted").await;
+    let ids: Vec<_> = listed
+        .lines()
+        .filter_map(|line| line.split_whitespace().nth(1))
+        .collect();
+    assert_eq!(ids.len(), 3, "{listed}");
+    shell
+        .ok(&format!("ottla topic undelete t --id {}", ids[1]))
+        .await;
+    assert_eq!(shell.ok("ottla consume t").await, "first\n");
+}
