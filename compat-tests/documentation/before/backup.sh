@@ -5,9 +5,11 @@ before_backup() {
     mkdir /backup /etc/ottla
     echo 'log.dirs=/var/lib/ottla' >/etc/ottla/server.properties
     ottla
+    ottla topic create orders --partitions 1
+    seq 3 | ottla produce orders
 }
 
-before_restore() {
+before_restore_everything() {
     stop-broker
     # The page names a backup by the time at which it was made.
     local backups=(/backup/2*)
