@@ -21,7 +21,7 @@ from harness.context import Context
 from harness.kcat import kcat
 from harness.suite import CODECS, Skip, Suite
 
-SUITE = Suite("command-line", "ottla produce, consume, topic, group, acl, user")
+SUITE = Suite("command-line", "ottla produce, consume, topic, group, cluster, quota, acl, user")
 SUITES = [SUITE]
 PAGE = tools.ROOT.parent / "docs/command-line.md"
 TIMEOUT_S = 120
@@ -65,7 +65,7 @@ def page_with_apache_kafka(context: Context) -> None:
         while True:
             output = shell.run(command.text).decode()
             # Only what reads can be done again.
-            is_final = not re.search(r" (list|describe) ", command.text) or time.monotonic() > deadline
+            is_final = not re.search(r" (list|describe|status)\b| config( \w+)?$", command.text) or time.monotonic() > deadline
             if is_shown(command.shown, output) or is_final:
                 break
         assert is_shown(command.shown, output), f"$ {command.text}\n{output}\nthe page has:\n{command.shown}"

@@ -5,6 +5,7 @@ import json
 import re
 import signal
 import subprocess
+import tempfile
 import time
 from collections import Counter
 from pathlib import Path
@@ -123,12 +124,11 @@ def groups(operator: Operator, connection: wire.Connection) -> None:
 
 def restore(context: Context, operator: Operator) -> None:
     """A topic with the broker's timestamps, from the backup of another broker."""
-    broker, backups = context.own_broker(), context.temp() / "backups"
+    broker, backups = context.own_broker(), Path(tempfile.mkdtemp(dir=context.temp()))
     assert isinstance(broker, Ottla)
     origin = Operator(context, broker.bootstrap)
     origin.run("topic create kept --partitions 3 --config message.timestamp.type=LogAppendTime")
     origin.run("produce kept -K : --header a=b", "".join(f"{number}:{number}\n" for number in range(300)))
-    backups.mkdir(exist_ok=True)
     tools.run([operator.binary, "backup", backups, "--override", f"log.dirs={broker.data}"], "ottla backup")
     for _ in ("into a new topic", "into the emptied one"):
         operator.run(f"restore {backups} --topic kept --as back")
