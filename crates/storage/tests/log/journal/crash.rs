@@ -281,6 +281,8 @@ impl Workload {
         let len = len.max(next.start + 1).min(next.batches.len());
         next.batches.truncate(len);
         next.acknowledged = next.acknowledged.min(len);
+        // Segments are removed one by one, so an interrupted truncation may end anywhere between the two.
+        self.history(topic, |it| it.acknowledged = next.acknowledged);
         let log = self.log(topic);
         let cut = || self.manager.truncate_to(&log, Offset(len as i64), NOW);
         self.replace(topic, next, || cut().unwrap());
