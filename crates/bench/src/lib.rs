@@ -9,6 +9,7 @@ mod affinity;
 mod baseline;
 mod batch;
 mod case;
+mod caveats;
 mod certificates;
 mod client;
 mod clock;
@@ -63,6 +64,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use affinity::{Pinning, Placement};
 use baseline::Baseline;
 use case::{Outcome, Path};
+use caveats::Caveats;
 use certificates::Certificates;
 use error::{BenchError, Context, Result};
 use kafka::Kafka;
@@ -134,7 +136,7 @@ struct RunArgs {
     #[arg(long, value_name = "JARS", conflicts_with = "bootstrap")]
     kafka: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
-    /// main ones to the README.md above it; takes about a quarter of an hour
+    /// main ones to the README.md above it; takes about 18 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
     #[arg(conflicts_with_all = ["quick", "only", "case", "slice_ms", "pin"])]
     readme: Option<PathBuf>,
@@ -204,7 +206,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs the benchmark and prints the results. Returns the number of missed targets with `--strict`, otherwise 0.
+/// Runs the benchmark and prints the results. Returns the number of failures, and with `--strict` of missed targets.
 fn run(args: &RunArgs) -> Result<usize> {
     if let Some(readme) = &args.readme {
         readme::writable(readme)?;
@@ -242,12 +244,17 @@ fn run(args: &RunArgs) -> Result<usize> {
     let jars = args.kafka.as_deref();
     let tools = jars.map(|jars| ToolHost::new(jars, scratch.path()));
     let (mut outcomes, mut placements) = (Vec::new(), Vec::new());
+    let caveats = Caveats::default();
     for (stage, placement) in stages {
         println!("\n{placement}");
         placements.push(placement.to_string());
         let dir = tempfile::tempdir_in(scratch.path()).context("creating a directory")?;
         let tools = tools.as_ref();
-        outcomes.extend(run_stage(args, stage, placement, dir.path(), tools)?);
+        match run_stage(args, stage, placement, dir.path(), tools, &caveats) {
+            Ok(measured) => outcomes.extend(measured),
+            Err(error) if args.readme.is_some() => caveats.fail(stage.description(), &error),
+            Err(error) => return Err(error),
+        }
     }
     placements.dedup();
     println!("{}", report::marks(&outcomes));
@@ -262,11 +269,12 @@ fn run(args: &RunArgs) -> Result<usize> {
     if let Some(path) = &args.readme {
         let machine = machine::description(scratch.path())?;
         let machine = format!("{machine}, Java {}", Kafka::java_version());
-        readme::write(path, &outcomes, &machine)?;
+        readme::add_missing(&mut outcomes);
+        readme::write(path, &outcomes, &machine, &caveats.sentences())?;
     }
     let missed = report::missed(&outcomes);
-    println!("{missed} targets missed");
-    Ok(if args.strict { missed } else { 0 })
+    println!("{missed} targets missed.{}", caveats.sentences());
+    Ok(caveats.failures() + if args.strict { missed } else { 0 })
 }
 
 /// Starts the brokers of a stage in the directory `scratch`, and measures its cases.
@@ -276,6 +284,7 @@ fn run_stage(
     placement: Placement,
     scratch: &std::path::Path,
     tools: Option<&ToolHost>,
+    caveats: &Caveats,
 ) -> Result<Vec<Outcome>> {
     let program = if args.bootstrap.is_some() {
         None
@@ -353,7 +362,7 @@ fn run_stage(
     let baseline = baseline
         .as_ref()
         .map(|(testbed, program)| (testbed, *program));
-    measure(args, stage, &testbed, subject, baseline)
+    measure(args, stage, &testbed, subject, baseline, caveats)
 }
 
 /// Prints the version of Apache Kafka. The published figures must use the version of the compatibility tests.
@@ -390,6 +399,7 @@ fn measure(
     testbed: &Testbed,
     subject: Subject<'_>,
     baseline: Option<(&Testbed, &std::path::Path)>,
+    caveats: &Caveats,
 ) -> Result<Vec<Outcome>> {
     let wanted = |path| args.wants(path) && Stage::of(path) == stage;
     let plan = Plan::prepare(testbed, subject, wanted)?;
@@ -415,14 +425,27 @@ fn measure(
         }
         None => None,
     };
+    let (mut warm_up_limit, mut limit) =
+        (5 * testbed.settings.warm_up, Duration::from_secs(24 * 3600));
     if args.readme.is_some() {
         readme::choose(&mut cases, stage)?;
+        cases = cases.into_iter().map(|case| caveats.guard(case)).collect();
+        (warm_up_limit, limit) = stage.published_limits();
     }
-    warm_up::warm_up(&mut cases, &testbed.settings)?;
-    let end = clock::now() + testbed.settings.limit;
+    caveats.not_warm(warm_up::warm_up(
+        &mut cases,
+        testbed.settings.warm_up,
+        warm_up_limit,
+    )?);
+    let end = clock::now() + limit;
     let mut shuffler = Shuffler::new(args.seed);
     let mut outcomes = case::run(cases, testbed.settings.repeats, end, &mut shuffler)?;
-    testbed.delete_topics()?;
+    outcomes
+        .iter_mut()
+        .for_each(|outcome| caveats.clear(outcome));
+    if args.bootstrap.is_some() {
+        testbed.delete_topics()?;
+    }
     let compared = joined.map(|baseline| baseline.table(&mut outcomes));
     println!("{}", report::tables(&outcomes));
     if let Some(table) = compared.filter(|_| !outcomes.is_empty()) {

@@ -93,12 +93,17 @@ pub(crate) fn writable(file: &FilePath) -> Result<()> {
 
 /// Writes the figures to the page `file`, and the main ones to the README in the directory above it, if that has a
 /// section for them.
-pub(crate) fn write(file: &FilePath, outcomes: &[Outcome], machine: &str) -> Result<()> {
+pub(crate) fn write(
+    file: &FilePath,
+    outcomes: &[Outcome],
+    machine: &str,
+    caveats: &str,
+) -> Result<()> {
     let replace = |file: &FilePath, section: &str| {
         let text = rewritten(&read(file)?, section)?;
         std::fs::write(file, text).context(format!("writing {}", file.display()))
     };
-    replace(file, &section(outcomes, machine)?)?;
+    replace(file, &section(outcomes, machine, caveats)?)?;
     let readme = file.with_file_name("../README.md");
     if read(&readme).is_ok_and(|text| text.contains(BEGIN)) {
         replace(
@@ -125,6 +130,21 @@ fn rewritten(text: &str, section: &str) -> Result<String> {
     Ok(format!("{before}{section}{after}"))
 }
 
+/// Adds the cases of the page that were not measured, with samples of nothing.
+pub(crate) fn add_missing(outcomes: &mut Vec<Outcome>) {
+    for (path, label) in wanted() {
+        if found(outcomes, path, &label).is_err() {
+            outcomes.push(Outcome {
+                path,
+                label,
+                sides: vec![""; 3],
+                targets: Vec::new(),
+                samples: vec![vec![Sample::default()]; 3],
+            });
+        }
+    }
+}
+
 fn found<'a>(outcomes: &'a [Outcome], path: Path, label: &str) -> Result<&'a Outcome> {
     let mut all = outcomes.iter();
     let outcome = all.find(|outcome| outcome.path == path && outcome.label == label);
@@ -132,7 +152,7 @@ fn found<'a>(outcomes: &'a [Outcome], path: Path, label: &str) -> Result<&'a Out
 }
 
 /// The section with its markers. Fails if `outcomes` lacks a case.
-fn section(outcomes: &[Outcome], machine: &str) -> Result<String> {
+fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String> {
     for label in versus::labels() {
         found(outcomes, Path::Versus, &label)?;
     }
@@ -141,10 +161,9 @@ fn section(outcomes: &[Outcome], machine: &str) -> Result<String> {
     for row in raw_rows() {
         raw.push(raw_row(&row, found(outcomes, row.path, &row.label)?));
     }
-    let repeats = outcomes
-        .iter()
-        .map(|outcome| outcome.samples[0].len())
-        .min();
+    let measured = outcomes.iter().map(|outcome| &outcome.samples[0]);
+    let measured = measured.filter(|samples| samples.iter().any(|sample| sample.requests > 0));
+    let repeats = measured.map(Vec::len).min();
     let paragraphs = [
         BEGIN.to_owned(),
         "## The clients' defaults".to_owned(),
@@ -190,7 +209,7 @@ fn section(outcomes: &[Outcome], machine: &str) -> Result<String> {
         table(&["", "raw loop", "Ottla", "ratio (range)"], &raw),
         // Its length varies, so it has a paragraph of its own.
         wrapped(&format!(
-            "{MACHINE}{machine}; {} repeats.",
+            "{MACHINE}{machine}; at least {} repeats.{caveats}",
             repeats.unwrap_or(0)
         )),
         format!("Written by `{COMMAND}`."),
@@ -451,7 +470,7 @@ fn middle(samples: &[Sample], metric: Metric) -> f64 {
 /// Formats a figure with three significant digits, or two decimals if it is small.
 fn short(value: f64) -> String {
     match value {
-        value if !value.is_finite() => "-".to_owned(),
+        value if !value.is_normal() => "-".to_owned(),
         value if value >= 99.95 => format!("{value:.0}"),
         value if value >= 9.995 => format!("{value:.1}"),
         value => format!("{value:.2}"),
@@ -481,20 +500,14 @@ mod tests {
 
     /// The section as a run would write it now, with meaningless figures.
     fn now() -> String {
-        section(&outcomes(), "some machine").unwrap()
+        section(&outcomes(), "some machine", "").unwrap()
     }
 
     /// All cases of the page, with samples of nothing.
     pub(super) fn outcomes() -> Vec<Outcome> {
-        let outcome = |path, label: String| Outcome {
-            path,
-            label,
-            sides: vec!["one", "other", "third"],
-            targets: Vec::new(),
-            samples: vec![vec![Sample::default()]; 3],
-        };
-        let all = wanted().into_iter();
-        all.map(|(path, label)| outcome(path, label)).collect()
+        let mut outcomes = Vec::new();
+        add_missing(&mut outcomes);
+        outcomes
     }
 
     /// The lines of the section without figures and machine.

@@ -1,5 +1,7 @@
 //! A run has up to three stages, each with brokers of its own, so that none is disturbed by the idle JVMs of another.
 
+use std::time::Duration;
+
 use crate::affinity::Pinning;
 use crate::case::Path;
 
@@ -28,6 +30,25 @@ impl Stage {
             Path::VersusReplicas | Path::VersusFailOver => Self::Cluster,
             _ => Self::Raw,
         }
+    }
+
+    /// What it measures.
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Self::Single => "the loads on single brokers",
+            Self::Cluster => "the loads with three replicas",
+            Self::Raw => "the raw loops",
+        }
+    }
+
+    /// Time limits of its warm-up and of its repeats in a run for the published figures.
+    pub(crate) fn published_limits(self) -> (Duration, Duration) {
+        let (warm_up, repeats) = match self {
+            Self::Single => (210, 380),
+            Self::Cluster => (110, 75),
+            Self::Raw => (0, 70),
+        };
+        (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }
 
     /// Where its processes run without `--pin`. A JVM needs a second CPU for its compiler and its collector.

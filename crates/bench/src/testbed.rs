@@ -65,9 +65,7 @@ pub(crate) struct Settings {
     pub(crate) members: usize,
     /// Records that Apache Kafka's producer sends in a measurement under full load.
     pub(crate) records: usize,
-    /// Time limit for the repeats of a stage. None starts that would exceed it.
-    pub(crate) limit: Duration,
-    /// Minimum duration of the warm-up of Apache Kafka. It ends after five times as much.
+    /// Minimum duration of the warm-up of Apache Kafka.
     pub(crate) warm_up: Duration,
 }
 
@@ -84,7 +82,6 @@ impl Settings {
             members: 1000,
             records: 200_000,
             warm_up: Duration::from_secs(60),
-            limit: Duration::from_secs(24 * 3600),
         }
     }
 
@@ -92,7 +89,8 @@ impl Settings {
     pub(crate) fn readme() -> Self {
         Self {
             repeats: 5,
-            limit: Duration::from_secs(8 * 60),
+            produced: 64 << 20,
+            records: 150_000,
             ..Self::full()
         }
     }
@@ -109,7 +107,6 @@ impl Settings {
             members: 100,
             records: 100_000,
             warm_up: Duration::from_secs(15),
-            limit: Duration::from_secs(24 * 3600),
         }
     }
 }

@@ -287,7 +287,7 @@ impl Run<'_> {
     }
 
     fn produce_at_rate(self, topic: &str, property: Option<&str>) -> Result<Sample> {
-        let (warm_up, records) = (RATE / 2, 2 * RATE);
+        let (warm_up, records) = (RATE / 2, RATE * 3 / 2);
         let all = warm_up + records;
         let arguments =
             format!("--num-records {all} --warmup-records {warm_up} --throughput {RATE}");

@@ -2,51 +2,64 @@
 //!
 //! The loads take turns, because a new one makes the JVM compile again what another has used.
 
+use std::time::Duration;
+
 use crate::case::{Case, Path};
 use crate::clock::now;
 use crate::error::Result;
 use crate::sample::{Metric, Sample};
-use crate::testbed::Settings;
 
 /// A sample is an improvement if it costs less than this part of the cheapest one before it.
 const IMPROVEMENT: f64 = 0.95;
 /// The broker is warm after this number of samples without an improvement.
 const STEADY: usize = 2;
 
-/// Warms up the other broker in each case that has one, and runs the remaining sides of these cases once.
-pub(crate) fn warm_up(cases: &mut [Case<'_>], settings: &Settings) -> Result<()> {
+/// Warms up the other broker in each case that has one, for a time between `least` and `most`. Returns the labels of those
+/// in which it was still getting faster.
+pub(crate) fn warm_up(
+    cases: &mut [Case<'_>],
+    least: Duration,
+    most: Duration,
+) -> Result<Vec<String>> {
     let sides = cases.iter().enumerate();
     let sides = sides.filter_map(|(at, case)| Some((at, other_broker(case)?, Vec::new())));
     let mut sides: Vec<(usize, usize, Vec<f64>)> = sides.collect();
     let start = now();
-    loop {
-        let elapsed = now() - start;
-        let mut is_warm = true;
+    let mut is_warm = false;
+    while !is_warm {
+        is_warm = true;
         for (case, side, costs) in &mut sides {
-            if elapsed < settings.warm_up || (!is_steady(costs) && elapsed < 5 * settings.warm_up) {
+            let elapsed = now() - start;
+            // A case that has failed has no cost.
+            let has_failed = costs.last().is_some_and(|cost| cost.is_nan());
+            if !has_failed && (elapsed < least || (!is_steady(costs) && elapsed < most)) {
                 is_warm = false;
                 costs.push(cost(&(cases[*case].sides[*side].1)()?));
             }
         }
-        if is_warm {
-            break;
-        }
     }
-    for (case, warmed, costs) in sides {
-        let case = &mut cases[case];
-        let state = if is_steady(&costs) {
-            "warm"
-        } else {
-            "NOT YET WARM"
-        };
-        eprintln!("{state}: {}: CPU {costs:.2?}", case.label);
-        for (side, (_, measure)) in case.sides.iter_mut().enumerate() {
-            if side != warmed {
-                measure()?;
+    let mut not_warm = Vec::new();
+    for (case, _, costs) in sides {
+        let label = &cases[case].label;
+        match is_steady(&costs) {
+            true => eprintln!("warm: {label}: CPU {costs:.2?}"),
+            false => {
+                eprintln!("NOT YET WARM: {label}: CPU {costs:.2?}");
+                not_warm.push(label.clone());
             }
         }
     }
-    Ok(())
+    // Ottla makes its journal once it has flushed for a while.
+    for case in cases {
+        if matches!(case.path, Path::Journal | Path::VersusReplicas) {
+            for (name, measure) in &mut case.sides[1..] {
+                if *name != crate::versus::KAFKA_FLUSHING {
+                    measure()?;
+                }
+            }
+        }
+    }
+    Ok(not_warm)
 }
 
 /// The side that needs the warm-up.

@@ -81,7 +81,8 @@ pub(super) fn tables(outcomes: &[Outcome]) -> Result<String> {
 
 /// The main loads, and those in which Ottla does worst.
 pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
-    let all = measured(outcomes)?;
+    let mut all = measured(outcomes)?;
+    all.retain(|(_, outcome)| outcome.samples[1].iter().all(|sample| sample.requests > 0));
     let times = |outcome: &Outcome, metric| {
         median(ratios(&outcome.samples[0], &outcome.samples[1], metric))
     };
