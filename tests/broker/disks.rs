@@ -330,16 +330,17 @@ async fn a_full_disk_loses_no_record_and_affects_only_producers() {
         let value = "x".repeat(900_000);
         let mut stored = 0;
         let full = format!("ottla_log_dir_full{{path=\"{log_dirs}\"}} ");
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let mut last_append = Instant::now();
         // The first rejection releases preallocated space, so later appends may succeed.
         while broker.metric(&full).await != Some(1.0) {
             let topic = if stored < 40 { "filler" } else { "t" };
             let answer = client.produce(topic, 0, records::batch(&[&value])).await;
             match answer.error_code {
-                0 => stored += 1,
+                0 => (stored, last_append) = (stored + 1, Instant::now()),
                 code => {
                     assert_eq!(code, storage_error());
-                    assert!(Instant::now() < deadline, "the disk did not run full");
+                    let waited = last_append.elapsed();
+                    assert!(waited.as_secs() < 60, "the disk did not run full");
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             }
