@@ -35,6 +35,7 @@ pub mod environment;
 mod foreign_variables;
 mod group;
 mod http;
+mod input;
 pub(crate) mod java_security;
 pub mod key;
 pub mod listener;

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::foreign_variables::is_service_link;
-use super::load::{Input, Settings};
+use super::input::{Input, Settings};
 use super::named_listeners::{NamedListeners, prefixed};
 use super::report::{Finding, Verdict};
 use super::sasl::jaas;

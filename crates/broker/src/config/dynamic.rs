@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::key::{Class, Key, UpdateMode};
+pub use super::quota::DYNAMIC_ONLY_KEYS;
 use super::topic::TopicConfig;
 use super::value::Field;
 use super::{BrokerConfig, KEYS, TOPIC_KEYS};
@@ -160,14 +161,6 @@ pub fn cordoned_log_dirs(layers: &Layers<'_>) -> Vec<String> {
     let value = key.and_then(|key| key.parse(&broker_text(key, layers)?).ok());
     Vec::<String>::from_value(value.as_ref()).unwrap_or_default()
 }
-
-/// Broker configs that only take effect if they are set dynamically (`QuotaConfig.brokerQuotaConfigs`). As in Apache
-/// Kafka, they are described only where they are set.
-pub const DYNAMIC_ONLY_KEYS: [&str; 3] = [
-    "follower.replication.throttled.rate",
-    "leader.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
 
 /// The effective value of a number among [`DYNAMIC_ONLY_KEYS`].
 pub fn dynamic_only(name: &str, layers: &Layers<'_>) -> Option<i64> {

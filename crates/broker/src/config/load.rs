@@ -4,16 +4,17 @@
 //! The caller passes in the content of the file, the environment and a function that reads the files which they name.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ottla_storage::properties;
 
 use super::bitnami;
-use super::dynamic::DYNAMIC_ONLY_KEYS;
+pub use super::input::Input;
+use super::input::Settings;
 use super::key::{Class, Key};
 use super::named_listeners::NamedListeners;
 use super::providers::{self, Lookup, Providers};
+use super::quota::DYNAMIC_ONLY_KEYS;
 use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
 use super::supplements::Supplements;
@@ -22,43 +23,6 @@ use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
     environment, key, mounts, pitfalls, protection, units,
 };
-
-/// The values that are set, by key.
-pub(super) type Settings = BTreeMap<String, Setting>;
-
-/// The sources of a configuration.
-pub struct Input<'a> {
-    /// Path and content of the properties file.
-    pub file: Option<(PathBuf, Vec<u8>)>,
-    /// All environment variables.
-    pub environment: Vec<(String, String)>,
-    /// The `key=value` arguments of `--override`.
-    pub overrides: Vec<String>,
-    /// Whether to reject keys that would otherwise be ignored.
-    pub strict: bool,
-    /// Reads the files that the settings name: those of `${file:...}` and `${dir:...}`, and the JAAS file.
-    pub read: &'a dyn Fn(&Path) -> io::Result<Vec<u8>>,
-}
-
-impl Default for Input<'_> {
-    fn default() -> Self {
-        let read = &|_: &Path| Err(io::ErrorKind::Unsupported.into());
-        Self {
-            file: None,
-            environment: Vec::new(),
-            overrides: Vec::new(),
-            strict: false,
-            read,
-        }
-    }
-}
-
-impl Input<'_> {
-    pub(super) fn variable(&self, name: &str) -> Option<String> {
-        let found = self.environment.iter().find(|(other, _)| other == name);
-        found.map(|(_, value)| value.clone())
-    }
-}
 
 struct Entry {
     key: String,

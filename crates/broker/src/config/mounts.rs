@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::load::Input;
+use super::input::Input;
 
 /// The directory that is mounted for Apache Kafka's image.
 pub(crate) const OF_APACHE: &str = "/mnt/shared/config";

@@ -1,6 +1,6 @@
 //! The listeners that settings can name, found before the settings are complete.
 
-use super::load::Settings;
+use super::input::Settings;
 use super::{Listeners, NetworkSettings, NodeListener, QuorumSettings, SecurityProtocol};
 
 /// The listeners of this node, and those of the controllers.

@@ -50,3 +50,11 @@ config_keys! {
         Long "metrics.sample.window.ms" = 30000, ReadOnly, AtLeast(1), NoEffect;
     }
 }
+
+/// Broker configs that only take effect if they are set dynamically (`QuotaConfig.brokerQuotaConfigs`). As in Apache
+/// Kafka, they are described only where they are set.
+pub const DYNAMIC_ONLY_KEYS: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];

@@ -1,7 +1,7 @@
 //! What a configuration has besides its keys: Java's system properties, the JAAS file, and the users of a new cluster.
 
 use super::bitnami::{Bitnami, ScramUser};
-use super::load::{Input, Settings};
+use super::input::{Input, Settings};
 use super::named_listeners::{NamedListeners, prefixed};
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::{self, JaasFile};
