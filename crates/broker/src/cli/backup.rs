@@ -138,10 +138,10 @@ pub(super) fn backup_name(time: &str) -> String {
 /// The image, and what keeps its files in place.
 struct Source {
     image: Image,
-    keeper: Keeper,
+    keeper: ImageGuard,
 }
 
-enum Keeper {
+enum ImageGuard {
     /// The connection to the running broker.
     Broker(UnixStream),
     /// The locked directories of a stopped one.
@@ -161,7 +161,7 @@ impl Source {
         let dirs = dirs.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         Ok(Self {
             image: stopped::image(fs, &dirs, metadata_dir).map_err(io)?,
-            keeper: Keeper::Stopped { _dirs: dirs },
+            keeper: ImageGuard::Stopped { _dirs: dirs },
         })
     }
 
@@ -186,13 +186,13 @@ impl Source {
         })?;
         Ok(Self {
             image,
-            keeper: Keeper::Broker(broker),
+            keeper: ImageGuard::Broker(broker),
         })
     }
 
     /// The reason for a failed backup. When the broker stops, it removes the files.
     fn explain(&self, error: io::Error) -> Failure {
-        if let Keeper::Broker(broker) = &self.keeper
+        if let ImageGuard::Broker(broker) = &self.keeper
             && error.kind() == ErrorKind::NotFound
             && broker.set_nonblocking(true).is_ok()
             && matches!((&mut &*broker).read(&mut [0]), Ok(0))

@@ -215,7 +215,7 @@ async fn read_generations(
     let group = membership.group().to_owned();
     'generations: loop {
         let committed = client.committed_offsets(&group).await?;
-        let mine = Mine {
+        let mine = AssignedPartitions {
             partitions: membership.assigned(),
             committed: &committed,
         };
@@ -382,7 +382,7 @@ impl Reading {
 }
 
 /// What a member of a group reads, and where the group has stopped.
-struct Mine<'a> {
+struct AssignedPartitions<'a> {
     partitions: &'a BTreeSet<TopicPartition>,
     committed: &'a BTreeMap<TopicPartition, Offset>,
 }
@@ -397,7 +397,7 @@ fn left(position: &Position) -> i64 {
 async fn positions(
     client: &Client,
     args: &ConsumeArgs,
-    mine: Option<&Mine<'_>>,
+    mine: Option<&AssignedPartitions<'_>>,
     follows: bool,
     until: Option<Place>,
 ) -> Result<BTreeMap<TopicPartition, Position>, CommandError> {

@@ -137,7 +137,7 @@ struct SharedContext {
 
 /// What a request lacks to be answered.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Lack {
+enum MissingProtection {
     Tls,
     Login,
     RightPassword,
@@ -279,20 +279,24 @@ async fn serve_requests(stream: Box<dyn Stream>, context: SharedContext, lacks_t
     }
 }
 
-fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<Lack> {
+fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<MissingProtection> {
     if lacks_tls {
-        return Some(Lack::Tls);
+        return Some(MissingProtection::Tls);
     }
     let login = shared.login.as_ref()?;
     match headers.get(AUTHORIZATION) {
-        None => Some(Lack::Login),
-        Some(given) => (!login.accepts(given)).then_some(Lack::RightPassword),
+        None => Some(MissingProtection::Login),
+        Some(given) => (!login.accepts(given)).then_some(MissingProtection::RightPassword),
     }
 }
 
 /// Answers a request that lacks TLS or the login.
-async fn refuse(context: &HttpContext, path: &str, lack: Lack) -> Response<Full<Bytes>> {
-    if lack == Lack::RightPassword {
+async fn refuse(
+    context: &HttpContext,
+    path: &str,
+    lack: MissingProtection,
+) -> Response<Full<Bytes>> {
+    if lack == MissingProtection::RightPassword {
         static WARNINGS: Repeats = Repeats::new(10_000);
         if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
             tracing::warn!(suppressed, "HTTP: wrong user or password");
@@ -305,11 +309,11 @@ async fn refuse(context: &HttpContext, path: &str, lack: Lack) -> Response<Full<
             StatusCode::OK => text(StatusCode::OK, "ok\n"),
             status => text(status, "not ready\n"),
         },
-        (_, Lack::Tls) => text(
+        (_, MissingProtection::Tls) => text(
             StatusCode::BAD_REQUEST,
             "this listener uses TLS: begin the address with https://\n",
         ),
-        (_, Lack::Login | Lack::RightPassword) => {
+        (_, MissingProtection::Login | MissingProtection::RightPassword) => {
             let mut response = text(
                 StatusCode::UNAUTHORIZED,
                 "a user and its password are needed\n",
