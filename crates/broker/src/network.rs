@@ -23,7 +23,7 @@ pub mod frame_reader;
 pub mod handshakes;
 mod linger;
 pub mod listener;
-mod pace;
+mod receive_rate;
 mod relay;
 pub mod request_memory;
 pub mod send;

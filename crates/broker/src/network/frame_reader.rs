@@ -20,7 +20,7 @@ use crate::network::NetworkLimits;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::expected_bytes::ExpectedBytes;
 use crate::network::foreign_protocol::ForeignProtocol;
-use crate::network::pace::PROGRESS_BYTES;
+use crate::network::receive_rate::PROGRESS_BYTES;
 use crate::network::request_memory::{Charge, RequestMemory};
 use crate::network::transport::Transport;
 

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::computation::sort::ColdSort;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
-use crate::network::pace::{PROGRESS_BYTES, Pace};
+use crate::network::receive_rate::{PROGRESS_BYTES, Pace};
 
 /// Maximum number of bytes reserved for one read.
 const MAX_READ: usize = 1 << 20;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::error::FrameError;
 use super::{Frame, HEAD_BYTES};
-use crate::network::pace::Pace;
+use crate::network::receive_rate::Pace;
 use crate::network::request_memory::{Charge, Reserved, SEARCH_EVERY};
 use crate::network::transport::Transport;
 

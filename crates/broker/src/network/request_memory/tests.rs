@@ -1,5 +1,5 @@
 use super::*;
-use crate::network::pace::SLOW_AFTER;
+use crate::network::receive_rate::SLOW_AFTER;
 
 const MIB: usize = 1 << 20;
 
