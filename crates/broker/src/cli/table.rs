@@ -1,6 +1,8 @@
 //! The output of commands that list something: a table with aligned columns, or one JSON object a line.
 //!
 //! A table is for people and for tools such as awk: cells have no line breaks, and an empty cell is `-`.
+//!
+//! A table crate is not used: padding to the widths from `unicode-width` is all that these columns need.
 
 use std::io::{self, IsTerminal, Write, stdout};
 

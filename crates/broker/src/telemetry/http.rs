@@ -16,6 +16,8 @@
 //! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
 //!
 //! Connections, header sizes and timeouts are limited. Request bodies are not read.
+//!
+//! hyper parses the requests; for these few routes a framework such as `axum` would add more code than it saves.
 
 use std::convert::Infallible;
 use std::io;
