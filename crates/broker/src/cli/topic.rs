@@ -33,7 +33,7 @@ mod trim;
 
 /// How long the controller may take.
 pub(super) const TIMEOUT_MS: i32 = 30_000;
-/// How long brokers may take to hear of a new partition.
+/// How long brokers may take to learn of a new partition.
 const PROPAGATION: Duration = Duration::from_secs(5);
 /// How long new replicas may take to catch up before elections are left to the controllers.
 const CATCH_UP: Duration = Duration::from_secs(10);

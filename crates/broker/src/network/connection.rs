@@ -49,7 +49,7 @@ mod authentication;
 /// Maximum number of parked requests per connection. The Java client and librdkafka have at most five requests in flight.
 const MAX_PARKED: usize = 16;
 
-/// A client that always has its next request ready gives way to other connections after this many bytes of requests.
+/// A client that always has its next request ready yields to other connections after this many bytes of requests.
 const TURN_BYTES: usize = 64 << 10;
 
 /// Rate-limits log lines about client errors.

@@ -1,6 +1,6 @@
 //! The trash: deleted topics that can be brought back (`ottla.topic.trash.retention.ms`).
 //!
-//! This file decides which topics are kept, found and deleted for good; `manager/trash.rs` carries it out.
+//! This file decides which topics are kept, found and deleted permanently; `manager/trash.rs` carries it out.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,7 +25,7 @@ pub struct TrashedTopic {
     pub name: Arc<str>,
     /// When it was deleted.
     pub deleted_at: Timestamp,
-    /// It is being brought back, so it must not be deleted for good.
+    /// It is being brought back, so it must not be deleted permanently.
     pub(super) is_returning: bool,
 }
 
@@ -62,7 +62,7 @@ impl Trash {
         lock(&self.writing)
     }
 
-    /// When the topic is deleted for good.
+    /// When the topic is deleted permanently.
     pub(super) fn expires_at(&self, topic: &TrashedTopic) -> Timestamp {
         Timestamp(topic.deleted_at.0.saturating_add(self.retention_ms))
     }

@@ -1,4 +1,4 @@
-//! Finds the keys of a client's file that concern security and would be passed over. Other keys may be for other programs.
+//! Finds the keys of a client's file that concern security and would be ignored. Other keys may be for other programs.
 
 use super::librdkafka::{self, Texts, get};
 use crate::config::{self, SecurityProtocol};
