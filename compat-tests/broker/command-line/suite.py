@@ -10,6 +10,7 @@ import random
 import re
 import signal
 import subprocess
+import termios
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -343,7 +344,8 @@ def passwords_are_not_shown(context: Context) -> None:
             while prompt not in shown:
                 shown += os.read(screen, 1000)
             os.write(screen, typed)
-        shown += read_to_end(screen)
         _, status = os.waitpid(process, 0)
+        assert termios.tcgetattr(screen)[3] & termios.ECHO, "the echo is still off"
+        shown += read_to_end(screen)
         assert (os.waitstatus_to_exitcode(status), words in shown, b"cret" in shown) == (code, True, False), shown
     assert shell.run("ottla user list --json") == b'{"mechanisms":["SCRAM-SHA-512"],"user":"alice"}\n'
