@@ -8,7 +8,7 @@ use regex::bytes::Regex;
 /// Maximum size of the key and of the text, bytes. Both are in every link.
 const MAX_LEN: usize = 500;
 
-/// See the module's documentation. The default finds all records.
+/// The conditions of a search for records. The default finds all records.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
     /// The key as it was typed, and its bytes if it is in hex. Empty for any key.
