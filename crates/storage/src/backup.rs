@@ -39,7 +39,7 @@ pub mod store;
 
 pub use committed::Committed;
 pub use destination::{Destination, DestinationError};
-pub use finished::{Backup, BackupLog};
+pub use finished::{Backup, BackupLog, next_intact};
 pub use replace::{DataDirs, is_former, replace};
 pub use socket::SocketPath;
 pub use staging::{MetadataLogFiles, Staging};

@@ -11,6 +11,7 @@ use super::connect::{self, Common};
 use super::exit::{Exit, fail};
 
 mod records;
+mod source;
 mod target;
 mod topic;
 mod whole;
@@ -49,7 +50,7 @@ pub(super) fn run(args: &RestoreArgs) -> Exit {
     let restored = find(&args.backup, args.topic.as_deref()).and_then(|backup| match &args.topic {
         None => whole::run(&backup, &args.config, args.common.json),
         Some(name) => {
-            let source = topic::Source::read(&backup, name, &args.partitions)?;
+            let source = source::Source::read(&backup, name, &args.partitions)?;
             Ok(connect::run(&args.common.connect, async |client| {
                 topic::run(&client, &source, args).await
             }))

@@ -5,13 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 
-use super::finished::BackupLog;
-use super::invalid;
+use super::finished::{BackupLog, next_intact};
 use crate::fs::{Fs, OpenMode};
 use crate::inspect::{Batch, BatchWalk};
 
@@ -101,24 +99,6 @@ impl Committed {
         let next = hidden.partition_point(|(_, last)| *last < offset);
         hidden.get(next).is_none_or(|(first, _)| offset < *first)
     }
-}
-
-/// The next batch of the segment at `path`, or `None` at its end.
-///
-/// # Errors
-/// What follows is no batch, or its checksum is wrong.
-pub fn next_intact(walk: &mut BatchWalk<'_>, path: &Path) -> io::Result<Option<Batch>> {
-    let position = walk.position();
-    let what = match walk.next_batch()? {
-        Some(batch) if walk.has_valid_crc(&batch)? => return Ok(Some(batch)),
-        Some(_) => "the checksum of the batch is wrong".to_owned(),
-        None => match walk.fault()? {
-            Some(what) => what,
-            None => return Ok(None),
-        },
-    };
-    let what = format!("{} at byte {position}: {what}", path.display());
-    Err(invalid(what))
 }
 
 #[cfg(test)]

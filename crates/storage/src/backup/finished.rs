@@ -9,7 +9,7 @@ use super::files::is_backup;
 use super::{invalid, manifest};
 use crate::checkpoint::{LOG_START_FILE, RECOVERY_POINT_FILE, read_offsets};
 use crate::fs::{EntryKind, Fs, OpenMode, read_small};
-use crate::inspect::{BatchWalk, FileKind};
+use crate::inspect::{Batch, BatchWalk, FileKind};
 use crate::log_dir::meta_properties::{self, MetaProperties};
 use crate::log_dir::{DirName, METADATA_TOPIC, in_use};
 
@@ -200,6 +200,24 @@ pub(super) fn segments(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<(Offset, PathB
 fn check_segment(fs: &dyn Fs, path: &Path, base: Offset) -> io::Result<()> {
     let file = fs.open(path, OpenMode::Read)?;
     let mut walk = BatchWalk::new(&*file, base)?;
-    while super::committed::next_intact(&mut walk, path)?.is_some() {}
+    while next_intact(&mut walk, path)?.is_some() {}
     Ok(())
+}
+
+/// The next batch of the segment at `path`, or `None` at its end.
+///
+/// # Errors
+/// What follows is no batch, or its checksum is wrong.
+pub fn next_intact(walk: &mut BatchWalk<'_>, path: &Path) -> io::Result<Option<Batch>> {
+    let position = walk.position();
+    let what = match walk.next_batch()? {
+        Some(batch) if walk.has_valid_crc(&batch)? => return Ok(Some(batch)),
+        Some(_) => "the checksum of the batch is wrong".to_owned(),
+        None => match walk.fault()? {
+            Some(what) => what,
+            None => return Ok(None),
+        },
+    };
+    let what = format!("{} at byte {position}: {what}", path.display());
+    Err(invalid(what))
 }

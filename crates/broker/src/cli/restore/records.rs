@@ -4,8 +4,7 @@ use std::fmt::Display;
 
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::record::{LegacyBatch, ValidBatch};
-use ottla_storage::backup::committed::next_intact;
-use ottla_storage::backup::{BackupLog, Committed};
+use ottla_storage::backup::{BackupLog, Committed, next_intact};
 use ottla_storage::fs::OpenMode;
 use ottla_storage::inspect::{Batch, BatchWalk};
 use ottla_storage::{Fs, OsFs};

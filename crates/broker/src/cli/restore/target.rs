@@ -7,7 +7,7 @@ use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use super::topic::Source;
+use super::source::Source;
 use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
 use crate::cli::connect::CommandError;
 use crate::cli::place::Place;
