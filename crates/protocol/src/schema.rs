@@ -34,7 +34,7 @@ mod message;
 
 pub use api::{ApiMessage, apis};
 pub use field::{Blob, Field, MAX_STRING_LEN, Nullable, Secret, take};
-pub use message::{JsonObject, Message, TagWriter, messages, read_tags};
+pub use message::{JsonObject, Message, TagWriter, default_json, messages, read_tags};
 pub use serde_json::Value;
 
 /// The version of a message, and which of Kafka's two encodings it has.

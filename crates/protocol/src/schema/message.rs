@@ -34,11 +34,16 @@ impl TagWriter {
     ) -> Result<(), EncodeError> {
         let mut value = Vec::new();
         write(&mut value)?;
+        self.add_value(tag, &value)
+    }
+
+    #[inline(never)]
+    fn add_value(&mut self, tag: u32, value: &[u8]) -> Result<(), EncodeError> {
         let len =
             u32::try_from(value.len()).map_err(|_| EncodeError::TooLong { len: value.len() })?;
         varint::put_u32(&mut self.fields, tag);
         varint::put_u32(&mut self.fields, len);
-        self.fields.extend_from_slice(&value);
+        self.fields.extend_from_slice(value);
         self.count += 1;
         Ok(())
     }
@@ -61,6 +66,20 @@ pub fn read_tags(
     input: &mut &[u8],
     mut known: impl FnMut(u32, &mut &[u8]) -> Result<bool, DecodeError>,
 ) -> Result<(), DecodeError> {
+    read_any_tags(fields, encoding, input, &mut known)
+}
+
+/// Reads the value of a tag, if it knows the tag.
+type KnownTags<'a> = dyn FnMut(u32, &mut &[u8]) -> Result<bool, DecodeError> + 'a;
+
+/// [`read_tags`], compiled once for all structs.
+#[inline(never)]
+fn read_any_tags(
+    fields: &[FieldSchema],
+    encoding: Encoding,
+    input: &mut &[u8],
+    known: &mut KnownTags<'_>,
+) -> Result<(), DecodeError> {
     let read = |input: &mut &[u8]| varint::read_u32(input).ok_or(DecodeError::Varint);
     for _ in 0..read(input)? {
         let tag = read(input)?;
@@ -76,6 +95,11 @@ pub fn read_tags(
         }
     }
     Ok(())
+}
+
+/// The default of a field that names none, as [`FieldSchema::default`] returns it.
+pub fn default_json<T: Field + Default>() -> Value {
+    T::default().to_json(Encoding::flexible(i16::MAX))
 }
 
 /// A struct as a JSON object with Kafka's field names.
@@ -139,10 +163,7 @@ macro_rules! __messages {
                     until: $crate::__messages!(@until $($versions)+),
                     tag: $crate::__messages!(@tag $($tag)?),
                     ignorable: $crate::__messages!(@ignorable $($versions)+),
-                    default: || {
-                        let latest = $crate::schema::Encoding::flexible(i16::MAX);
-                        $crate::schema::Field::to_json(&<$name>::default().$field, latest)
-                    },
+                    default: $crate::__messages!(@default_json $type $(, $default)?),
                 }, )*
             ];
         }
@@ -161,15 +182,17 @@ macro_rules! __messages {
                 encoding: $crate::schema::Encoding,
                 out: &mut Vec<u8>,
             ) -> Result<(), $crate::schema::EncodeError> {
-                let default = Self::default();
                 let mut tags = $crate::schema::TagWriter::default();
                 $(
-                    if encoding.is_within(
-                        $crate::__messages!(@since $($versions)+),
-                        $crate::__messages!(@until $($versions)+),
-                    ) {
-                        $crate::__messages!(@write [$($tag)?] self.$field, default.$field, tags, encoding, out);
-                    } else if !$crate::__messages!(@ignorable $($versions)+) && self.$field != default.$field {
+                    if $crate::__messages!(@is_in encoding, $($versions)+) {
+                        $crate::__messages!(
+                            @write [$($tag)?] self.$field,
+                            $crate::__messages!(@typed_default $type $(, $default)?),
+                            tags, encoding, out
+                        );
+                    } else if !$crate::__messages!(@ignorable $($versions)+)
+                        && self.$field != $crate::__messages!(@typed_default $type $(, $default)?)
+                    {
                         return Err($crate::schema::EncodeError::NotInVersion {
                             field: stringify!($field),
                             version: encoding.version,
@@ -205,13 +228,11 @@ macro_rules! __messages {
             }
 
             fn to_json(&self, encoding: $crate::schema::Encoding) -> $crate::schema::Value {
-                let default = Self::default();
                 let mut object = $crate::schema::JsonObject::default();
                 $(
-                    if encoding.is_within(
-                        $crate::__messages!(@since $($versions)+),
-                        $crate::__messages!(@until $($versions)+),
-                    ) && $crate::__messages!(@is_shown [$($tag)?] self.$field, default.$field) {
+                    if $crate::__messages!(@is_in encoding, $($versions)+) && $crate::__messages!(
+                        @is_shown [$($tag)?] self.$field, $crate::__messages!(@typed_default $type $(, $default)?)
+                    ) {
                         object.insert(stringify!($field), $crate::schema::Field::to_json(&self.$field, encoding));
                     }
                 )*
@@ -259,6 +280,20 @@ macro_rules! __messages {
     (@ignorable $since:literal - $until:literal, ignorable) => { true };
     (@default $type:ty) => { <$type>::default() };
     (@default $type:ty, $default:expr) => { $default };
+    (@typed_default $type:ty $(, $default:expr)?) => {
+        ::std::convert::identity::<$type>($crate::__messages!(@default $type $(, $default)?))
+    };
+    (@default_json $type:ty) => { $crate::schema::default_json::<$type> };
+    (@default_json $type:ty, $default:expr) => {
+        || <$type as $crate::schema::Field>::to_json(&$default, $crate::schema::Encoding::flexible(i16::MAX))
+    };
+    (@is_in $encoding:ident, 0 + $($rest:tt)*) => { true };
+    (@is_in $encoding:ident, $($versions:tt)+) => {
+        $encoding.is_within(
+            $crate::__messages!(@since $($versions)+),
+            $crate::__messages!(@until $($versions)+),
+        )
+    };
     (@tag) => { None };
     (@tag $tag:literal) => { Some($tag) };
     (@min_len [] $type:ty, 0 + $($rest:tt)*) => { <$type as $crate::schema::Field>::MIN_LEN };
@@ -274,10 +309,7 @@ macro_rules! __messages {
         }
     };
     (@read [] $place:expr, $type:ty, $encoding:ident, $input:ident, $($versions:tt)+) => {
-        if $encoding.is_within(
-            $crate::__messages!(@since $($versions)+),
-            $crate::__messages!(@until $($versions)+),
-        ) {
+        if $crate::__messages!(@is_in $encoding, $($versions)+) {
             $place = <$type as $crate::schema::Field>::read($encoding, $input)?;
         }
     };
