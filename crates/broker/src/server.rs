@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use crate::broker::Broker;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::Membership;
+use crate::computation::spawn;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::housekeeping;
 use crate::metadata::controller_client::ControllerClient;
@@ -243,14 +244,14 @@ impl RunningBroker {
         let broker_epoch = broker.metadata.broker_epoch.get();
         let partitions = Arc::clone(&broker.partitions);
         drop(broker);
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = spawn::blocking(move || {
             partitions.checkpoint_high_watermarks();
             partitions.logs().close(broker_epoch)
         });
         let closed = closed.await.map_err(io::Error::other)?;
         loading.await.map_err(io::Error::other)?;
         // The controller closes its log once its last client is dropped.
-        let ended = tokio::task::spawn_blocking(move || controller.join());
+        let ended = spawn::blocking(move || controller.join());
         if tokio::time::timeout(CLOSE_LIMIT, ended).await.is_err() {
             tracing::warn!(
                 "the metadata log was not closed cleanly and will be recovered at the next start"
@@ -277,9 +278,9 @@ fn load(
 ) -> (JoinHandle<()>, watch::Receiver<bool>) {
     let (done, loaded) = watch::channel(false);
     let broker = Arc::clone(broker);
-    let loading = tokio::spawn(async move {
+    let loading = spawn::task(async move {
         let partitions = Arc::clone(&broker.partitions);
-        let load = tokio::task::spawn_blocking(move || partitions.load());
+        let load = spawn::blocking(move || partitions.load());
         if let Err(error) = load.await {
             tracing::error!(%error, "not all logs were opened, stopping the broker");
             broker.shutdown.request();

@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::broker::Broker;
+use crate::computation::sort::ColdSort;
 use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -159,7 +160,7 @@ impl Pages {
         let (mut groups, _) = reader.groups();
         let facts = reader.facts(&groups);
         let (all_groups, all_topics) = (groups.len(), topics.len());
-        groups.sort_by_key(|group| std::cmp::Reverse(group.lag));
+        groups.cold_sort_by_key(|group| std::cmp::Reverse(group.lag));
         groups.truncate(SHOWN);
         for group in &mut groups {
             group.behind_ms = reader.behind_ms(&group.view);

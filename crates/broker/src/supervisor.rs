@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+use crate::computation::spawn;
 use crate::platform;
 
 /// Interval at which a long start or shutdown extends the supervisor's timeout, each time to three intervals from then.
@@ -53,7 +54,7 @@ impl Drop for Busy {
 
 fn extend_timeout_at(socket: OsString) -> JoinHandle<()> {
     notify_at(&socket, State::Busy);
-    tokio::spawn(async move {
+    spawn::task(async move {
         loop {
             tokio::time::sleep(EXTEND_INTERVAL).await;
             notify_at(&socket, State::Busy);

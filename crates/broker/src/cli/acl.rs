@@ -10,6 +10,7 @@ use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::table::Table;
 use crate::client::{Client, check};
+use crate::computation::sort::ColdCollect;
 use crate::security::authorizer::operation_name;
 
 mod pitfalls;
@@ -351,7 +352,7 @@ fn print(acls: Vec<AclCreation>, json: bool) -> Result<Exit, CommandError> {
             name(&["deny", "allow"], DENY, acl.permission_type).to_owned(),
         ]
     });
-    let rows: std::collections::BTreeSet<_> = rows.collect();
+    let rows = rows.distinct();
     let mut table = Table::new(json, COLUMNS);
     for row in rows {
         table.row(row.map(Into::into));

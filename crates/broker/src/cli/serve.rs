@@ -15,6 +15,7 @@ use super::{ServeArgs, ephemeral, load};
 use crate::banner::Started;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
+use crate::computation::spawn;
 use crate::config::report::Verdict;
 use crate::config::{BrokerConfig, HTTP_LISTENER};
 use crate::metadata::raft_log::MetadataLogError;
@@ -143,7 +144,7 @@ fn reload_on_hangup(
     let (load, log) = (Arc::new(load), Arc::new(log));
     on_hangup(move || {
         let (load, log) = (Arc::clone(&load), Arc::clone(&log));
-        tokio::task::spawn_blocking(move || reload(load(), &log));
+        spawn::blocking(move || reload(load(), &log));
     });
 }
 
@@ -152,7 +153,7 @@ fn on_hangup(action: impl Fn() + Send + 'static) {
     use tokio::signal::unix::{SignalKind, signal};
     match signal(SignalKind::hangup()) {
         Ok(mut hangup) => {
-            tokio::spawn(async move {
+            spawn::task(async move {
                 while hangup.recv().await.is_some() {
                     action();
                 }
@@ -259,7 +260,7 @@ async fn start_http(
         telemetry: Arc::clone(telemetry),
         config: Arc::clone(config),
     };
-    tokio::spawn(server.serve(context, shutdown.clone()));
+    spawn::task(server.serve(context, shutdown.clone()));
     Ok(Some(address))
 }
 

@@ -4,7 +4,7 @@
 //! Records are collected in a batch for each partition. A batch is sent when it is full, or by [`Producer::flush`] when the
 //! caller has nothing more for now.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -463,7 +463,7 @@ impl<'a> Producer<'a> {
                     continue;
                 }
             };
-            let mut connections = BTreeMap::new();
+            let mut connections = HashMap::new();
             for (name, leader) in &leaders {
                 let missing = self.partitions.iter();
                 let mut missing = missing.filter(|one| one.leader.is_none() && one.name == *name);

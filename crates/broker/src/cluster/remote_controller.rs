@@ -8,18 +8,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::Request;
-use ottla_protocol::messages::{CreateTopicsResponse, EnvelopeResponse};
+use ottla_protocol::messages::{CreateTopicsResponse, EnvelopeRequest, EnvelopeResponse};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::controller_channel::ControllerChannel;
 use super::envelope;
 use super::lifecycle::manager::LifecycleManager;
-use crate::client::ClientError;
+use crate::client::{ClientError, Connection};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::controller::ApiError;
 use crate::metadata::controller_client::{
@@ -56,7 +58,7 @@ impl RemoteController {
         let queue = |channel| {
             let (sender, queue) = mpsc::channel(QUEUE);
             let (cache, clock) = (Arc::clone(&self.cache), Arc::clone(&self.clock));
-            tokio::spawn(send_all(channel, queue, cache, clock));
+            spawn::task(send_all(channel, queue, cache, clock));
             sender
         };
         let (forwarding, own) = (queue(self.forwarding), queue(self.own));
@@ -65,7 +67,7 @@ impl RemoteController {
             match call.request {
                 ControllerRequest::ShutDownBroker(_) => {
                     let lifecycle = self.lifecycle.clone();
-                    tokio::spawn(async move {
+                    spawn::task(async move {
                         lifecycle.shut_down().await;
                         let _ = reply.send(ControllerResponse::ShutDownBroker(()));
                     });
@@ -126,7 +128,7 @@ async fn send_all(
         match delivered {
             Ok(ControllerResponse::CreateTopics(created)) if creates => {
                 let cache = Arc::clone(&cache);
-                tokio::spawn(async move {
+                spawn::task(async move {
                     let _ = timeout(TOPIC_LIMIT, wait_for_topics(&cache, &created)).await;
                     let _ = reply.send(ControllerResponse::CreateTopics(created));
                 });
@@ -273,7 +275,7 @@ impl RequestSender {
     }
 
     /// Send a request of a client, in version `newest` or an older one.
-    async fn forward<R: Request>(
+    async fn forward<R: Request + Sync>(
         &mut self,
         request: &R,
         newest: i16,
@@ -284,29 +286,33 @@ impl RequestSender {
             return Err(ClientError::Invalid(reason));
         };
         let version = AtomicI16::new(0);
-        let sent = self.channel.call(
-            NEWEST,
-            LIMIT,
-            |connection| {
-                let chosen = connection.version::<R>(newest)?;
-                version.store(chosen, Ordering::Relaxed);
-                envelope::seal(request, chosen, requester)
-            },
-            |response: &EnvelopeResponse| {
-                response.error_code == ResponseError::NotController.code()
-            },
-        );
-        let response = sent.await?;
-        match ResponseError::try_from_code(response.error_code) {
-            None => envelope::open::<R>(response.response_data, version.into_inner()),
-            Some(ResponseError::ClusterAuthorizationFailed) => Err(ClientError::Invalid(
-                "the controllers do not accept requests of clients from this broker: allow its principal ClusterAction \
-                 on the cluster, or add it to super.users of the controllers"
-                    .to_owned(),
-            )),
-            Some(error) => Err(ClientError::Invalid(format!(
-                "the controller refuses an envelope: {error}"
-            ))),
-        }
+        let seal = |connection: &Connection| {
+            let chosen = connection.version::<R>(newest)?;
+            version.store(chosen, Ordering::Relaxed);
+            envelope::seal(request, chosen, requester)
+        };
+        let data = send_envelope(&mut self.channel, &seal).await?;
+        envelope::open::<R>(data, version.into_inner())
+    }
+}
+
+/// Send the envelope that `seal` makes, and return the content of the response.
+async fn send_envelope(
+    channel: &mut ControllerChannel,
+    seal: &(dyn Fn(&Connection) -> Result<EnvelopeRequest, ClientError> + Sync),
+) -> Result<Option<Bytes>, ClientError> {
+    let code = ResponseError::NotController.code();
+    let is_inactive = |response: &EnvelopeResponse| response.error_code == code;
+    let response = channel.call(NEWEST, LIMIT, seal, is_inactive).await?;
+    match ResponseError::try_from_code(response.error_code) {
+        None => Ok(response.response_data),
+        Some(ResponseError::ClusterAuthorizationFailed) => Err(ClientError::Invalid(
+            "the controllers do not accept requests of clients from this broker: allow its principal ClusterAction \
+             on the cluster, or add it to super.users of the controllers"
+                .to_owned(),
+        )),
+        Some(error) => Err(ClientError::Invalid(format!(
+            "the controller refuses an envelope: {error}"
+        ))),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A group without its own value uses the broker's `group.consumer.*`, `group.share.*` or `group.streams.*`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::LazyLock;
 
 use super::BrokerConfig;
@@ -162,7 +162,7 @@ pub fn validate_group(
     if let Some(name) = overrides.keys().find(|name| !is_known(name)) {
         return Err(format!("Unknown group config name: {name}"));
     }
-    let mut numbers = BTreeMap::new();
+    let mut numbers = HashMap::new();
     for key in KEYS {
         let Some(text) = overrides.get(key.name) else {
             continue;
@@ -198,7 +198,7 @@ fn within_limits(name: &str, text: String, fixed: &BrokerConfig) -> String {
 }
 
 /// Validates the numbers that are set for a group.
-fn check_limits(numbers: &BTreeMap<&str, i64>, fixed: &BrokerConfig) -> Result<(), String> {
+fn check_limits(numbers: &HashMap<&str, i64>, fixed: &BrokerConfig) -> Result<(), String> {
     let of_broker = |name: &str| fixed.get(name).and_then(|text| text.parse::<i64>().ok());
     for (name, min, max) in LIMITS {
         let (Some(number), Some(most)) = (numbers.get(name).copied(), of_broker(max)) else {

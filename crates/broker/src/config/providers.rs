@@ -12,6 +12,7 @@ use ottla_storage::properties;
 use regex::Regex;
 
 use super::SystemProperties;
+use crate::computation::sort::ColdCollect;
 
 /// The beginning of the keys that declare providers.
 pub(super) const PREFIX: &str = "config.providers.";
@@ -72,7 +73,7 @@ impl Default for Providers {
             )
         });
         Self {
-            named: named.into(),
+            named: named.into_iter().collect_map(),
             allowed_classes: None,
         }
     }

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::broker_config;
 use crate::lock::lock;
@@ -42,7 +43,7 @@ pub fn start(broker: &Arc<Broker>) {
         partitions: Arc::downgrade(broker.partitions()),
     }));
     let (broker, busy) = (Arc::clone(broker), broker.shutdown().busy());
-    tokio::spawn(async move {
+    spawn::task(async move {
         while backoff(&broker).await {
             pass(&broker, &cleaner).await;
         }
@@ -98,7 +99,7 @@ async fn pass(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>) {
 async fn follow_moves(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>) {
     let (partitions, cleaner) = (Arc::clone(broker.partitions()), Arc::clone(cleaner));
     let work = move || cleaner.follow_moves(partitions.logs());
-    match tokio::task::spawn_blocking(work).await {
+    match spawn::blocking(work).await {
         Ok(Err(error)) => {
             tracing::warn!(%error, "cannot checkpoint compaction in the data directories to which partitions have moved")
         }
@@ -196,7 +197,7 @@ impl Worker {
         if wait >= MIN_THROTTLE {
             let sleep = tokio::time::timeout(wait, shutdown.requested());
             // Ends after `wait`, or earlier if the broker shuts down.
-            let _ = self.runtime.block_on(sleep);
+            let _ = spawn::block_on(&self.runtime, sleep);
         }
         !shutdown.is_requested()
     }

@@ -16,6 +16,7 @@ use ottla_storage::read::FileRange;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::computation::spawn;
 use crate::platform;
 use crate::telemetry::Telemetry;
 use recent_hits::RecentHits;
@@ -105,7 +106,7 @@ impl ColdReads {
     async fn load(&self, file: &Arc<dyn File>, position: u64, len: u64) -> io::Result<()> {
         let _permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let (file, null) = (Arc::clone(file), Arc::clone(&self.null));
-        tokio::task::spawn_blocking(move || match file.fd() {
+        spawn::blocking(move || match file.fd() {
             Some(fd) => platform::current().load(fd, position, len, &null),
             None => Ok(()),
         })

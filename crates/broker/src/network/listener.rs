@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::computation::spawn;
 use crate::network::NetworkResources;
 use crate::network::connection::Connection;
 use crate::network::connection_handle::ConnectionHandle;
@@ -182,7 +183,7 @@ impl Acceptor {
             // Other connections may use the slot during the delay.
             drop(slot);
             let shutdown = self.broker.shutdown().clone();
-            tokio::spawn(async move {
+            spawn::task(async move {
                 // Nothing is read from the connection. Closing it immediately would make the client reconnect
                 // immediately.
                 drop(tokio::time::timeout(delay, shutdown.requested()).await);
@@ -199,7 +200,7 @@ impl Acceptor {
         };
         let busy = self.broker.shutdown().busy();
         let ssl = self.ssl.clone();
-        tokio::spawn(async move {
+        spawn::task(async move {
             match ssl {
                 None => client.serve(stream.into()).await,
                 Some(ssl) => client.serve_encrypted(stream, &ssl).await,

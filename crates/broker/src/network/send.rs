@@ -15,6 +15,7 @@ use ottla_storage::fs::File;
 use ottla_storage::read::FileRange;
 use tokio::io::Interest;
 
+use crate::computation::spawn;
 use crate::network::cold_read::ColdReads;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::drop_behind::DropBehind;
@@ -146,7 +147,7 @@ impl<'a> Sender<'a> {
     fn drop_behind(&self, file: &Arc<dyn File>, position: u64, len: u64, missed: bool) {
         let mut behind = self.behind.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(stale) = behind.sent(file, position, len, missed) {
-            tokio::task::spawn_blocking(move || stale.drop_pages());
+            spawn::blocking(move || stale.drop_pages());
         }
     }
 

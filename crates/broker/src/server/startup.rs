@@ -20,6 +20,7 @@ use crate::banner::local_address;
 use crate::broker::Broker;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::client::Brokers;
+use crate::computation::spawn;
 use crate::config::SecurityProtocol;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share;
@@ -320,7 +321,7 @@ pub(super) fn accept_clients(
         let busy = broker.shutdown.busy();
         let (broker, network) = (Arc::clone(broker), Arc::clone(network));
         let ssl = certificates.of_listener(listener.name());
-        tokio::spawn(async move {
+        spawn::task(async move {
             listener.run(broker, network, ssl).await;
             drop(busy);
         });

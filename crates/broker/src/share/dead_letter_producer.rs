@@ -1,7 +1,7 @@
 //! The idempotent producers of dead letters. Whether a batch was written is unknown if replicas or another broker do not answer in
 //! time. It is then sent again as it was, with the same sequence numbers, so that the log has it only once.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId};
@@ -14,7 +14,7 @@ pub(super) type Place = (TopicId, PartitionIndex);
 #[derive(Debug)]
 pub(super) struct DeadLetterProducer {
     id: ProducerId,
-    sequences: BTreeMap<Place, Sequence>,
+    sequences: HashMap<Place, Sequence>,
     unconfirmed: Option<DeadLetterBatch>,
 }
 
@@ -34,7 +34,7 @@ impl DeadLetterProducer {
     pub(super) fn new(id: ProducerId) -> Self {
         Self {
             id,
-            sequences: BTreeMap::new(),
+            sequences: HashMap::new(),
             unconfirmed: None,
         }
     }

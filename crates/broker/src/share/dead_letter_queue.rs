@@ -23,6 +23,7 @@ use super::dead_letters::{Contents, DeadLetters, Origin, next_batch};
 use super::share_partition_handle::SharePartitionHandle;
 use crate::client::{Brokers, Lane};
 use crate::clock::Clock;
+use crate::computation::spawn;
 use crate::coordinator::internal_topic::config;
 use crate::coordinator::loader::LoadError;
 use crate::coordinator::share::message::SharePartitionKey;
@@ -198,7 +199,7 @@ impl DeadLetterQueue {
         let max_content = DecompressedLimit::of_produced(&self.metadata.config);
         let (partition, letters) = (Arc::clone(source), letters.to_vec());
         let read = move || Contents::read(&partition, &letters, from, max_content);
-        match tokio::task::spawn_blocking(read).await {
+        match spawn::blocking(read).await {
             Ok(contents) => Ok(contents?),
             Err(_) => Err(Failure::Stopping),
         }

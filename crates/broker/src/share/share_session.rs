@@ -3,7 +3,7 @@
 //! A member opens a session with epoch 0 and continues it with the next epoch in each request, so that it has to send only
 //! changes. Epoch -1 closes it. It also ends with the connection, so that the member's records are released at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -164,7 +164,7 @@ impl ShareSessions {
             partitions.extend(added);
             partitions.sort_unstable();
             partitions.dedup();
-            let removed: BTreeSet<_> = removed.iter().collect();
+            let removed: HashSet<_> = removed.iter().collect();
             partitions.retain(|partition| !removed.contains(partition));
             partitions.shrink_to_fit();
             reserve(

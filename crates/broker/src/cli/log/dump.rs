@@ -53,7 +53,7 @@ fn dump(fs: &dyn Fs, paths: &[PathBuf], print_data_log: bool, json: bool) -> io:
         damaged: false,
     };
     let data_dirs = paths.iter().filter_map(|path| data_dir_of(path));
-    let mut warned = std::collections::BTreeSet::new();
+    let mut warned = std::collections::HashSet::new();
     for dir in data_dirs.filter(|dir| warned.insert(dir.clone())) {
         warn_in_use(Some(&dir));
     }

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::computation::sort::ColdCollect;
+
 /// The replicas of a partition.
 #[derive(Clone, Debug)]
 pub(super) struct Replicas {
@@ -85,7 +87,8 @@ fn spread_leaders(
     candidates: &[Candidate],
     may_lead: impl Fn(&Replicas, i32) -> bool,
 ) {
-    let mut led: BTreeMap<i32, usize> = candidates.iter().map(|broker| (broker.id, 0)).collect();
+    let mut led: BTreeMap<i32, usize> =
+        candidates.iter().map(|broker| (broker.id, 0)).collect_map();
     for leader in assigned.iter().filter_map(|(_, brokers)| brokers.first()) {
         led.entry(*leader).and_modify(|count| *count += 1);
     }

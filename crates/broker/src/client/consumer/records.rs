@@ -9,6 +9,8 @@ use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::stored::split_stored;
 use ottla_protocol::record::{ControlType, LegacyBatch, Record, ValidBatch};
 
+use crate::computation::sort::ColdSort;
+
 /// Decompressed records of a batch, bytes. They are read as a stream, so this is no matter of memory.
 const MAX_CONTENT: usize = 2 << 30;
 
@@ -66,7 +68,7 @@ impl Fetched {
         mut each: impl FnMut(Offset, Timestamp, &Record<'_>) -> ControlFlow<B>,
     ) -> Result<ControlFlow<B>, UnreadableBatch> {
         let mut aborted = self.aborted.clone();
-        aborted.sort_by_key(|(_, first)| *first);
+        aborted.cold_sort_by_key(|(_, first)| *first);
         let mut aborted = aborted.into_iter().peekable();
         let mut aborting = HashSet::new();
         let mut rest = self.batches.clone();

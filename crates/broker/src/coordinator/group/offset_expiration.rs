@@ -11,6 +11,7 @@ use super::offsets::{CommittedOffset, tombstone};
 use super::records::GroupRecord;
 use super::timer::TimerKey;
 use super::{Group, GroupShard};
+use crate::computation::sort::ColdSort;
 use crate::coordinator::record::CoordinatorRecord as _;
 use crate::coordinator::shard::ReplyTo;
 use ottla_protocol::ids::Timestamp;
@@ -43,7 +44,7 @@ impl GroupShard {
         self.shard.set_timer(TimerKey::ExpireOffsets, interval_ms);
         let mut records = Vec::new();
         let mut ids: Vec<&Arc<str>> = self.groups.keys().collect();
-        ids.sort();
+        ids.cold_sort();
         for id in ids {
             let group = &self.groups[id];
             if !group.expires() {

@@ -5,7 +5,7 @@
 //! two fewer, until no such pair is left.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
@@ -28,7 +28,7 @@ pub(super) fn assign(
         })
         .collect_map();
     let mut owned: Vec<Vec<Partition>> = vec![Vec::new(); ids.len()];
-    let mut owners: BTreeMap<Partition, usize> = BTreeMap::new();
+    let mut owners: HashMap<Partition, usize> = HashMap::new();
     keep_previous(members, sizes, &ids, &mut owned, &mut owners);
     for (topic, size) in sizes {
         let by_count = subscribers[topic].iter();
@@ -63,7 +63,7 @@ fn keep_previous(
     sizes: &BTreeMap<TopicId, i32>,
     ids: &[&Arc<str>],
     owned: &mut [Vec<Partition>],
-    owners: &mut BTreeMap<Partition, usize>,
+    owners: &mut HashMap<Partition, usize>,
 ) {
     for (at, id) in ids.iter().enumerate() {
         let member = &members[*id];
@@ -72,7 +72,7 @@ fn keep_previous(
                 continue;
             };
             for index in partitions.iter().filter(|index| *index < size) {
-                if let std::collections::btree_map::Entry::Vacant(free) =
+                if let std::collections::hash_map::Entry::Vacant(free) =
                     owners.entry((*topic, *index))
                 {
                     free.insert(at);

@@ -20,6 +20,7 @@ use super::downgrade::by_name;
 use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::consumer_protocol::{
     PROTOCOL_TYPE, Subscription, encode_assignment, subscription_version,
@@ -357,5 +358,5 @@ fn by_id(subscription: &Subscription, topics: &dyn Topics) -> Assignment {
     });
     owned
         .filter(|(_, indexes): &(_, BTreeSet<i32>)| !indexes.is_empty())
-        .collect()
+        .collect_map()
 }

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::assignor::{Assignment, Assignor};
 use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, reject};
 use crate::coordinator::group::message::Origin;
@@ -316,7 +317,7 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Assignment> {
                     topic.partitions.iter().copied().collect(),
                 )
             })
-            .collect(),
+            .collect_map(),
     )
 }
 

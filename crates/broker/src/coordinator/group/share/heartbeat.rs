@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat: members join, stay in the group, receive partitions, and leave.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -12,6 +12,7 @@ use super::group::ShareGroup;
 use super::member::ShareMember;
 use super::progress::InitializeState;
 use crate::computation;
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::assignor::{Assignment, AssignorMember, AssignorMembers, simple};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
@@ -188,7 +189,7 @@ impl ShareGroup {
 
     /// The records that update the target assignment to the group epoch.
     fn target_records(&self, shard: &ShardState) -> Vec<GroupRecord> {
-        let topics: BTreeMap<Arc<str>, _> = (self.topics(&*shard.topics).into_iter())
+        let topics: HashMap<Arc<str>, _> = (self.topics(&*shard.topics).into_iter())
             .map(|topic| (topic.name, topic.id))
             .collect();
         let members = self.members.iter().map(|(id, member)| {
@@ -199,7 +200,7 @@ impl ShareGroup {
             };
             (Arc::clone(id), member)
         });
-        let members: AssignorMembers = members.collect();
+        let members: AssignorMembers = members.collect_map();
         let assigned = simple::assign(&members, &self.specific.progress.initialized()).into_iter();
         let mut records: Vec<_> = assigned
             .filter(|(id, assignment)| self.target.get(id) != Some(assignment))

@@ -14,6 +14,7 @@ use super::member::Member;
 use super::status::StatusCode;
 use super::tasks::{Tasks, without_epochs};
 use super::topology::{ConfiguredTopology, sources};
+use crate::computation::sort::{ColdCollect, ColdSort};
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
 use crate::coordinator::group::modern_group::LEAVE_STATIC;
@@ -169,7 +170,7 @@ impl Draft {
             };
             (id.clone(), member)
         });
-        let members: BTreeMap<Arc<str>, AssignorMember> = members.collect();
+        let members: BTreeMap<Arc<str>, AssignorMember> = members.collect_map();
         let replicas = usize::try_from(settings.num_standby_replicas).unwrap_or(0);
         let none = BTreeMap::new();
         let subtopologies = topology.map_or(&none, |topology| &topology.subtopologies);
@@ -232,7 +233,7 @@ fn topic_names(topology: &StreamsGroupTopologyValue) -> usize {
 fn is_same(a: &StreamsGroupTopologyValue, b: &StreamsGroupTopologyValue) -> bool {
     let by_id = |topology: &StreamsGroupTopologyValue| {
         let mut subtopologies = topology.subtopologies.clone();
-        subtopologies.sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        subtopologies.cold_sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
         subtopologies
     };
     a.epoch == b.epoch && by_id(a) == by_id(b)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ottla_protocol::declared::streams_group_heartbeat::TaskIds;
 
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::group::records::{CurrentTaskIds, TargetTaskIds};
 
 /// Partitions by subtopology; subtopologies without tasks are left out.
@@ -86,7 +87,7 @@ pub(super) fn without_epochs(tasks: &ActiveTasks) -> TaskSet {
         .map(|(subtopology, partitions)| {
             (subtopology.clone(), partitions.keys().copied().collect())
         })
-        .collect()
+        .collect_map()
 }
 
 impl CurrentTasks {
@@ -157,7 +158,7 @@ pub(super) fn from_target_record(tasks: Vec<TargetTaskIds>) -> TaskSet {
         let partitions = of.partitions.into_iter().collect();
         (of.subtopology_id.into(), partitions)
     });
-    tasks.collect()
+    tasks.collect_map()
 }
 
 /// Standby or warm-up tasks for a current assignment record.
@@ -190,7 +191,7 @@ pub(super) fn from_current_record(tasks: &[CurrentTaskIds]) -> TaskSet {
         let partitions = of.partitions.iter().copied().collect();
         (Arc::from(&*of.subtopology_id), partitions)
     });
-    tasks.collect()
+    tasks.collect_map()
 }
 
 /// Active tasks from a current assignment record. Releases before 4.2 did not write the epochs; the member's epoch then
@@ -201,7 +202,7 @@ pub(super) fn active_from_record(tasks: &[CurrentTaskIds], member_epoch: i32) ->
         let partitions = of.partitions.iter().enumerate();
         let partitions =
             partitions.map(|(at, index)| (*index, *epochs.get(at).unwrap_or(&member_epoch)));
-        (Arc::from(&*of.subtopology_id), partitions.collect())
+        (Arc::from(&*of.subtopology_id), partitions.collect_map())
     });
-    tasks.collect()
+    tasks.collect_map()
 }

@@ -8,7 +8,7 @@
 //! | topics of a copartition group | all the same; only repartition topics can be adapted |
 //! | changelog | as many as its subtopology has tasks: the most of any of its sources |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use super::assignor::AssignorSubtopology;
@@ -51,9 +51,9 @@ pub(super) fn configure(
     check_source_topics(topology, topics)?;
     let existing = |name: &str| topics.by_name(name).map(|topic| topic.partitions);
     let mut decided = repartition_topics(topology, &existing)?;
-    let internal: BTreeMap<&str, bool> = repartition_sources(topology)
+    let internal: HashMap<&str, bool> = repartition_sources(topology)
         .map(|topic| (&*topic.name, topic.partitions != 0))
-        .collect_map();
+        .collect();
     for subtopology in &topology.subtopologies {
         for group in &subtopology.copartition_groups {
             let names = copartitioned(subtopology, group)?;
@@ -223,7 +223,7 @@ fn copartitioned<'a>(
 /// has the repartition topics, and whether the application fixes their partitions.
 fn enforce_copartitioning(
     names: &BTreeSet<&str>,
-    internal: &BTreeMap<&str, bool>,
+    internal: &HashMap<&str, bool>,
     decided: &mut Partitions,
     existing: &impl Fn(&str) -> Option<i32>,
 ) -> Result<(), TopologyError> {

@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::jwk_set::JwkSet;
+use crate::computation::spawn;
 use crate::config::{BrokerConfig, JwksConfig, JwksUrl, OAuthBearerConfig, StoreConfig};
 use crate::security::http_get::{self, HttpError, Proxies};
 use crate::security::tls::{StoreError, server_verifier, truststore};
@@ -105,7 +106,7 @@ impl SigningKeys {
     pub async fn watch(&self, shutdown: &Shutdown) {
         for keys in self.0.values() {
             let (keys, shutdown) = (Arc::clone(keys), shutdown.clone());
-            tokio::spawn(async move {
+            spawn::task(async move {
                 tokio::select! {
                     () = shutdown.requested() => {}
                     () = keys.keep_fresh() => {}
