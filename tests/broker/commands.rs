@@ -118,6 +118,13 @@ async fn an_emptied_topic_gets_its_committed_records_back_as_they_were() {
     shell
         .fails("ottla restore backups --topic t", 1, "--append")
         .await;
+    for (flags, code, words) in [
+        ("-p 1 --append", 1, "name an older one"),
+        ("--as __consumer_offsets", 78, "internal"),
+    ] {
+        let line = format!("ottla restore backups --topic t {flags}");
+        shell.fails(&line, code, words).await;
+    }
     shell.ok("ottla topic trim t --before end").await;
     assert_eq!(shell.records("t").await, before, "only a plan");
     shell.ok("ottla topic trim t --before end --execute").await;
@@ -388,6 +395,12 @@ async fn mistakes_of_operators_are_named() {
         ),
         ("ottla topic trim t --before end -p 1", 1, "no partition 1"),
         ("ottla topic trim none --before end", 1, "no such topic"),
+        (
+            "ottla topic trim t --before 1700000000000 --execute",
+            1,
+            "ends at offset 1",
+        ),
+        ("ottla cluster config --delete nope", 78, "no config nope"),
         (
             "ottla topic list --deleted",
             1,

@@ -41,7 +41,7 @@ async fn check_keys(
     broker: i32,
     args: &ChangeArgs,
 ) -> Result<(), CommandError> {
-    for (key, _) in &args.set {
+    for key in args.set.iter().map(|(key, _)| key).chain(&args.delete) {
         if key.starts_with("listener.name.") || crate::config::key(key).is_some() {
             continue;
         }

@@ -57,6 +57,17 @@ impl Target {
             let logs = &source.logs;
             let found =
                 logs.binary_search_by_key(&partition.partition, |one| one.0.partition.partition);
+            // The backup was taken after the records were deleted.
+            if let Ok(at) = found
+                && name == source.name
+                && let log = &logs[at].0
+                && (log.start.0 > 0 && log.start < log.end)
+                && (located.start == log.start && log.end <= located.end)
+            {
+                return Err(CommandError::Failed(format!(
+                    "{partition} still has all records of this backup: name an older one from `ottla backup list DIR --topic {name}`"
+                )));
+            }
             if found.is_ok() && located.start < located.end && !append {
                 return Err(CommandError::Failed(format!(
                     "{partition} has records: restore to another topic with --as NAME, or behind them with --append"

@@ -21,6 +21,10 @@ pub(super) async fn run(
     args: &RestoreArgs,
 ) -> Result<Exit, CommandError> {
     let name = args.name.as_ref().unwrap_or(&source.name);
+    crate::metadata::topic_name::validate(name).map_err(CommandError::Config)?;
+    if crate::metadata::topic_name::is_internal(name) {
+        return Err(CommandError::Config(format!("{name} is an internal topic")));
+    }
     if source.logs.iter().all(|(_, log)| log.bytes == 0) {
         return Err(CommandError::Failed(format!(
             "topic {} is empty in this backup; `ottla backup list DIR --topic {0}` shows which ones have records",
@@ -42,9 +46,13 @@ pub(super) async fn run(
     let written = signals::or_interrupted(&shutdown, write).await;
     let reset = target.reset_configs(client).await;
     if let Err(error) = written {
-        let what = format!(
-            "{error}\ntopic {name} may have a part of the records: remove them with `ottla topic trim` or `ottla topic delete` before you try again"
-        );
+        let advice = match args.append {
+            true => "they follow its own records, and another run writes them again",
+            false => {
+                "remove them with `ottla topic trim` or `ottla topic delete` before you try again"
+            }
+        };
+        let what = format!("{error}\ntopic {name} may have a part of the records: {advice}");
         return Err(match error {
             CommandError::Interrupted(_) => CommandError::Interrupted(what),
             _ => CommandError::Failed(what),

@@ -45,6 +45,12 @@ pub(super) async fn run(
         if !partitions.is_empty() && !partitions.contains(&partition.partition.0) {
             continue;
         }
+        if matches!(before, Place::Offset(offset) if offset > located.end) {
+            return Err(CommandError::Failed(format!(
+                "{partition} ends at offset {}: write `end` for all records, or @MILLISECONDS for a time",
+                located.end
+            )));
+        }
         table.row([
             topic.into(),
             partition.partition.0.into(),

@@ -121,6 +121,10 @@ pub(super) fn translate_tls(
                 (name, text + more.unwrap_or_default())
             }
         };
+        // An empty text would count as no setting, and the system's authorities would be trusted.
+        if text.trim().is_empty() {
+            return Err(format!("{name} is empty"));
+        }
         if of_java.is_some() || get(&given, java).is_some() {
             return Err(format!(
                 "{name} cannot be combined with {store}.* of Java's clients: remove one of them"

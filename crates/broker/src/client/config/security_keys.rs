@@ -120,6 +120,17 @@ fn mistake(name: &str, texts: &Texts) -> Option<String> {
         let is_plain = get(texts, name).is_some_and(|text| text.eq_ignore_ascii_case("PLAINTEXT"));
         return (!is_plain).then(|| format!("keys with a prefix are not read: set {PROTOCOL}"));
     }
+    // A command line or a shell script reads as one key with all the rest as its value.
+    let value = get(texts, name).unwrap_or_default().to_ascii_lowercase();
+    let has = |word: &&str| value.contains(word);
+    if matches!(spelling, ".x" | "export") && ["security", "ssl", "sasl"].iter().any(has) {
+        return Some("write each line as KEY=VALUE".to_owned());
+    }
+    let prefixes = ["kafka.", "consumer.", "producer.", "admin."];
+    let inner = (prefixes.iter()).find_map(|prefix| spelling.strip_prefix(prefix));
+    if let Some(key) = inner.filter(|key| is_of_clients(key) && get(texts, key).is_none()) {
+        return Some(format!("keys with a prefix are not read: set {key}"));
+    }
     let known = own_keys().chain(config::KEYS.iter().map(|key| key.name));
     let known = known.filter(|known| *known == PROTOCOL || is_of_clients(known));
     let distances = known.map(|known| (strsim::osa_distance(spelling, known), known));
