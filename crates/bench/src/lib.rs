@@ -362,7 +362,12 @@ fn run_stage(
     let baseline = baseline
         .as_ref()
         .map(|(testbed, program)| (testbed, *program));
-    measure(args, stage, &testbed, subject, baseline, caveats)
+    let outcomes = measure(args, stage, &testbed, subject, baseline, caveats)?;
+    // A clean shutdown with thousands of partitions takes it a minute.
+    if let Some(kafka) = kafka {
+        kafka.broker.kill().ok();
+    }
+    Ok(outcomes)
 }
 
 /// Prints the version of Apache Kafka. The published figures must use the version of the compatibility tests.
