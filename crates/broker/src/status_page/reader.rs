@@ -99,7 +99,7 @@ impl Reader<'_> {
 
     /// All groups by id, and whether all shards have responded.
     pub(super) fn groups(&self) -> (Vec<GroupRow>, bool) {
-        let shards = spawn::block_on(&self.runtime, sample_shards(self.broker.groups()));
+        let shards = spawn::block_on(self.runtime, sample_shards(self.broker.groups()));
         let is_complete = shards.iter().all(Option::is_some);
         let mut lags = Lags::new(self.broker.partitions());
         let groups = shards.into_iter().flatten().flat_map(|shard| shard.groups);
@@ -110,7 +110,7 @@ impl Reader<'_> {
 
     /// The groups that have committed offsets in a topic, with their lag in it.
     fn groups_of(&self, topic: &str) -> Vec<GroupRow> {
-        let shards = spawn::block_on(&self.runtime, sample_shards(self.broker.groups()));
+        let shards = spawn::block_on(self.runtime, sample_shards(self.broker.groups()));
         let mut lags = Lags::new(self.broker.partitions());
         let groups = shards.into_iter().flatten().flat_map(|shard| shard.groups);
         let groups = groups.filter_map(|mut group| {
@@ -135,8 +135,8 @@ impl Reader<'_> {
 
     /// A group with its members and offsets; `None` if it does not exist.
     pub(super) fn group(&self, id: &str) -> Option<GroupDetails> {
-        let view = spawn::block_on(&self.runtime, sample_group(self.broker.groups(), id))?;
-        let members = spawn::block_on(&self.runtime, self.members(&view));
+        let view = spawn::block_on(self.runtime, sample_group(self.broker.groups(), id))?;
+        let members = spawn::block_on(self.runtime, self.members(&view));
         let now = self.now();
         let mut lags = Lags::new(self.broker.partitions());
         let mut row = group_row(view, &mut lags);
