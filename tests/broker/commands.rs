@@ -212,7 +212,7 @@ async fn a_restore_that_is_refused_changes_nothing() {
             1,
             "--partitions 2",
         ),
-        ("ottla restore backups --topic t --as a/b", 1, "a/b"),
+        ("ottla restore backups --topic t --as a/b", 78, "a/b"),
     ] {
         shell.fails(line, code, words).await;
     }

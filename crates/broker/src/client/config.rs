@@ -311,7 +311,10 @@ mod tests {
 
     fn parse(text: &str) -> Result<ClientConfig, String> {
         let env = |name: &str| (name == "PASSWORD").then(|| "from-env".to_owned());
-        let read = |_: &Path| Err(io::ErrorKind::NotFound.into());
+        let read = |path: &Path| match path.to_str() {
+            Some("empty.pem") => Ok(Vec::new()),
+            _ => Err(io::ErrorKind::NotFound.into()),
+        };
         ClientConfig::parse(text.as_bytes(), None, &env, &read).map_err(|error| error.to_string())
     }
 
@@ -364,7 +367,7 @@ mod tests {
             (ssl, "consumer.ssl.ca.location=x", "with a prefix"),
             ("", "-X security.protocol=ssl", "KEY=VALUE"),
             ("", "export KAFKA_SECURITY_PROTOCOL=SSL", "KEY=VALUE"),
-            (ssl, "ssl.ca.location=/dev/null", "is empty"),
+            (ssl, "ssl.ca.location=empty.pem", "is empty"),
             ("", "bootstrap.servers=SSL://a:1", "SSL:// is not what"),
             (ssl, "ssl.ca.locaton=x", "did you mean ssl.ca.location?"),
             (ssl, "tls.verify=strict", "seems to concern security"),
