@@ -14,17 +14,17 @@ use crate::config::SecuritySettings;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::image::AclsImage;
 use crate::metadata::image::acls::{AclsVersion, LITERAL, PREFIXED, WILDCARD};
-use rule::MatchingAcl;
+use audit::MatchingAcl;
 
+mod audit;
 mod operation;
 mod resource;
-mod rule;
 #[cfg(test)]
 mod tests;
 
+pub use audit::{Decision, Rule};
 pub use operation::{Operation, operation_name};
 pub use resource::{Resource, ResourceType};
-pub use rule::{Decision, Rule};
 
 /// A client as ACLs see it.
 #[derive(Clone, Copy, Debug)]

@@ -20,4 +20,5 @@ mod upgrade;
 
 pub(super) use group::ClassicGroup;
 pub(super) use join::error_response as join_error_response;
+pub(super) use session_timeout::check_session_timeout;
 pub(super) use sync::error_response as sync_error_response;

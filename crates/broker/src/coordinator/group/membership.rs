@@ -316,11 +316,7 @@ impl GroupShard {
         request: &mut JoinGroupRequest,
     ) -> Result<(), ResponseError> {
         check_group_id(&request.group_id)?;
-        let config = &self.shard.config;
-        let timeouts = config.min_session_timeout_ms..=config.max_session_timeout_ms;
-        if !timeouts.contains(&request.session_timeout_ms) {
-            return Err(ResponseError::InvalidSessionTimeout);
-        }
+        classic::check_session_timeout(request.session_timeout_ms, &self.shard)?;
         if origin.version == 0 {
             request.rebalance_timeout_ms = request.session_timeout_ms;
         }

@@ -1,11 +1,25 @@
 //! The session timeout of a classic member (`session.timeout.ms`): each heartbeat and each commit restarts it, and the
 //! member is removed when it expires.
 
+use ottla_protocol::ResponseError;
+
 use super::group::ClassicGroup;
 use super::member::Member;
 use super::state::State;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
+
+/// Refuse a timeout outside of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
+pub(in crate::coordinator::group) fn check_session_timeout(
+    timeout_ms: i32,
+    shard: &ShardState,
+) -> Result<(), ResponseError> {
+    let allowed = shard.config.min_session_timeout_ms..=shard.config.max_session_timeout_ms;
+    match allowed.contains(&timeout_ms) {
+        true => Ok(()),
+        false => Err(ResponseError::InvalidSessionTimeout),
+    }
+}
 
 impl ClassicGroup {
     /// Restart the member's session timeout.
