@@ -25,7 +25,7 @@ def commands(language: str, broker: Ottla, backups: Path, backup: str) -> list[s
     """The page's commands in blocks of `language`, with the directories of this test."""
     text = PAGE.read_text()
     blocks = re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
-    lines = [line.removeprefix("$ ") for block in blocks for line in block.splitlines()]
+    lines = [line.removeprefix("$ ") for block in blocks for line in block.splitlines() if language == "cron" or line.startswith("$ ")]
     names = {"/var/lib/ottla": str(broker.data), "/backup": str(backups), "2026-12-22T22-50-00Z": backup}
     for name, ours in names.items():
         lines = [line.replace(name, ours) for line in lines]
@@ -74,11 +74,11 @@ def page(context: Context) -> None:
         writer.stdin.close()
     assert writer.returncode == 0
     [cron] = commands("cron", broker, backups, "")
-    shell(broker, cron.split("* * * * ")[1].replace("-n -48", "-n -2"))
+    shell(broker, cron.split("* * * * ")[1].replace("--keep 48", "--keep 2"))
     assert len(list(backups.glob("2*"))) == 2
     broker.stop()
-    for line in commands("console", broker, backups, name)[1:]:
-        shell(broker, line)
+    [restore] = [line for line in commands("console", broker, backups, name) if line.startswith("ottla restore") and name in line]
+    shell(broker, restore)
     broker.start()
     found = values(broker.bootstrap, topic)
     assert len(found) >= 1000 and found == list(range(len(found))), f"{len(found)} records"

@@ -4,11 +4,13 @@
 import os
 import re
 import subprocess
+from functools import partial
 from pathlib import Path
 
 from harness import schema, session, tools, wire
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.waiting import wait_until
 
 SUITE = Suite("in-tests", "ottla serve --ephemeral")
 SUITES = [SUITE]
@@ -89,6 +91,10 @@ def node(context: Context) -> None:
     run(context, tools.program("node", "nodejs"), "--test", file, cwd=file.parent, environment=modules)
 
 
+def is_committed(connection: wire.Connection, commit: dict[str, object]) -> bool:
+    return connection.call(schema.OFFSET_COMMIT, 8, commit)["topics"][0]["partitions"][0]["error_code"] == 0
+
+
 @SUITE.case
 def retries(context: Context) -> None:
     """The program in docs/delay-topics.md processes an order that failed at first."""
@@ -99,8 +105,8 @@ def retries(context: Context) -> None:
         for topic, configs in (("orders", {}), ("orders-retry", delay)):
             session.create_topic(connection, topic, configs=configs)
             start = {"partition_index": 0, "committed_offset": 0, "committed_leader_epoch": -1}
-            connection.call(schema.OFFSET_COMMIT, 8, {"group_id": "orders", "generation_id_or_member_epoch": -1,
-                                                      "topics": [{"name": topic, "partitions": [start]}]})
+            commit = {"group_id": "orders", "generation_id_or_member_epoch": -1, "topics": [{"name": topic, "partitions": [start]}]}
+            wait_until(partial(is_committed, connection, commit), "a coordinator that has loaded its groups")
         session.ok("Produce", session.produce(connection, "orders", session.one_batch(b"order 17"))["error_code"])
     text = ORDERS + program("delay-topics.md", "python").replace("localhost:9092", broker.bootstrap)
     done = subprocess.run([tools.python(HERE), "-c", text], capture_output=True, text=True, timeout=60, check=False)

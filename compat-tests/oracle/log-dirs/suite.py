@@ -1,6 +1,7 @@
 """Moves between two data directories, as requests see them: what the broker answers before, during and after is what Apache Kafka does."""
 
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from harness import schema, session
@@ -45,11 +46,15 @@ def moved_partitions(recorder: Recorder) -> None:
             "dirs": [{"path": path, "topics": [{"name": name, "partitions": [0]}]}]}, instead=1)
 
     dirs = {one["log_dir"] for one in recorder.connection.call(schema.DESCRIBE_LOG_DIRS, 4, topics)["results"]}
+
+    def is_only_in(path: str) -> bool:
+        return places() == {path: False}
+
     for version in range(3):
         [source] = places()
         [target] = dirs - {source}
         move("to the other", target, version)
-        wait_until(lambda target=target: places() == {target: False}, "the partition in the other directory")
+        wait_until(partial(is_only_in, target), "the partition in the other directory")
         describe(f"after the move of version {version}")
         move("to where it is", target, version)
     describe("where it was")

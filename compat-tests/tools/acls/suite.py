@@ -3,6 +3,7 @@
 Each case runs a list of command lines on both and compares the output, regardless of the order of lines.
 """
 
+import re
 import time
 
 from harness import schema, wire
@@ -37,6 +38,8 @@ SUITE.prepare = setup
 
 
 def normal(text: str) -> list[str]:
+    # The tool prints the operations of a resource type in the order of their addresses in its JVM.
+    text = re.sub(r"(?<=operations \[).*(?=\])", lambda found: ", ".join(sorted(found.group().split(", "))), text)
     return sorted(" ".join(line.split()) for line in text.splitlines() if line.strip())
 
 
