@@ -243,6 +243,9 @@ impl RequestSender {
             Q::AlterPartitionReassignments(request) => {
                 A::AlterPartitionReassignments(self.forward(&request, NEWEST).await?)
             }
+            Q::ListPartitionReassignments(request) => {
+                A::ListPartitionReassignments(Some(self.forward(&request, NEWEST).await?))
+            }
             Q::DescribeQuorum(request, version) => {
                 A::DescribeQuorum(Some(self.forward(&request, version).await?))
             }

@@ -1,7 +1,7 @@
 //! ListPartitionReassignments: the partitions that are being reassigned to other replicas.
 //!
-//! Version 0. A single broker has no ongoing reassignments, but a data directory taken from a cluster may contain
-//! unfinished ones. Null topics request all partitions; those not being reassigned are omitted.
+//! Version 0. In a cluster the controller answers. A single broker has no ongoing reassignments, but a data directory taken
+//! from a cluster may contain unfinished ones. Null topics request all partitions; those not being reassigned are omitted.
 
 use std::ops::RangeInclusive;
 
@@ -42,6 +42,13 @@ impl Handler for ListPartitionReassignments {
     ) -> ListPartitionReassignmentsResponse {
         if !broker.authorize(context, Operation::Describe, Resource::Cluster) {
             return refused(&request, ResponseError::ClusterAuthorizationFailed);
+        }
+        // This broker's metadata may not have a reassignment yet that the client has just started.
+        if broker.config().joins_cluster() {
+            let controller = broker.controller(context);
+            let listed = controller.list_partition_reassignments(request.clone());
+            let listed = listed.await.ok().flatten();
+            return listed.unwrap_or_else(|| refused(&request, ResponseError::NotController));
         }
         let image = broker.metadata().image();
         let topics: Vec<_> = match &request.topics {

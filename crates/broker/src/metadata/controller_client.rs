@@ -26,7 +26,8 @@ use ottla_protocol::messages::{
     DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
     DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
     RenewDelegationTokenRequest, RenewDelegationTokenResponse, UnregisterBrokerRequest,
     UnregisterBrokerResponse, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
@@ -238,6 +239,9 @@ controller_requests! {
     /// Start or cancel partition reassignments.
     AlterPartitionReassignments(request: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse =
         alter_partition_reassignments(&request);
+    /// List the reassignments that the controllers of a cluster know. `None` if this node is the controller.
+    ListPartitionReassignments(request: ListPartitionReassignmentsRequest) -> Option<ListPartitionReassignmentsResponse> =
+        list_partition_reassignments(&request);
     /// Describe the quorum of this broker's controllers. `None` if this node is its whole quorum, as for the next two: the
     /// caller then knows the answer.
     DescribeQuorum(request: DescribeQuorumRequest, version: i16) -> Option<DescribeQuorumResponse> =

@@ -12,6 +12,7 @@ use ottla_protocol::messages::alter_partition_reassignments_response::{
 };
 use ottla_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
 use super::partition_change::Target;
@@ -21,6 +22,14 @@ use crate::metadata::image::{PartitionRegistration, TopicImage};
 use crate::metadata::record::PartitionChangeRecord;
 
 impl Controller<'_> {
+    /// List the reassignments: with an embedded controller, the handler finds them in its own metadata.
+    pub fn list_partition_reassignments(
+        &self,
+        _: &ListPartitionReassignmentsRequest,
+    ) -> Decision<Option<ListPartitionReassignmentsResponse>> {
+        Decision::without_records(None)
+    }
+
     /// Handle AlterPartitionReassignments. Each partition has its own result.
     pub fn alter_partition_reassignments(
         &self,
