@@ -334,7 +334,10 @@ impl Partition {
             self.check_min_isr()?;
         }
         check(batch.header(), &log)?;
-        let info = log.append(batch, leader_epoch, origin, now);
+        let info = match commit.flush {
+            Flush::Yes => log.append_to_flush(batch, leader_epoch, origin, now),
+            Flush::No | Flush::IfDue => log.append(batch, leader_epoch, origin, now),
+        };
         let info = info.inspect_err(|error| self.write_failed(error))?;
         if has_followers && !info.duplicate {
             self.appended_for_followers(info.base_offset);

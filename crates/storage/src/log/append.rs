@@ -51,14 +51,40 @@ impl Log {
         origin: AppendOrigin,
         now: Timestamp,
     ) -> Result<AppendInfo, AppendError> {
+        self.append_batch(&mut batch, epoch, origin, now)
+    }
+
+    /// As [`Self::append`], for a batch that the caller makes durable next. It stays in memory until then, so that the
+    /// journal need not read it back.
+    pub fn append_to_flush(
+        &mut self,
+        mut batch: ValidBatch,
+        epoch: LeaderEpoch,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<AppendInfo, AppendError> {
+        let info = self.append_batch(&mut batch, epoch, origin, now)?;
+        if !info.duplicate {
+            self.keep_for_journal(batch);
+        }
+        Ok(info)
+    }
+
+    fn append_batch(
+        &mut self,
+        batch: &mut ValidBatch,
+        epoch: LeaderEpoch,
+        origin: AppendOrigin,
+        now: Timestamp,
+    ) -> Result<AppendInfo, AppendError> {
         self.check_online()?;
-        let marker = parse_marker_of(&batch);
+        let marker = parse_marker_of(batch);
         if let Verdict::Duplicate(known) =
             validate(&self.producers, batch.header(), marker.as_ref(), origin)?
         {
-            return Ok(self.duplicate(&batch, &known));
+            return Ok(self.duplicate(batch, &known));
         }
-        self.assign_offsets(&mut batch, epoch, origin)?;
+        self.assign_offsets(batch, epoch, origin)?;
         let (header, size) = (*batch.header(), batch.size());
         if size > self.config.segment_bytes as usize {
             let limit = self.config.segment_bytes;

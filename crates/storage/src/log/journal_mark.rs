@@ -17,10 +17,12 @@
 //! segments, the name of the segment, and the directory of the log.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
+use ottla_protocol::record::ValidBatch;
 use uuid::Uuid;
 
 use crate::error::AppendError;
@@ -70,6 +72,14 @@ pub(crate) struct Mark {
     synced: u32,
     /// The last list of logs to sync in which the journal has put this one.
     listed_in: Option<u64>,
+    kept: Kept,
+}
+
+/// Consecutive batches of the marked segment that are still in memory.
+#[derive(Default)]
+struct Kept {
+    positions: Range<u32>,
+    batches: Vec<ValidBatch>,
 }
 
 impl Mark {
@@ -87,6 +97,7 @@ impl Mark {
             synced: flushed.position,
             durable: flushed,
             listed_in: None,
+            kept: Kept::default(),
         })
     }
 }
@@ -98,6 +109,8 @@ pub(crate) struct Run {
     /// Position of the first one.
     pub(crate) from: u32,
     pub(crate) end: SegmentEnd,
+    /// All of them, or none if they have to be read from the file.
+    pub(crate) batches: Vec<ValidBatch>,
 }
 
 impl Run {
@@ -136,13 +149,36 @@ impl Log {
         self.mark = Some(mark);
     }
 
+    /// Keep the batch that was just appended until the next [`Self::journal_run`] or sync.
+    pub(super) fn keep_for_journal(&mut self, batch: ValidBatch) {
+        let is_active = |mark: &&mut Mark| Arc::ptr_eq(&mark.durable.segment, &self.active);
+        let Some(Mark { kept, .. }) = self.mark.as_mut().filter(is_active) else {
+            return;
+        };
+        let end = self.active.size();
+        let position = end - batch.size() as u32;
+        if kept.positions.end != position {
+            kept.batches.clear();
+            kept.positions.start = position;
+        }
+        kept.positions.end = end;
+        kept.batches.push(batch);
+    }
+
     /// What the journal has to take so that the whole log is durable. `None` if the log has to be flushed instead.
-    pub(crate) fn journal_run(&self) -> Option<Run> {
+    pub(crate) fn journal_run(&mut self) -> Option<Run> {
+        let kept = std::mem::take(&mut self.mark.as_mut()?.kept);
         let mark = self.mark.as_ref()?;
         if !Arc::ptr_eq(&mark.durable.segment, &self.active) || !self.allows_journal() {
             return None;
         }
+        let is_all_kept = kept.positions == (mark.durable.position..self.active.size());
         Some(Run {
+            batches: if is_all_kept {
+                kept.batches
+            } else {
+                Vec::new()
+            },
             generation: mark.generation,
             file: self.active.log.get().ok()?,
             from: mark.durable.position,
@@ -173,6 +209,9 @@ impl Log {
         let is_marked = |mark: &&mut Mark| Arc::ptr_eq(&mark.durable.segment, &end.segment);
         if let Some(mark) = self.mark.as_mut().filter(is_marked) {
             mark.synced = mark.synced.max(end.position);
+            if mark.kept.positions.start < end.position {
+                mark.kept = Kept::default();
+            }
             if end.position > mark.durable.position {
                 mark.durable = end.clone();
             }

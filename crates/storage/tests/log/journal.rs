@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ottla_protocol::ids::{Timestamp, TopicPartition};
+use ottla_protocol::ids::{LeaderEpoch, Timestamp, TopicPartition};
 use ottla_protocol::record::BatchBuilder;
+use ottla_storage::append::AppendOrigin;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::fs::{OpenMode, read_small, write_all_at};
@@ -161,6 +162,42 @@ fn one_write_makes_all_logs_durable_with_the_batches_that_nobody_waited_for() {
     assert_eq!(acknowledge(&broker.manager, &broker.logs), 24);
     assert_eq!(changes(), 2, "a write and its sync");
     assert_eq!(restart(&disk.crash(0, 0), 24).content(), broker.content());
+}
+
+#[test]
+fn a_batch_stays_in_memory_exactly_until_it_is_durable() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    let log = &broker.logs[0];
+    let append_to_flush = || {
+        let mut batch = BatchBuilder::new();
+        batch.append(NOW, None, Some(&[7; 100]));
+        let batch = batch.build().unwrap();
+        let body = batch.body().clone();
+        let (epoch, origin) = (LeaderEpoch(0), AppendOrigin::Client);
+        (log.lock().append_to_flush(batch, epoch, origin, NOW)).unwrap();
+        body
+    };
+    let flushed = append_to_flush();
+    assert!(!flushed.is_unique());
+    log.flush().unwrap();
+    assert!(flushed.is_unique());
+
+    // The journal does not read it from the segment, where it is damaged.
+    let (position, journaled) = (log.reader().size(), append_to_flush());
+    let expected = broker.content();
+    overwrite(&disk, SEGMENT, position + 80, b"damage");
+    assert_eq!(acknowledge(&broker.manager, &broker.logs), 1);
+    assert!(journaled.is_unique());
+    assert_eq!(restart(&disk.crash(0, 0), 1).content(), expected);
+
+    // After a batch that is not in memory, all are read.
+    produce(log, 50);
+    let behind = append_to_flush();
+    assert_eq!(acknowledge(&broker.manager, &broker.logs), 1);
+    assert!(behind.is_unique());
+    let left = restart(&disk.crash(0, 0), 1).content();
+    assert_eq!(left[0].len(), expected[0].len() + 2);
 }
 
 #[test]

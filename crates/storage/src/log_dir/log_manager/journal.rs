@@ -7,7 +7,7 @@
 //! whenever [`Journal::take_due`] says so.
 
 use std::fmt;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -28,7 +28,7 @@ use crate::log::journal_mark::{Mark, Run, SegmentEnd};
 use crate::log::log_dir_failure::LogDirFailure;
 use crate::log_dir::LogDir;
 
-/// A longer run of batches is flushed: a second copy of it would cost more than the sync of its segment.
+/// A longer run of batches is flushed. At this size a second copy takes as much time and CPU as the sync of its segment.
 const MAX_RUN: usize = 256 << 10;
 /// The journal is needed after one flush for each of this many bytes of it, so that a broker with little to do has none.
 const BYTES_PER_FLUSH: u64 = 1 << 20;
@@ -36,7 +36,7 @@ const BYTES_PER_FLUSH: u64 = 1 << 20;
 const MIN_TOTAL_TO_JOURNAL: u64 = 20;
 /// Segments are synced once the journal has this many bytes for each of them. More would keep the disk busy for so long
 /// that producers notice it.
-const BYTES_PER_SYNC: u64 = 2 << 20;
+const BYTES_PER_SYNC: u64 = 8 << 20;
 /// With this many logs to sync and little time, the whole file system is synced.
 const MANY: usize = 64;
 
@@ -181,7 +181,7 @@ impl Journal {
             let Some(place) = open.ring.next_entry(entry.size()) else {
                 break;
             };
-            if read_batches(&run, entry.encode(place)) {
+            if copy_batches(&run, entry.encode(place)) {
                 open.ring.keep_entry(entry.size());
                 runs.push((done.len(), run));
             }
@@ -212,7 +212,7 @@ impl Journal {
 
     /// What `log` needs from this journal, and its topic id.
     fn run_of(&self, log: &PartitionLog) -> Option<(Run, Option<TopicId>)> {
-        let locked = log.lock();
+        let mut locked = log.lock();
         // It may have moved to another data directory.
         let run = (locked.journal_run()).filter(|_| std::ptr::eq(self, &**log.journal()))?;
         Some((run, locked.topic_id()))
@@ -291,13 +291,14 @@ impl Journal {
             let listed = std::mem::take(&mut open.logs);
             (listed, open.listed_from, open.ring.capacity())
         };
-        let mut unsynced = Vec::new();
+        let (mut unsynced, mut was_urgent) = (Vec::new(), false);
         for (index, weak) in listed.iter().enumerate() {
             // One after the other, so that a commit never waits for the disk behind much.
             let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
-            if is_urgent && listed.len() - index >= MANY {
+            if is_urgent && !was_urgent && listed.len() - index >= MANY {
                 sync_together(whole_fs, &listed[index..]);
             }
+            was_urgent |= is_urgent;
             if weak.upgrade().is_some_and(|log| !log.sync_journaled()) {
                 unsynced.push(Weak::clone(weak));
             }
@@ -416,6 +417,15 @@ fn entry_for<'a>(of: &'a TopicPartition, topic_id: Option<TopicId>, run: &Run) -
         position: run.from,
         len: run.size() as u32,
     }
+}
+
+/// Copy the batches of `run` to `out`, which has their size. False if they cannot be read.
+fn copy_batches(run: &Run, mut out: &mut [u8]) -> bool {
+    if run.batches.is_empty() {
+        return read_batches(run, out);
+    }
+    let mut put = |bytes: &[u8]| out.write_all(bytes).is_ok();
+    (run.batches.iter()).all(|batch| put(batch.header().as_bytes()) && put(batch.body()))
 }
 
 /// Read the batches of `run`, usually from the page cache. False unless they are intact: the kernel may have dropped what

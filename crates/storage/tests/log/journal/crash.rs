@@ -243,11 +243,13 @@ impl Workload {
         let bytes = Arc::new(batch.to_bytes().to_vec());
         self.history(topic, |it| it.batches.push(Arc::clone(&bytes)));
         let mut log = log.lock();
-        if self.random.chance(50) {
-            log.append(batch, epoch, AppendOrigin::Client, NOW).unwrap();
-        } else {
-            log.append_as_follower(&bytes, epoch, NOW).unwrap();
+        let origin = AppendOrigin::Client;
+        match self.random.below(4) {
+            0 => log.append(batch, epoch, origin, NOW).map(drop),
+            1 => log.append_as_follower(&bytes, epoch, NOW).map(drop),
+            _ => log.append_to_flush(batch, epoch, origin, NOW).map(drop),
         }
+        .unwrap();
     }
 
     /// Append to some topics with acks=all.
