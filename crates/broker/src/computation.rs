@@ -1,8 +1,9 @@
 //! Computations that may take longer than other connections can wait, such as assignments and regular expressions, and
-//! the ways to start tasks and to sort that all modules share.
+//! the ways to start and wake tasks and to sort that all modules share.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+pub(crate) mod relay;
 pub(crate) mod sort;
 pub(crate) mod spawn;
 

@@ -24,7 +24,6 @@ pub mod handshakes;
 mod linger;
 pub mod listener;
 mod receive_rate;
-mod relay;
 pub mod request_memory;
 pub mod send;
 pub mod transport;

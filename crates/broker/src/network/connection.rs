@@ -24,6 +24,7 @@ use socket2::SockRef;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::computation::relay;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
@@ -204,15 +205,17 @@ impl Connection {
 
     /// Serve requests until either side closes the connection. `self` is boxed, because a future has room for each argument
     /// twice.
-    pub async fn run(mut self: Box<Self>) {
-        let closed = {
-            let relay = self.network.slots.relay();
-            let serving = std::pin::pin!(self.serve());
-            match relay {
-                Some(relay) => relay.run(serving).await,
-                None => serving.await,
-            }
-        };
+    pub async fn run(self: Box<Self>) {
+        let relay = self.network.slots.relay();
+        let work = Box::pin(self.serve_and_close());
+        match relay {
+            Some(relay) => relay.run(work).await,
+            None => work.await,
+        }
+    }
+
+    async fn serve_and_close(mut self: Box<Self>) {
+        let closed = self.serve().await;
         let peer = self.context.peer_addr;
         if matches!(closed, Closed::Idle) {
             self.metrics.idle_connection_closed();
@@ -346,6 +349,7 @@ impl Connection {
             self.answer_all_parked().await?;
         }
         self.just_answered = None;
+        relay::return_to_runtime().await;
         let handled = self.dispatch(api, prefix, &frame).await?;
         let Handled {
             reply,

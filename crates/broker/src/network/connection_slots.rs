@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
+use crate::computation::relay::Relay;
 use crate::config::dynamic::Layers;
 use crate::config::{BrokerConfig, ConnectionLimits};
 use crate::metadata::delta::MetadataDelta;
@@ -19,7 +20,6 @@ use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_rate::ConnectionRates;
-use crate::network::relay::Relay;
 use crate::quota::rate::Windows;
 
 /// A connection that waits for a slot asks again after this time, because unauthenticated ones then make room for it.

@@ -13,21 +13,21 @@ impl Partition {
     /// Request that `records` are committed, sharing a flush with other requests, and add everything that is necessary for
     /// it to `wait`. Once `wait` is done, [`Self::check_committed`] returns whether they are committed.
     pub(super) fn commit_upto(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) {
-        if self.queue_commit(records, wait) {
+        self.queue_commit(records, wait);
+        if records.must_flush {
             self.flusher.wake();
         }
     }
 
-    /// As [`Self::commit_upto`], if more partitions may follow. True if the caller must then wake the flusher.
-    pub(super) fn queue_commit(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) -> bool {
-        let is_queued = records.must_flush && self.flushed_offset.wait_for(records.upto, wait);
-        if is_queued {
+    /// As [`Self::commit_upto`], if more partitions may follow. If the records need a flush, the caller
+    /// must then wake the flusher.
+    pub(super) fn queue_commit(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) {
+        if records.must_flush && self.flushed_offset.wait_for(records.upto, wait) {
             self.flusher.queue(Arc::clone(self));
         }
         if records.must_replicate && self.has_followers() {
             self.wait_for_replicas(records, wait);
         }
-        is_queued
     }
 
     /// Request that `records` are committed, for a producer that does not wait for it.

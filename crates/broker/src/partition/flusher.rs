@@ -2,26 +2,32 @@
 //! fetch.
 //!
 //! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
-//! meanwhile form the next round, so nobody waits for a timer. A partition that the journal does not take is flushed;
+//! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not take is flushed;
 //! several of these in parallel, because concurrent syncs cost little more than a single one. Each partition is queued at
 //! most once. The threads are started on demand, up to a limit; the async runtime's threads never wait for the disk.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::io;
+use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
+use std::time::Duration;
 
 use ottla_storage::Journal;
 
 use crate::clock::Clock;
+use crate::computation::relay;
 use crate::lock::{lock, unpoisoned};
 use crate::partition::Partition;
 use crate::partition::disk_space::DiskSpace;
 use crate::partition::flushed_offset::CommitWait;
 use crate::telemetry::histogram::Histogram;
 use crate::telemetry::{Collect, Name, Page};
+use gathering::{EndedRound, Gathering};
+
+mod gathering;
 
 /// Handle to the thread pool; the threads stop when it is dropped.
 pub struct Flusher(Arc<Shared>);
@@ -29,6 +35,8 @@ pub struct Flusher(Arc<Shared>);
 struct Shared {
     queue: Mutex<Queue>,
     work: Condvar,
+    /// Notified when a round has the requests that it waits for.
+    gathered: Condvar,
     max_threads: usize,
     clock: Arc<dyn Clock>,
     times: Arc<FlushTimes>,
@@ -39,6 +47,7 @@ struct Queue {
     jobs: VecDeque<Job>,
     /// One for each journal that has a round queued or running.
     rounds: Vec<NextRound>,
+    gathering: Gathering,
     threads: usize,
     /// Number of threads that sleep, and of those that are about to look for a job.
     idle: usize,
@@ -60,6 +69,27 @@ enum Job {
 struct NextRound {
     journal: Arc<Journal>,
     partitions: Vec<Arc<Partition>>,
+    /// Number of requests since the last round began, of any data directory.
+    requests: usize,
+    /// A thread sleeps until there are this many.
+    awaited: Option<usize>,
+}
+
+/// Who runs a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Runner {
+    Pool,
+    /// A thread that has other work to go back to.
+    Caller,
+}
+
+/// What follows from a round.
+struct Outcome {
+    /// The partitions that must be queued again.
+    again: Vec<Arc<Partition>>,
+    jobs: Vec<Job>,
+    bytes: u64,
+    took: Duration,
 }
 
 /// Histogram of flush times (`kafka.log:type=LogFlushStats`).
@@ -75,6 +105,7 @@ impl Flusher {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
             work: Condvar::new(),
+            gathered: Condvar::new(),
             max_threads,
             clock,
             times: Arc::default(),
@@ -93,20 +124,28 @@ impl Flusher {
         self.0.lock().add(partition);
     }
 
-    /// Have the threads begin with what is queued.
+    /// A request has queued all its partitions, or found them queued. Have the threads begin.
     pub(super) fn wake(&self) {
-        self.0.wake(self.0.lock());
+        let mut queue = self.0.lock();
+        let is_gathered = queue.count_request();
+        self.0.wake(queue);
+        if is_gathered {
+            self.0.gathered.notify_all();
+        }
     }
 
     /// As [`Self::wake`], but take part on this thread, which would only sleep until `wait` is done.
     pub(super) fn help(&self, wait: &CommitWait) {
         let mut queue = self.0.lock();
+        if wait.is_unfinished() && queue.count_request() {
+            self.0.gathered.notify_all();
+        }
         let is_short = |job: &Job| !matches!(job, Job::Maintain(..));
         while wait.is_unfinished()
             && let Some(at) = queue.jobs.iter().position(is_short)
             && let Some(job) = queue.jobs.remove(at)
         {
-            queue = self.0.run_job(queue, job);
+            queue = self.0.run_job(queue, job, Runner::Caller);
         }
         self.0.wake(queue);
     }
@@ -123,7 +162,7 @@ impl Partition {
     pub(crate) fn run_flushes(&self) {
         let mut queue = self.flusher.0.lock();
         while let Some(job) = queue.jobs.pop_front() {
-            queue = self.flusher.0.run_job(queue, job);
+            queue = self.flusher.0.run_job(queue, job, Runner::Caller);
         }
     }
 }
@@ -158,6 +197,8 @@ impl Queue {
                 self.rounds.push(NextRound {
                     journal,
                     partitions,
+                    requests: 0,
+                    awaited: None,
                 });
             }
         }
@@ -165,6 +206,22 @@ impl Queue {
 
     fn round_of(&self, journal: &Arc<Journal>) -> Option<usize> {
         (self.rounds.iter()).position(|round| Arc::ptr_eq(&round.journal, journal))
+    }
+
+    /// The next round of `journal`, for the thread that runs its current one.
+    fn next_round(&mut self, journal: &Arc<Journal>) -> &mut NextRound {
+        let at = self.round_of(journal);
+        &mut self.rounds[at.expect("invariant: a round is listed until it has ended")]
+    }
+
+    /// Count a request. True if it is the last one that a round waits for.
+    fn count_request(&mut self) -> bool {
+        let mut is_gathered = false;
+        for round in &mut self.rounds {
+            round.requests += 1;
+            is_gathered |= round.awaited == Some(round.requests);
+        }
+        is_gathered
     }
 
     /// A round has ended. Queue the next one if a partition waits for it.
@@ -220,7 +277,7 @@ impl Shared {
             while !queue.held
                 && let Some(job) = queue.jobs.pop_front()
             {
-                queue = self.run_job(queue, job);
+                queue = self.run_job(queue, job, Runner::Pool);
             }
             if queue.stopped {
                 return;
@@ -235,19 +292,14 @@ impl Shared {
     /// No partition is dropped while the queue is locked: the last one would drop the [`Flusher`].
     fn run_job<'a>(
         self: &'a Arc<Self>,
-        mut queue: MutexGuard<'a, Queue>,
+        queue: MutexGuard<'a, Queue>,
         job: Job,
+        runner: Runner,
     ) -> MutexGuard<'a, Queue> {
         match job {
             Job::Round(journal) => {
-                let next = queue.round_of(&journal);
-                let partitions = next.map(|at| std::mem::take(&mut queue.rounds[at].partitions));
-                self.wake(queue);
-                let (again, jobs) = self.round(&journal, partitions.unwrap_or_default());
-                let mut queue = self.lock();
-                again.into_iter().for_each(|partition| queue.add(partition));
+                let mut queue = self.run_round(queue, &journal, runner);
                 queue.end_round(journal);
-                queue.jobs.extend(jobs);
                 queue
             }
             Job::Flush(partition) => {
@@ -269,18 +321,63 @@ impl Shared {
         }
     }
 
-    /// Write the journal for `partitions`. Returns those that must be queued again, and further jobs.
-    fn round(
-        &self,
+    /// Run the round of `journal`. A thread that has nothing else to do then sends the responses, and gathers the next one.
+    fn run_round<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
         journal: &Arc<Journal>,
-        partitions: Vec<Arc<Partition>>,
-    ) -> (Vec<Arc<Partition>>, Vec<Job>) {
-        let started = self.clock.monotonic();
+        runner: Runner,
+    ) -> MutexGuard<'a, Queue> {
+        let next = queue.next_round(journal);
+        let (partitions, served) = (take(&mut next.partitions), take(&mut next.requests));
+        self.wake(queue);
+        let (outcome, woken) = relay::hold_back(|| self.write_round(journal, partitions));
+        let mut queue = self.lock();
+        for partition in outcome.again {
+            queue.add(partition);
+        }
+        queue.jobs.extend(outcome.jobs);
+        let is_free = runner == Runner::Pool && queue.jobs.is_empty();
+        let next = queue.next_round(journal);
+        let is_due = !next.partitions.is_empty();
+        // Those that came while the round began were served, too.
+        let late = if is_due { 0 } else { take(&mut next.requests) };
+        let ended = EndedRound {
+            served: served + late,
+            waiting: next.requests,
+            bytes: outcome.bytes,
+            took: outcome.took,
+        };
+        let plan = is_free.then(|| queue.gathering.plan(&ended)).flatten();
+        drop(queue);
+        if is_free && (plan.is_some() || !is_due) {
+            woken.run_here();
+        } else {
+            drop(woken);
+        }
+        let mut queue = self.lock();
+        if let Some(plan) = plan {
+            queue.next_round(journal).awaited = Some(plan.requests);
+            let is_short = |queue: &mut Queue| queue.next_round(journal).requests < plan.requests;
+            (queue, _) =
+                unpoisoned((self.gathered).wait_timeout_while(queue, plan.limit, is_short));
+            let next = queue.next_round(journal);
+            next.awaited = None;
+            let came = next.requests - ended.waiting;
+            queue.gathering.learn(&ended, came);
+        }
+        queue
+    }
+
+    /// Write the journal for `partitions`.
+    fn write_round(&self, journal: &Arc<Journal>, partitions: Vec<Arc<Partition>>) -> Outcome {
+        let (started, written) = (self.clock.monotonic(), journal.stats().written);
         let logs: Vec<_> = (partitions.iter().map(|it| Arc::clone(&it.log))).collect();
         // A panic must not leave the producers of any partition waiting.
         let taken = catch_unwind(AssertUnwindSafe(|| journal.commit(&logs))).unwrap_or_default();
+        let took = self.clock.monotonic().saturating_sub(started);
         if taken.contains(&true) {
-            (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
+            self.times.0.record_time(took);
         }
         let maintenance = partitions.first().and_then(|any| maintenance(journal, any));
         let (mut again, mut jobs) = (Vec::new(), Vec::new());
@@ -294,7 +391,12 @@ impl Shared {
             }
         }
         jobs.extend(maintenance);
-        (again, jobs)
+        Outcome {
+            again,
+            jobs,
+            bytes: journal.stats().written - written,
+            took,
+        }
     }
 
     /// Flush a partition. True if it must be queued again.

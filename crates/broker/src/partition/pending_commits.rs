@@ -23,7 +23,7 @@ pub struct PendingCommits<T> {
     wake_up: WakeUp,
 }
 
-/// Wakes the flusher once for all partitions, so that one write serves them; at the latest when it is dropped.
+/// Tells the flusher of the request once for all partitions, so that one write serves them; at the latest when it is dropped.
 #[derive(Debug, Default)]
 struct WakeUp {
     flusher: Option<Arc<Flusher>>,
@@ -67,7 +67,8 @@ impl<T> PendingCommits<T> {
     /// Request that `records` of `partition` are committed, on which `dependent` depends. The flush begins at the latest
     /// with [`Self::limit`] or [`Self::wait`].
     pub fn add(&mut self, dependent: T, partition: &Arc<Partition>, records: Uncommitted) {
-        if partition.queue_commit(records, &self.wait) {
+        partition.queue_commit(records, &self.wait);
+        if records.must_flush {
             let flusher = || Arc::clone(&partition.flusher);
             self.wake_up.flusher.get_or_insert_with(flusher);
             *self.wake_up.is_due.get_mut() = true;

@@ -1,0 +1,248 @@
+//! Lets threads outside of the runtime, such as those that wait for the disk, go on with the tasks that wait for them.
+//!
+//! A switch of threads costs more than a small request. A worker of the runtime that is woken from outside wakes a second
+//! one to look for more work, and they take turns at the I/O driver. So such a thread writes to a pipe instead, and the
+//! worker that finds it readable just goes on with the task. If the thread has nothing else to do, it needs no worker at
+//! all: it polls the task itself, as a *guest*, until the response is sent.
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::future::poll_fn;
+use std::io::{self, Write};
+use std::mem::{replace, swap, take};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::computation::spawn;
+use crate::lock::lock;
+
+/// More tasks than this are left to the workers, which run them side by side.
+const MAX_AS_GUEST: usize = 4;
+
+thread_local! {
+    /// Set during [`hold_back`].
+    static HELD_BACK: RefCell<Option<Woken>> = const { RefCell::new(None) };
+    static IS_GUEST: Cell<bool> = const { Cell::new(false) };
+}
+
+type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The writing end of the pipe. Its task ends when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Relay {
+    runtime: Handle,
+    pipe: File,
+    /// The tasks to wake. Whoever adds the first one writes a byte.
+    woken: Arc<Mutex<Vec<Waker>>>,
+}
+
+impl Relay {
+    /// Start the task that reads the pipe on the current runtime.
+    pub(crate) fn start() -> io::Result<Arc<Self>> {
+        let (sender, mut receiver) = pipe::pipe()?;
+        let relay = Arc::new(Self {
+            runtime: Handle::current(),
+            pipe: sender.into_nonblocking_fd()?.into(),
+            woken: Arc::default(),
+        });
+        let woken = Arc::clone(&relay.woken);
+        spawn::task(async move {
+            let (mut bytes, mut tasks) = ([0; 64], Vec::new());
+            while !matches!(receiver.read(&mut bytes).await, Ok(0) | Err(_)) {
+                swap(&mut tasks, &mut *lock(&woken));
+                tasks.drain(..).for_each(Waker::wake);
+            }
+        });
+        Ok(relay)
+    }
+
+    /// Run `work` to its end, so that other threads can go on with it. It is dropped with the returned future, or by a guest
+    /// that polls it just then.
+    pub(crate) async fn run(self: Arc<Self>, work: Work) {
+        // A spawned task keeps its waker.
+        let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        let owner = Owner(Arc::new(Relayed {
+            relay: self,
+            task,
+            state: Mutex::new(State::Waiting(work)),
+        }));
+        let waker = Waker::from(Arc::clone(&owner.0));
+        poll_fn(|_| owner.0.poll(&waker)).await;
+    }
+
+    fn wake(&self, task: &Waker) {
+        let mut woken = lock(&self.woken);
+        woken.push(task.clone());
+        let is_first = woken.len() == 1;
+        drop(woken);
+        if is_first && (&self.pipe).write_all(&[0]).is_err() {
+            let tasks = take(&mut *lock(&self.woken));
+            tasks.into_iter().for_each(Waker::wake);
+        }
+    }
+}
+
+/// The work of a task, and its waker.
+struct Relayed {
+    relay: Arc<Relay>,
+    task: Waker,
+    state: Mutex<State>,
+}
+
+enum State {
+    Waiting(Work),
+    /// A thread has the work. If another one has wanted it meanwhile, it must be polled once more.
+    Polled {
+        is_wanted: bool,
+    },
+    Ended,
+}
+
+impl Relayed {
+    fn poll(&self, waker: &Waker) -> Poll<()> {
+        let mut state = lock(&self.state);
+        let mut work = match replace(&mut *state, State::Polled { is_wanted: true }) {
+            State::Waiting(work) => work,
+            State::Polled { .. } => return Poll::Pending,
+            State::Ended => {
+                *state = State::Ended;
+                return Poll::Ready(());
+            }
+        };
+        *state = State::Polled { is_wanted: false };
+        drop(state);
+        let polled = work.as_mut().poll(&mut Context::from_waker(waker));
+        let mut state = lock(&self.state);
+        let (Poll::Pending, &State::Polled { is_wanted }) = (polled, &*state) else {
+            *state = State::Ended;
+            return Poll::Ready(());
+        };
+        *state = State::Waiting(work);
+        drop(state);
+        if is_wanted {
+            self.wake_task();
+        }
+        Poll::Pending
+    }
+
+    fn poll_as_guest(self: Arc<Self>) {
+        let _entered = self.relay.runtime.enter();
+        let waker = Waker::from(Arc::clone(&self));
+        IS_GUEST.set(true);
+        let polled = catch_unwind(AssertUnwindSafe(|| self.poll(&waker)));
+        IS_GUEST.set(false);
+        if !matches!(polled, Ok(Poll::Pending)) {
+            self.end();
+            self.task.wake_by_ref();
+        }
+    }
+
+    fn end(&self) {
+        let _dropped_without_the_lock = replace(&mut *lock(&self.state), State::Ended);
+    }
+
+    fn wake_task(&self) {
+        match !IS_GUEST.get() && Handle::try_current().is_ok() {
+            true => self.task.wake_by_ref(),
+            false => self.relay.wake(&self.task),
+        }
+    }
+}
+
+impl Wake for Relayed {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let hold = |held: &RefCell<Option<Woken>>| {
+            (held.borrow_mut().as_mut()).is_some_and(|woken| woken.add(self))
+        };
+        if HELD_BACK.try_with(hold) != Ok(true) {
+            self.wake_task();
+        }
+    }
+}
+
+/// Drops the work with its task: the wakers that the work holds would keep it alive.
+struct Owner(Arc<Relayed>);
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+/// Tasks that were woken but do not know it yet. When this is dropped, the workers go on with them.
+#[derive(Default)]
+pub(crate) struct Woken {
+    tasks: Vec<Arc<Relayed>>,
+    /// There were too many, and the workers have begun.
+    has_overflowed: bool,
+}
+
+impl Woken {
+    /// False if the task has to be woken at once.
+    fn add(&mut self, task: &Arc<Relayed>) -> bool {
+        if self.tasks.iter().any(|held| Arc::ptr_eq(held, task)) {
+            return true;
+        }
+        // With one thread, tasks may rely on running one at a time.
+        let takes_guests = task.relay.runtime.runtime_flavor() == RuntimeFlavor::MultiThread;
+        self.has_overflowed |= self.tasks.len() == MAX_AS_GUEST || !takes_guests;
+        match self.has_overflowed {
+            true => self.leave_to_workers(),
+            false => self.tasks.push(Arc::clone(task)),
+        }
+        !self.has_overflowed
+    }
+
+    /// Poll the tasks on this thread, which must hold no lock.
+    pub(crate) fn run_here(mut self) {
+        self.tasks.drain(..).for_each(Relayed::poll_as_guest);
+    }
+
+    fn leave_to_workers(&mut self) {
+        self.tasks.drain(..).for_each(|task| task.wake_task());
+    }
+}
+
+impl Drop for Woken {
+    fn drop(&mut self) {
+        self.leave_to_workers();
+    }
+}
+
+/// Run `work`, and return the first few tasks that it wakes instead of waking them. It must not wait for them.
+pub(crate) fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
+    /// Also after a panic.
+    struct Release;
+    impl Drop for Release {
+        fn drop(&mut self) {
+            drop(HELD_BACK.take());
+        }
+    }
+    let _release = Release;
+    HELD_BACK.set(Some(Woken::default()));
+    (work(), HELD_BACK.take().unwrap_or_default())
+}
+
+/// Go on with a worker of the runtime. A guest only finishes what has waited for it, and begins no new request.
+pub(crate) fn return_to_runtime() -> impl Future<Output = ()> {
+    poll_fn(|context| {
+        if !IS_GUEST.get() {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+#[cfg(test)]
+mod tests;
