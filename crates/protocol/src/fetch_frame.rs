@@ -128,7 +128,7 @@ pub fn encode(
     }
     let with_records = record_lens.iter().filter(|len| **len > 0).count();
     let mut writer = Writer {
-        out: BytesMut::with_capacity(estimate(response)),
+        out: Vec::with_capacity(estimate(response)),
         gaps: Vec::with_capacity(with_records),
         flexible: version >= FLEXIBLE,
         version,
@@ -152,7 +152,8 @@ fn estimate(response: &FetchResponse) -> usize {
 }
 
 struct Writer {
-    out: BytesMut,
+    /// Unlike `BytesMut`, it takes a number without a call.
+    out: Vec<u8>,
     gaps: Vec<Gap>,
     version: i16,
     flexible: bool,
@@ -346,7 +347,7 @@ impl Writer {
     fn finish(mut self) -> Result<FetchFrame, EncodeError> {
         set_length(&mut self.out, &self.gaps)?;
         Ok(FetchFrame {
-            bytes: self.out.freeze(),
+            bytes: self.out.into(),
             gaps: self.gaps,
         })
     }

@@ -534,7 +534,10 @@ fn refuse(index: i32, code: ResponseError, message: Option<String>) -> Partition
 
 /// Name the leaders of the partitions that this broker does not lead.
 fn name_leaders(mut leaders: CurrentLeaders<'_>, version: i16, response: &mut ProduceResponse) {
-    if version < CURRENT_LEADER_FROM {
+    let has_error = |topic: &TopicProduceResponse| {
+        (topic.partition_responses.iter()).any(|partition| partition.error_code != 0)
+    };
+    if version < CURRENT_LEADER_FROM || !response.responses.iter().any(has_error) {
         return;
     }
     for topic in &mut response.responses {

@@ -74,11 +74,8 @@ impl Transport {
     /// # Errors
     /// Fails when the socket fails.
     pub async fn readable(&self) -> io::Result<()> {
-        match self {
-            Self::Tls(stream) if stream.has_received() => Ok(()),
-            Self::KernelTls(stream) if stream.has_received() => Ok(()),
-            _ => self.socket().readable().await,
-        }
+        // Cheaper than the socket's `readable`, which serves any number of tasks.
+        std::future::poll_fn(|context| self.poll_read_ready(context)).await
     }
 
     /// Like [`Self::readable`], for use in a future's `poll`.
