@@ -1,6 +1,6 @@
 //! `ottla group`: lists and describes groups with their lag, resets their offsets, configures and deletes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use ottla_protocol::ResponseError;
@@ -18,6 +18,7 @@ use super::place::Place;
 use super::table::{Table, report};
 use crate::client::membership::assigned_partitions;
 use crate::client::{Client, ClientError, GroupMember, OffsetSpec, check, group_id};
+use crate::computation::sort::ColdCollect;
 
 mod share;
 
@@ -228,9 +229,8 @@ async fn describe(
                 "there is no group {group}; `ottla group list` shows the groups"
             )));
         }
-        let partitions: BTreeSet<_> = committed.keys().chain(members.keys()).cloned().collect();
-        let topics: BTreeSet<_> = partitions.iter().map(|one| one.topic.clone()).collect();
-        let topics: Vec<_> = topics.into_iter().collect();
+        let partitions = committed.keys().chain(members.keys()).cloned().distinct();
+        let topics = partitions.iter().map(|one| one.topic.clone()).distinct();
         let ends = client.current_offsets(&topics, OffsetSpec::Latest).await?;
         for partition in partitions {
             let offset = committed.get(&partition).map(|offset| offset.0);
@@ -373,7 +373,7 @@ async fn reset_offsets(
     }
     if wanted.is_empty() {
         let topics = committed.keys().map(|partition| partition.topic.clone());
-        wanted = topics.map(|topic| (topic, Vec::new())).collect();
+        wanted = topics.map(|topic| (topic, Vec::new())).collect_map();
     }
     if wanted.is_empty() {
         return Err(CommandError::Failed(format!(

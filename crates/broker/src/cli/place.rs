@@ -8,6 +8,7 @@ use super::connect::CommandError;
 pub(super) use crate::client::place::Place;
 use crate::client::{Client, OffsetSpec};
 use crate::clock::{Clock, SystemClock};
+use crate::computation::sort::ColdCollect;
 
 /// The log of a partition, and a place in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +43,6 @@ impl Place {
             let offset = self.offset(start, end, since.get(&partition).copied().flatten());
             (partition, Located { start, end, offset })
         });
-        Ok(located.collect())
+        Ok(located.collect_map())
     }
 }

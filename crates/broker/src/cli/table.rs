@@ -60,7 +60,9 @@ impl Table {
 
     fn object(&self, row: &[Value]) -> Value {
         let names = self.columns.iter().map(|name| (*name).to_owned());
-        Value::Object(names.zip(row.iter().cloned()).collect())
+        let mut object = serde_json::Map::new();
+        object.extend(names.zip(row.iter().cloned()));
+        Value::Object(object)
     }
 
     /// Whether there are no rows.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_storage::properties;
 use thiserror::Error;
 
+use crate::computation::sort::ColdCollect;
 use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
 use crate::config::sasl::jaas_file::JaasFile;
@@ -148,7 +149,7 @@ fn texts(
     let written = entries
         .iter()
         .map(|entry| (&*entry.key, &*entry.value))
-        .collect();
+        .collect_map();
     let (providers, faults) = Providers::new(&written, system);
     let mut texts = BTreeMap::new();
     for (&key, text) in &written {

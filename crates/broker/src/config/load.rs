@@ -23,6 +23,7 @@ use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
     environment, key, mounts, pitfalls, protection, units,
 };
+use crate::computation::sort::ColdCollect;
 
 struct Entry {
     key: String,
@@ -56,7 +57,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     let texts = entries
         .iter()
         .map(|entry| (&*entry.key, &*entry.text))
-        .collect();
+        .collect_map();
     let (providers, provider_faults) = Providers::new(&texts, &system_properties);
     let has_file = entries
         .iter()

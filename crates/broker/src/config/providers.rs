@@ -101,7 +101,7 @@ impl Providers {
         let faults = parameters.into_iter();
         let faults =
             faults.filter_map(|(key, rest, text)| Some((key, providers.limit(rest, text).err()?)));
-        let faults = faults.collect();
+        let faults = faults.collect_map();
         (providers, faults)
     }
 

@@ -94,6 +94,7 @@ enum Width {
 }
 
 /// `None` is null.
+#[inline(never)]
 fn write_len(
     len: Option<usize>,
     width: Width,
@@ -121,6 +122,7 @@ fn write_len(
 }
 
 /// `None` is null.
+#[inline(never)]
 fn read_len(
     width: Width,
     encoding: Encoding,
@@ -331,7 +333,10 @@ impl<T: Field> Counted for Vec<T> {
     }
 
     fn write_items(&self, encoding: Encoding, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        self.iter().try_for_each(|item| item.write(encoding, out))
+        for item in self {
+            item.write(encoding, out)?;
+        }
+        Ok(())
     }
 
     fn read_items(
@@ -351,7 +356,11 @@ impl<T: Field> Counted for Vec<T> {
     }
 
     fn to_json(&self, encoding: Encoding) -> Value {
-        self.iter().map(|item| item.to_json(encoding)).collect()
+        let mut items = Vec::with_capacity(self.len());
+        for item in self {
+            items.push(item.to_json(encoding));
+        }
+        Value::Array(items)
     }
 }
 
@@ -362,13 +371,18 @@ macro_rules! counted {
             // One byte for the varint.
             const MIN_LEN: usize = 1;
 
+            #[inline(never)]
             fn write(&self, encoding: Encoding, out: &mut Vec<u8>) -> Result<(), EncodeError> {
                 write_len(Some(self.count()), Self::WIDTH, encoding, out)?;
                 self.write_items(encoding, out)
             }
 
+            #[inline(never)]
             fn read(encoding: Encoding, input: &mut &[u8]) -> Result<Self, DecodeError> {
-                Self::read_nullable(encoding, input)?.ok_or(DecodeError::Null)
+                match read_len(Self::WIDTH, encoding, input)? {
+                    Some(count) => Self::read_items(count, encoding, input),
+                    None => Err(DecodeError::Null),
+                }
             }
 
             fn to_json(&self, encoding: Encoding) -> Value {
@@ -382,6 +396,7 @@ macro_rules! counted {
                     .expect("invariant: writing null cannot fail");
             }
 
+            #[inline(never)]
             fn read_nullable(encoding: Encoding, input: &mut &[u8]) -> Result<Option<Self>, DecodeError> {
                 read_len(Self::WIDTH, encoding, input)?
                     .map(|count| Self::read_items(count, encoding, input))

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::field::take;
-use super::{DecodeError, EncodeError, Encoding, Field, FieldSchema};
+use super::{DecodeError, EncodeError, Encoding, Field, FieldSchema, Kind};
 use crate::varint;
 
 /// A struct with a schema: a message or a nested struct.
@@ -49,6 +49,7 @@ impl TagWriter {
     }
 
     /// Append the tagged fields.
+    #[inline(never)]
     pub fn finish(self, out: &mut Vec<u8>) {
         varint::put_u32(out, self.count);
         out.extend_from_slice(&self.fields);
@@ -99,7 +100,14 @@ fn read_any_tags(
 
 /// The default of a field that names none, as [`FieldSchema::default`] returns it.
 pub fn default_json<T: Field + Default>() -> Value {
-    T::default().to_json(Encoding::flexible(i16::MAX))
+    // Decided by the compiler, which then generates no JSON code for the elements.
+    if const { matches!(T::KIND, Kind::Array(_)) } {
+        Value::Array(Vec::new())
+    } else if const { matches!(T::KIND, Kind::Nullable(_)) } {
+        Value::Null
+    } else {
+        T::default().to_json(Encoding::flexible(i16::MAX))
+    }
 }
 
 /// A struct as a JSON object with Kafka's field names.
@@ -227,6 +235,8 @@ macro_rules! __messages {
                 Ok(value)
             }
 
+            // Here and below, `inline` leaves a function uncompiled for the many structs that never need it.
+            #[inline]
             fn to_json(&self, encoding: $crate::schema::Encoding) -> $crate::schema::Value {
                 let mut object = $crate::schema::JsonObject::default();
                 $(
@@ -249,6 +259,7 @@ macro_rules! __messages {
                 out.push(0);
             }
 
+            #[inline]
             fn write_some(
                 &self,
                 encoding: $crate::schema::Encoding,
@@ -258,6 +269,7 @@ macro_rules! __messages {
                 $crate::schema::Field::write(self, encoding, out)
             }
 
+            #[inline]
             fn read_nullable(
                 encoding: $crate::schema::Encoding,
                 input: &mut &[u8],

@@ -78,7 +78,7 @@ pub(super) fn assign(
     let changed = changed.filter(|(before, brokers)| before.brokers != *brokers);
     changed
         .map(|(before, brokers)| (before.partition, brokers))
-        .collect()
+        .collect_map()
 }
 
 /// Put another replica first wherever that evens out the number of partitions that each broker leads.

@@ -9,6 +9,7 @@ use ottla_protocol::ResponseError;
 use super::TransactionShard;
 use super::message::{AfterAppend, Producer, TransactionResponse};
 use super::state::{Partitions, TransactionState};
+use crate::computation::sort::ColdCollect;
 use crate::coordinator::shard::ReplyTo;
 
 impl TransactionShard {
@@ -53,6 +54,6 @@ impl TransactionShard {
             let missing = indexes.iter().filter(is_missing);
             missing.map(|index| (Arc::clone(topic), *index))
         });
-        Ok(missing.collect())
+        Ok(missing.collect_set())
     }
 }

@@ -10,6 +10,7 @@ use std::sync::{Mutex, OnceLock};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+use crate::computation::sort::ColdCollect;
 use crate::lock::lock;
 
 /// Replaces the filter of the running log.
@@ -129,7 +130,8 @@ struct Loggers {
 
 impl Loggers {
     fn parse(directives: &str) -> Self {
-        let mut targets = BTreeMap::from(TARGETS.map(|target| (target.to_owned(), None)));
+        let mut targets =
+            (TARGETS.into_iter().map(|target| (target.to_owned(), None))).collect_map();
         let mut others = Vec::new();
         for directive in directives
             .split(',')
@@ -175,7 +177,7 @@ impl Loggers {
             let named = LEVELS.iter().find(|(_, known)| Some(*known) == level);
             (name(target), named.map_or("FATAL", |(name, _)| name))
         };
-        self.targets.keys().map(effective).collect()
+        self.targets.keys().map(effective).collect_map()
     }
 
     fn altered(&self, changes: &[(&str, Option<&str>)]) -> Result<Self, LoggerError> {

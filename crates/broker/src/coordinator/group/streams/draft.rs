@@ -133,14 +133,18 @@ impl Draft {
         topology: &ConfiguredTopology,
     ) -> Result<(), HeartbeatError> {
         let group = &self.group;
-        let processes: BTreeSet<_> = group.members.values().map(|of| &of.process_id).collect();
+        let processes = group
+            .members
+            .values()
+            .map(|of| &of.process_id)
+            .collect_set();
         let replicas = usize::try_from(settings.num_standby_replicas).unwrap_or(0);
         let copies = processes.len().min(1 + replicas);
         let counts = topology.subtopologies.iter().map(|(id, of)| {
             let copies = if of.is_stateful { copies } else { 1 };
             (&**id, usize::try_from(of.tasks).unwrap_or(0) * copies)
         });
-        let counts: TaskCounts<'_> = counts.collect();
+        let counts: TaskCounts<'_> = counts.collect_map();
         let assigned = group
             .target
             .values()
