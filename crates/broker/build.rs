@@ -1,34 +1,47 @@
-//! Has the linker keep one copy of identical functions in optimised builds, if it can: generic code makes many. LLD and
-//! mold can, GNU ld and Apple's linker refuse the option, and nothing tells a build script which one is used, so this
-//! links an empty program first.
+//! Has the linker make optimised builds smaller, where it can. Not every linker has these options, and nothing tells a
+//! build script which one is used, so this links an empty program first.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
+/// Keeps one copy of identical functions, of which generic code makes many. LLD and mold have it.
 const FOLD: &str = "-Wl,--icf=all";
+/// Stores the addresses in constants as a bitmap. The C library has to read that: glibc does since 2.36.
+const PACK: &str = "-Wl,-z,pack-relative-relocs";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let is = |name, value| env::var(name).is_ok_and(|set| set == value);
-    if is("PROFILE", "release") && is("CARGO_CFG_TARGET_OS", "linux") && links() == Some(true) {
+    if !is("PROFILE", "release") || !is("CARGO_CFG_TARGET_OS", "linux") {
+        return;
+    }
+    if link(FOLD).is_some() {
         println!("cargo::rustc-link-arg-bins={FOLD}");
+    }
+    let runs = |program| {
+        Command::new(program)
+            .output()
+            .is_ok_and(|it| it.status.success())
+    };
+    if env::var("HOST") == env::var("TARGET") && link(PACK).is_some_and(runs) {
+        println!("cargo::rustc-link-arg-bins={PACK}");
     }
 }
 
-/// Whether an empty program can be linked with [`FOLD`], with the flags and the linker of this build.
-fn links() -> Option<bool> {
+/// An empty program, if it can be linked with `option` and the flags and the linker of this build.
+fn link(option: &str) -> Option<PathBuf> {
     let dir = PathBuf::from(env::var_os("OUT_DIR")?);
-    let source = dir.join("empty.rs");
+    let (source, program) = (dir.join("empty.rs"), dir.join("empty"));
     fs::write(&source, "fn main() {}").ok()?;
     let mut rustc = Command::new(env::var_os("RUSTC")?);
-    rustc.arg(source).arg("--out-dir").arg(dir);
+    rustc.arg(source).arg("-o").arg(&program);
     rustc.arg("--target").arg(env::var_os("TARGET")?);
     let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
     rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
     if let Ok(linker) = env::var("RUSTC_LINKER") {
         rustc.arg(format!("-Clinker={linker}"));
     }
-    let linked = rustc.arg(format!("-Clink-arg={FOLD}")).output();
-    Some(linked.ok()?.status.success())
+    let linked = rustc.arg(format!("-Clink-arg={option}")).output();
+    linked.ok()?.status.success().then_some(program)
 }
