@@ -9,9 +9,12 @@ use std::{env, fs};
 const FOLD: &str = "-Wl,--icf=all";
 /// Stores the addresses in constants as a bitmap. The C library has to read that: glibc does since 2.36.
 const PACK: &str = "-Wl,-z,pack-relative-relocs";
+/// Set for a binary that has to run with an older C library than that of this system.
+const PLAIN: &str = "OTTLA_PLAIN_RELOCATIONS";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed={PLAIN}");
     let is = |name, value| env::var(name).is_ok_and(|set| set == value);
     if !is("PROFILE", "release") || !is("CARGO_CFG_TARGET_OS", "linux") {
         return;
@@ -24,7 +27,8 @@ fn main() {
             .output()
             .is_ok_and(|it| it.status.success())
     };
-    if env::var("HOST") == env::var("TARGET") && link(PACK).is_some_and(runs) {
+    let is_for_here = env::var("HOST") == env::var("TARGET") && env::var_os(PLAIN).is_none();
+    if is_for_here && link(PACK).is_some_and(runs) {
         println!("cargo::rustc-link-arg-bins={PACK}");
     }
 }

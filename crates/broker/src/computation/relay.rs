@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use std::mem::{replace, swap, take};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -24,6 +25,10 @@ use crate::lock::lock;
 
 /// More tasks than this are left to the workers, which run them side by side.
 const MAX_AS_GUEST: usize = 4;
+/// The most partitions that a guest reads for a response, and the most bytes that it sends. The next write to its disk
+/// may be waiting.
+pub(crate) const MAX_GUEST_PARTITIONS: usize = 32;
+pub(crate) const MAX_GUEST_BYTES: u64 = 128 << 10;
 
 thread_local! {
     /// Set during [`hold_back`].
@@ -71,6 +76,7 @@ impl Relay {
             relay: self,
             task,
             state: Mutex::new(State::Waiting(work)),
+            polls: AtomicU64::new(0),
         }));
         let waker = Waker::from(Arc::clone(&owner.0));
         poll_fn(|_| owner.0.poll(&waker)).await;
@@ -93,6 +99,8 @@ struct Relayed {
     relay: Arc<Relay>,
     task: Waker,
     state: Mutex<State>,
+    /// How often the work has been taken out of `state`.
+    polls: AtomicU64,
 }
 
 enum State {
@@ -116,6 +124,7 @@ impl Relayed {
             }
         };
         *state = State::Polled { is_wanted: false };
+        self.polls.fetch_add(1, Ordering::Relaxed);
         drop(state);
         let polled = work.as_mut().poll(&mut Context::from_waker(waker));
         let mut state = lock(&self.state);
@@ -131,7 +140,12 @@ impl Relayed {
         Poll::Pending
     }
 
-    fn poll_as_guest(self: Arc<Self>) {
+    /// Poll the work that was woken after this many `polls`.
+    fn poll_as_guest(self: Arc<Self>, polls: u64) {
+        // A worker has gone on meanwhile, and may be in the middle of the next request.
+        if self.polls.load(Ordering::Relaxed) != polls {
+            return self.wake_task();
+        }
         let _entered = self.relay.runtime.enter();
         let waker = Waker::from(Arc::clone(&self));
         IS_GUEST.set(true);
@@ -182,7 +196,8 @@ impl Drop for Owner {
 /// Tasks that were woken but do not know it yet. When this is dropped, the workers go on with them.
 #[derive(Default)]
 pub(crate) struct Woken {
-    tasks: Vec<Arc<Relayed>>,
+    /// With the number of their polls so far.
+    tasks: Vec<(Arc<Relayed>, u64)>,
     /// There were too many, and the workers have begun.
     has_overflowed: bool,
 }
@@ -190,7 +205,7 @@ pub(crate) struct Woken {
 impl Woken {
     /// False if the task has to be woken at once.
     fn add(&mut self, task: &Arc<Relayed>) -> bool {
-        if self.tasks.iter().any(|held| Arc::ptr_eq(held, task)) {
+        if self.tasks.iter().any(|(held, _)| Arc::ptr_eq(held, task)) {
             return true;
         }
         // With one thread, tasks may rely on running one at a time.
@@ -198,18 +213,20 @@ impl Woken {
         self.has_overflowed |= self.tasks.len() == MAX_AS_GUEST || !takes_guests;
         match self.has_overflowed {
             true => self.leave_to_workers(),
-            false => self.tasks.push(Arc::clone(task)),
+            false => (self.tasks).push((Arc::clone(task), task.polls.load(Ordering::Relaxed))),
         }
         !self.has_overflowed
     }
 
     /// Poll the tasks on this thread, which must hold no lock.
     pub(crate) fn run_here(mut self) {
-        self.tasks.drain(..).for_each(Relayed::poll_as_guest);
+        for (task, polls) in self.tasks.drain(..) {
+            task.poll_as_guest(polls);
+        }
     }
 
     fn leave_to_workers(&mut self) {
-        self.tasks.drain(..).for_each(|task| task.wake_task());
+        self.tasks.drain(..).for_each(|(task, _)| task.wake_task());
     }
 }
 
@@ -233,7 +250,7 @@ pub(crate) fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
     (work(), HELD_BACK.take().unwrap_or_default())
 }
 
-/// Go on with a worker of the runtime. A guest only finishes what has waited for it, and begins no new request.
+/// Go on with a worker of the runtime. A guest only sends small responses, and begins no new request.
 pub(crate) fn return_to_runtime() -> impl Future<Output = ()> {
     poll_fn(|context| {
         if !IS_GUEST.get() {

@@ -271,6 +271,7 @@ impl Connection {
             }
             let frame = self.next_request(idle.as_mut()).await?;
             served += frame.bytes.len();
+            relay::return_to_runtime().await;
             if let Some(frame) = self.within_session(frame).await? {
                 self.answer(frame).await?;
             }
@@ -347,9 +348,9 @@ impl Connection {
         })?;
         if api.key != ApiKey::Produce as i16 {
             self.answer_all_parked().await?;
+            relay::return_to_runtime().await;
         }
         self.just_answered = None;
-        relay::return_to_runtime().await;
         let handled = self.dispatch(api, prefix, &frame).await?;
         let Handled {
             reply,
@@ -486,6 +487,9 @@ impl Connection {
                 // A fetch without records needs no cork.
                 if let [Part::Bytes(bytes)] = &parts[..] {
                     return sender.send_bytes(bytes).await;
+                }
+                if parts.iter().map(Part::size).sum::<u64>() > relay::MAX_GUEST_BYTES {
+                    relay::return_to_runtime().await;
                 }
                 let sent = sender.send_parts(parts).await?;
                 let network = &self.broker.telemetry().network;

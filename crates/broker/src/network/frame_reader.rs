@@ -16,6 +16,7 @@ use ottla_protocol::guard;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout_at};
 
+use crate::computation::relay;
 use crate::network::NetworkLimits;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::expected_bytes::ExpectedBytes;
@@ -106,6 +107,7 @@ impl FrameReader {
     pub async fn next(&mut self, stream: &mut Transport) -> Result<Option<Frame>, FrameError> {
         loop {
             if let Some(long) = &mut self.long {
+                relay::return_to_runtime().await;
                 long.receive(stream, self.stall_limit).await?;
                 return Ok(self.long.take().map(|long| {
                     let (frame, next) = long.finish();

@@ -16,6 +16,7 @@ use super::group_settings::ShareGroupSettings;
 use super::share_partition::{Acquire, AcquiredRecords, FetchedBatch};
 use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
+use crate::computation::relay;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::error_code;
 use crate::partition::Partition;
@@ -139,6 +140,7 @@ impl SharePartitionManager {
             }
             waited += parked_at.elapsed();
             drop(parked);
+            relay::return_to_runtime().await;
             (is_waiting, races) = (false, 0);
         }
     }

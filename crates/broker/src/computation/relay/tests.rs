@@ -114,3 +114,23 @@ async fn the_work_is_dropped_with_its_task_although_a_waker_is_left() {
     assert!(task.await.unwrap_err().is_cancelled());
     assert!(wake.is_closed());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_a_worker_has_gone_on_with_is_left_to_the_workers() {
+    let (report, polls) = mpsc::channel();
+    let note = poll_fn(move |context| {
+        report.send((IS_GUEST.get(), context.waker().clone())).ok();
+        Poll::Pending
+    });
+    let task = tokio::spawn(Relay::start().unwrap().run(Box::pin(note)));
+    let guest = thread::spawn(move || {
+        let (_, waker) = polls.recv().unwrap();
+        let ((), woken) = hold_back(|| waker.wake_by_ref());
+        waker.wake();
+        polls.recv().unwrap();
+        woken.run_here();
+        polls.recv().unwrap().0
+    });
+    assert!(!guest.join().unwrap(), "the guest has polled it");
+    task.abort();
+}

@@ -10,6 +10,7 @@ use ottla_protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffse
 
 use super::Fetch;
 use super::fetcher::Fetcher;
+use crate::computation::relay;
 use crate::error_code;
 use crate::partition::delayed_fetch::{FetchParams, FetchedRecords, Found};
 use crate::partition::delivery_delay::Visible;
@@ -213,8 +214,12 @@ impl Fetch<'_> {
     /// Read all partitions.
     pub(super) async fn read(&self, asked: &RequestedPartitions) -> Read {
         let sizes = (asked.topics.iter()).map(|topic| topic.wanted.partitions.len());
+        let count = sizes.sum();
+        if count > relay::MAX_GUEST_PARTITIONS {
+            relay::return_to_runtime().await;
+        }
         let mut read = Read {
-            partitions: Vec::with_capacity(sizes.sum()),
+            partitions: Vec::with_capacity(count),
             bytes: 0,
             is_urgent: false,
             next_due: None,
