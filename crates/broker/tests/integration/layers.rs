@@ -6,13 +6,13 @@ mod imports;
 use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 18] = [
+const LAYERS: [&[&str]; 19] = [
+    &["lock"],
     &["clock", "computation", "platform"],
     &[
         "config",
         "error_code",
         "expression",
-        "lock",
         "response_budget",
         "shutdown",
         "supervisor",
