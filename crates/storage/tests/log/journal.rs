@@ -454,3 +454,25 @@ fn many_logs_are_synced_together_when_the_ring_fills_up() {
     assert_eq!(broker.journal().stats().used, 0);
     assert_eq!(restart(&disk.crash(0, 0), 100).content(), broker.content());
 }
+
+#[test]
+fn batches_that_come_during_that_sync_cause_no_sync_of_their_own() {
+    let disk = CrashFs::default();
+    let broker = Arc::new(warm(&disk, 100));
+    while broker.journal().stats().used <= SIZE / 2 {
+        assert_eq!(broker.round(100), 100);
+    }
+    let (changes, producer) = (Arc::new(AtomicUsize::new(0)), Arc::clone(&broker));
+    let counter = Arc::clone(&changes);
+    disk.observe(Box::new(move |_| {
+        if counter.fetch_add(1, Ordering::Relaxed) == 0 {
+            assert_eq!(producer.round(100), 100);
+            counter.store(1, Ordering::Relaxed);
+        }
+    }));
+    broker.journal().maintain(&|_| true);
+    disk.observe(Box::new(|_| {}));
+    assert_eq!(changes.load(Ordering::Relaxed), 3);
+    assert!(broker.journal().stats().used > 0, "they are in the journal");
+    assert_eq!(restart(&disk.crash(0, 0), 100).content(), broker.content());
+}

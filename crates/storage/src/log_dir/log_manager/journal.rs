@@ -295,8 +295,13 @@ impl Journal {
         for (index, weak) in listed.iter().enumerate() {
             // One after the other, so that a commit never waits for the disk behind much.
             let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
-            if is_urgent && !was_urgent && listed.len() - index >= MANY {
-                sync_together(whole_fs, &listed[index..]);
+            if is_urgent
+                && !was_urgent
+                && let Some(mut failed) = sync_together(whole_fs, &listed[index..])
+            {
+                // What they have got since is after `tail`, and needs no sync yet.
+                unsynced.append(&mut failed);
+                break;
             }
             was_urgent |= is_urgent;
             if weak.upgrade().is_some_and(|log| !log.sync_journaled()) {
@@ -443,9 +448,13 @@ fn read_batches(run: &Run, out: &mut [u8]) -> bool {
     rest.is_empty()
 }
 
-/// Sync the whole file system for these logs, if that is possible.
-fn sync_together(whole_fs: &mut Option<Box<dyn WholeFs>>, logs: &[Weak<PartitionLog>]) {
-    let Some(whole) = whole_fs else { return };
+/// Sync the whole file system for these logs, if that is possible and they are many. Returns those whose batches the
+/// journal has to keep nevertheless.
+fn sync_together(
+    whole_fs: &mut Option<Box<dyn WholeFs>>,
+    logs: &[Weak<PartitionLog>],
+) -> Option<Vec<Weak<PartitionLog>>> {
+    let whole = whole_fs.as_ref()?;
     let needed = |log: Arc<PartitionLog>| {
         let end = log.lock().only_in_journal()?;
         Some((log, end))
@@ -453,16 +462,15 @@ fn sync_together(whole_fs: &mut Option<Box<dyn WholeFs>>, logs: &[Weak<Partition
     let logs = logs.iter().filter_map(Weak::upgrade);
     let ends: Vec<(Arc<PartitionLog>, SegmentEnd)> = logs.filter_map(needed).collect();
     if ends.len() < MANY {
-        return;
+        return None;
     }
     if let Err(error) = whole.sync_all() {
         tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately from now on");
         *whole_fs = None;
-        return;
+        return None;
     }
-    for (log, end) in &ends {
-        log.segment_synced(end);
-    }
+    let failed = ends.iter().filter(|(log, end)| !log.segment_synced(end));
+    Some(failed.map(|(log, _)| Arc::downgrade(log)).collect())
 }
 
 impl PartitionLog {
