@@ -2,9 +2,10 @@
 //! fetch.
 //!
 //! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
-//! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not take is flushed;
-//! several of these in parallel, because concurrent syncs cost little more than a single one. Each partition is queued at
-//! most once. The threads are started on demand, up to a limit; the async runtime's threads never wait for the disk.
+//! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not
+//! take is flushed; several of these in parallel, because concurrent syncs cost little more than a single one. Each
+//! partition is queued at most once. The threads are started on demand, up to a limit; the async runtime's threads never
+//! wait for the disk.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -23,7 +23,8 @@ pub struct PendingCommits<T> {
     wake_up: WakeUp,
 }
 
-/// Tells the flusher of the request once for all partitions, so that one write serves them; at the latest when it is dropped.
+/// Tells the flusher of the request once for all partitions, so that one write serves them; at the latest when it is
+/// dropped.
 #[derive(Debug, Default)]
 struct WakeUp {
     flusher: Option<Arc<Flusher>>,
