@@ -168,6 +168,16 @@ impl Testbed {
         synced.context("syncing the file system")
     }
 
+    /// Reads the first segment of each partition, because some systems evict pages that have been idle for seconds.
+    pub(crate) fn load_into_page_cache(&self, topic: &str, partitions: usize) -> Result<()> {
+        for path in (0..partitions).filter_map(|partition| self.segment(topic, partition)) {
+            File::open(&path)
+                .and_then(|mut file| std::io::copy(&mut file, &mut std::io::sink()))
+                .context(format!("reading {}", path.display()))?;
+        }
+        Ok(())
+    }
+
     /// Waits until the broker has deleted the files, so that this is not counted in the next measurement.
     pub(crate) fn await_removal(&self, topic: &str) {
         let Some(dir) = &self.log_dir else { return };

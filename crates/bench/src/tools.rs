@@ -223,6 +223,7 @@ impl Load {
                         none => none.insert(run.fill(self.partitions, CONSUMED_TIMES * full)?),
                     };
                     testbed.sync()?;
+                    testbed.load_into_page_cache(topic, self.partitions)?;
                     run.with_cpu(&|| run.consume(topic, *records))
                 }
             }
