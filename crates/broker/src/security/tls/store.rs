@@ -8,6 +8,7 @@ mod key_store;
 mod pbe;
 pub(super) mod pem;
 mod pkcs12;
+mod pkcs12_kdf;
 
 use std::fs::File;
 use std::io::{self, Read};

@@ -12,13 +12,12 @@
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, KeyInit, KeyIvInit, StreamCipher};
 use des::{Des, TdesEde2, TdesEde3};
+use hmac::digest::Digest;
 use hmac::digest::block_api::BlockSizeUser;
-use hmac::digest::{Digest, FixedOutputReset};
 use hmac::{Mac, SimpleHmac};
 use md5::Md5;
 use pkcs8::der::{Decode, ErrorKind};
 use pkcs8::pkcs5::pbes2::{self, Kdf};
-use pkcs12::kdf::{self, Pkcs12KeyType};
 use rc2::Rc2;
 use rc4::Rc4;
 use sha1::Sha1;
@@ -27,6 +26,7 @@ use sha2::{Sha224, Sha256, Sha384, Sha512, Sha512_224, Sha512_256};
 use super::ber::{OCTET_STRING, Reader, SEQUENCE};
 use super::error::KeyStoreError::{self, Damaged, Effort, Unsupported, WrongPassword};
 use super::error::{MAX_FILE_ITERATIONS, MAX_ITERATIONS, MAX_SCRYPT_MEMORY};
+use super::pkcs12_kdf::{self, Hash, Purpose};
 
 /// The iterations that a file may still ask for to derive keys from passwords, so that none keeps the broker busy.
 #[derive(Debug)]
@@ -117,16 +117,23 @@ pub(super) fn decrypt(
     };
     for password in &forms {
         let iterations = budget.spend(iterations)?;
-        let derive = |kind, length| pkcs12_kdf::<Sha1>(password, &salt, kind, iterations, length);
+        let derive = |purpose, length| {
+            pkcs12_kdf::derive(
+                &hash::<Sha1>(),
+                password,
+                &salt,
+                purpose,
+                iterations,
+                length,
+            )
+        };
         let derived = match derivation {
             Derivation::Pbkdf1Md5 => repeated::<Md5>([password, &salt], &[], iterations),
             Derivation::Pbkdf1Sha1 => repeated::<Sha1>([password, &salt], &[], iterations),
             Derivation::Jceks => jceks_kdf(password, &salt, iterations)?,
-            Derivation::Pkcs12 => [
-                derive(Pkcs12KeyType::EncryptionKey, key_length)?,
-                derive(Pkcs12KeyType::Iv, 8)?,
-            ]
-            .concat(),
+            Derivation::Pkcs12 => {
+                [derive(Purpose::Key, key_length), derive(Purpose::Vector, 8)].concat()
+            }
         };
         let (key, vector) = (&derived[..key_length], &derived[key_length..][..8]);
         let plain = match cipher {
@@ -254,25 +261,28 @@ fn repeated<D: Digest>(first: [&[u8]; 2], behind: &[u8], iterations: u32) -> Vec
         .to_vec()
 }
 
-fn pkcs12_kdf<D: Digest + FixedOutputReset + BlockSizeUser>(
-    password: &[u8],
-    salt: &[u8],
-    kind: Pkcs12KeyType,
-    iterations: u32,
-    length: usize,
-) -> Result<Vec<u8>, KeyStoreError> {
-    let iterations = i32::try_from(iterations).map_err(|_| Effort)?;
-    kdf::derive_key::<D>(password, salt, kind, iterations, length).map_err(|_| Damaged)
+fn hash<D: Digest + BlockSizeUser>() -> Hash {
+    Hash {
+        block_len: D::block_size(),
+        of: |bytes| D::digest(bytes).to_vec(),
+    }
 }
 
-fn pkcs12_mac<D: Digest + FixedOutputReset + BlockSizeUser>(
+fn pkcs12_mac<D: Digest + BlockSizeUser>(
     password: &[u8],
     salt: &[u8],
     iterations: u32,
     data: &[u8],
 ) -> Result<Vec<u8>, KeyStoreError> {
     let length = <D as Digest>::output_size();
-    let key = pkcs12_kdf::<D>(password, salt, Pkcs12KeyType::Mac, iterations, length)?;
+    let key = pkcs12_kdf::derive(
+        &hash::<D>(),
+        password,
+        salt,
+        Purpose::Mac,
+        iterations,
+        length,
+    );
     let mac = SimpleHmac::<D>::new_from_slice(&key).map_err(|_| Damaged)?;
     Ok(mac.chain_update(data).finalize().into_bytes().to_vec())
 }
