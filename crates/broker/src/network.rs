@@ -26,7 +26,6 @@ pub mod listener;
 mod receive_rate;
 pub mod request_memory;
 pub mod send;
-mod send_buffer;
 pub mod transport;
 
 /// Resources shared by the connections of all listeners.

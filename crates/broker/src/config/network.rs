@@ -14,7 +14,7 @@ config_keys! {
         listener_security_protocol_map: String, "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", PerBroker, Any, Applied;
         /// Listener for communication between brokers. It accepts connections beyond max.connections.
         inter_broker_listener_name: Option<String>, "inter.broker.listener.name" = null, ReadOnly, Any, Applied;
-        /// SO_SNDBUF of client connections, bytes. Below 128 KiB the operating system chooses, but a client on loopback gets 256 KiB once a response exceeds 2 MiB.
+        /// SO_SNDBUF of client connections, bytes. Below 128 KiB the operating system chooses.
         socket_send_buffer_bytes: i32, "socket.send.buffer.bytes" = 102400, ReadOnly, Any, Applied;
         /// SO_RCVBUF of client connections, bytes. Below 128 KiB the operating system chooses.
         socket_receive_buffer_bytes: i32, "socket.receive.buffer.bytes" = 102400, ReadOnly, Any, Applied;

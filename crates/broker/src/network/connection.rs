@@ -32,8 +32,7 @@ use crate::network::drop_behind::{DropBehind, Stale};
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
-use crate::network::send::{LONG_RESPONSE, Sender};
-use crate::network::send_buffer;
+use crate::network::send::Sender;
 use crate::network::transport::Transport;
 use crate::platform;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
@@ -489,12 +488,8 @@ impl Connection {
                 if let [Part::Bytes(bytes)] = &parts[..] {
                     return sender.send_bytes(bytes).await;
                 }
-                let len: u64 = parts.iter().map(Part::size).sum();
-                if len > relay::MAX_GUEST_BYTES {
+                if parts.iter().map(Part::size).sum::<u64>() > relay::MAX_GUEST_BYTES {
                     relay::return_to_runtime().await;
-                }
-                if len > LONG_RESPONSE && self.network.limits.send_buffer_bytes.is_none() {
-                    send_buffer::limit_if_local(self.stream.socket(), self.context.peer_addr)?;
                 }
                 let sent = sender.send_parts(parts).await?;
                 let network = &self.broker.telemetry().network;

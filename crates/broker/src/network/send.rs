@@ -30,10 +30,6 @@ const QUANTUM: u64 = 1 << 20;
 /// Responses of these sizes are not corked: for them, a packet more for the last bytes costs less than holding back the
 /// first.
 const NOT_HELD: RangeInclusive<u64> = (32 << 10) + 1..=256 << 10;
-/// A response above this size is long. Nothing is gained by corking one that has few parts.
-pub(super) const LONG_RESPONSE: u64 = 2 << 20;
-/// A long response has few parts if they have this size on average.
-const LONG_PART: u64 = 128 << 10;
 /// Bytes per copy for files without a descriptor.
 const COPY_BYTES: u64 = 256 * 1024;
 
@@ -93,8 +89,7 @@ impl<'a> Sender<'a> {
         }
         let mut sent = Sent::default();
         let len: u64 = parts.iter().map(Part::size).sum();
-        let is_held =
-            is_worth_corking(len, parts.len()) && matches!(self.stream, Transport::Tcp(_));
+        let is_held = !NOT_HELD.contains(&len) && matches!(self.stream, Transport::Tcp(_));
         if is_held {
             platform::current().cork(self.stream.socket().as_fd(), true)?;
         }
@@ -215,27 +210,10 @@ impl<'a> Sender<'a> {
     }
 }
 
-fn is_worth_corking(len: u64, parts: usize) -> bool {
-    let has_few_parts = len > LONG_RESPONSE && len >= LONG_PART * parts as u64;
-    !NOT_HELD.contains(&len) && !has_few_parts
-}
-
 /// The frame's length has already been sent: continuing without these bytes would desynchronise the client.
 fn range_cut_short() -> io::Error {
     io::Error::new(
         io::ErrorKind::UnexpectedEof,
         "a segment file ended before the range to send",
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_response_is_corked_only_if_its_parts_are_small() {
-        assert!(is_worth_corking(1 << 20, 3));
-        assert!(!is_worth_corking(24 << 20, 49));
-        assert!(is_worth_corking(24 << 20, 2001));
-    }
 }
