@@ -46,6 +46,7 @@ mod fetched;
 mod fetcher;
 mod follower;
 mod max_bytes;
+mod partition_status;
 mod read;
 #[cfg(test)]
 mod tests;

@@ -110,8 +110,8 @@ impl SessionUpdate {
         read: &PartitionRead,
     ) -> bool {
         let offsets = KnownOffsets {
-            high_watermark: read.data.high_watermark,
-            log_start: read.data.log_start_offset,
+            high_watermark: read.status.high_watermark,
+            log_start: read.status.log_start_offset,
         };
         match self {
             Self::None => true,
@@ -128,14 +128,14 @@ impl SessionUpdate {
                 answers.push(Answer {
                     marked,
                     offsets,
-                    is_error: read.data.error_code != 0,
+                    is_error: read.status.error_code != 0,
                     has_records,
                     idle: match read.is_idle {
                         true => topic.partition(wanted).cloned(),
                         false => None,
                     },
                 });
-                has_records || offsets != marked.known || read.is_urgent()
+                has_records || offsets != marked.known || read.status.is_urgent()
             }
         }
     }

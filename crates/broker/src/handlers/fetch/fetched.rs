@@ -6,7 +6,7 @@ use ottla_protocol::fetch_frame;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::FetchResponse;
 use ottla_protocol::messages::fetch_request::FetchTopic;
-use ottla_protocol::messages::fetch_response::FetchableTopicResponse;
+use ottla_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 
 use super::API;
 use super::fetch_context::SessionUpdate;
@@ -62,7 +62,7 @@ impl Fetched {
                     true => u64::from(read.records.len),
                     false => 0,
                 };
-                topic.failures += u64::from(read.data.error_code != 0);
+                topic.failures += u64::from(read.status.error_code != 0);
                 if read.is_refused {
                     refused.push((at, index, read));
                 } else if session.add(topic, &topic.wanted.partitions[index], read) {
@@ -72,7 +72,7 @@ impl Fetched {
         }
         // Kafka finds unknown ids first.
         let unknown_id = ResponseError::UnknownTopicId.code();
-        refused.cold_sort_by_key(|(_, _, read)| read.data.error_code != unknown_id);
+        refused.cold_sort_by_key(|(_, _, read)| read.status.error_code != unknown_id);
         for (at, index, read) in refused {
             let topic = &asked.topics[at];
             if session.add(topic, &topic.wanted.partitions[index], read) {
@@ -185,7 +185,7 @@ impl ResponseBuilder {
         }
     }
 
-    /// Add a partition, whose data and records are taken out of `read`.
+    /// Add a partition, whose records are taken out of `read`.
     fn push(&mut self, wanted: &FetchTopic, read: &mut PartitionRead) {
         let is_same = |last: &FetchableTopicResponse| {
             last.topic == wanted.topic && last.topic_id == wanted.topic_id
@@ -198,7 +198,8 @@ impl ResponseBuilder {
             self.topics.push(topic);
         }
         if let Some(topic) = self.topics.last_mut() {
-            topic.partitions.push(std::mem::take(&mut read.data));
+            let data = topic.partitions.push_mut(PartitionData::default());
+            read.status.write_to(data);
             self.records.push(std::mem::take(&mut read.records));
         }
     }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::messages::fetch_request::FetchPartition;
-use ottla_protocol::messages::fetch_response::PartitionData;
 
 use super::fetcher::Follower;
-use super::read::{PartitionRead, epoch_end};
+use super::partition_status::PartitionStatus;
+use super::read::PartitionRead;
 use crate::partition::Partition;
 use crate::partition::delayed_fetch::FetchedRecords;
 use crate::partition::follower_fetch::FollowerQuery;
@@ -46,16 +46,10 @@ impl PartitionRead {
         query: FollowerQuery,
     ) -> Result<Self, ResponseError> {
         let read = partition.fetch_for_follower(query).await?;
-        let data = PartitionData::default()
-            .with_partition_index(index)
-            .with_last_stable_offset(read.offsets.last_stable.0)
-            .with_log_start_offset(read.offsets.log_start.0)
-            .with_aborted_transactions(None);
-        if let Some((epoch, end)) = read.diverging {
-            let data = data
-                .with_high_watermark(read.offsets.high_watermark.0)
-                .with_diverging_epoch(epoch_end(epoch, end));
-            return Ok(Self::new(data, FetchedRecords::default()));
+        let mut status = PartitionStatus::new(index, read.offsets);
+        if read.diverging.is_some() {
+            status.diverging_epoch = read.diverging;
+            return Ok(Self::new(status, FetchedRecords::default()));
         }
         partition.follower_fetched(query.follower, &read.fetch)?;
         // What it has may have committed more.
@@ -67,8 +61,8 @@ impl PartitionRead {
             len: slice.len,
             aborted: None,
         });
-        let data = data.with_high_watermark(high_watermark.0);
-        let mut read_for_it = Self::new(data, records.unwrap_or_default());
+        status.high_watermark = high_watermark.0;
+        let mut read_for_it = Self::new(status, records.unwrap_or_default());
         read_for_it.is_held_back = is_held_back;
         read_for_it.is_throttled = partition.is_throttled_leader();
         let end = read.fetch.leader_end;

@@ -3,21 +3,20 @@
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
-use ottla_protocol::messages::BrokerId as WireId;
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ottla_protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, PartitionData};
 
 use super::Fetch;
 use super::fetcher::Fetcher;
+use super::partition_status::PartitionStatus;
 use crate::computation::relay;
 use crate::error_code;
+use crate::partition::Partition;
 use crate::partition::delayed_fetch::{FetchParams, FetchedRecords, Found};
 use crate::partition::delivery_delay::Visible;
 use crate::partition::fetch_session::{Marked, MarkedPartitions, MarkedTopic, TOPIC_IDS_FROM};
 use crate::partition::topic::Topic;
 use crate::partition::waiters::Wakeup;
-use crate::partition::{Partition, PartitionOffsets};
 
 /// The partitions to read.
 pub(super) struct RequestedPartitions {
@@ -106,7 +105,7 @@ impl RequestedPartitions {
 
 /// The result of reading one partition.
 pub(super) struct PartitionRead {
-    pub(super) data: PartitionData,
+    pub(super) status: PartitionStatus,
     pub(super) records: FetchedRecords,
     /// When the next batch comes due, in a topic with a delay.
     next_due: Option<Timestamp>,
@@ -238,7 +237,7 @@ impl Fetch<'_> {
                 partition.marked = asked.marked.get(read.partitions.len()).copied();
                 read.bytes += u64::from(partition.records.len);
                 refused += usize::from(partition.is_refused);
-                read.is_urgent |= partition.is_urgent() && !partition.is_refused;
+                read.is_urgent |= partition.status.is_urgent() && !partition.is_refused;
                 read.next_due = (read.next_due.into_iter()).chain(partition.next_due).min();
                 read.partitions.push(partition);
             }
@@ -280,15 +279,16 @@ impl Fetch<'_> {
         }
         let visible = partition.visible(self.broker.clock().as_ref()).await;
         let Visible { offsets, next_due } = visible.map_err(|error| error_code::of_read(&error))?;
+        let status = || PartitionStatus::new(wanted.partition, offsets);
         if let Some(preferred) = self.preferred_read_replica(partition, wanted) {
-            let mut data = data_with(wanted.partition, offsets);
-            data.preferred_read_replica = WireId(preferred.0);
-            return Ok(PartitionRead::new(data, FetchedRecords::default()));
+            let mut status = status();
+            status.preferred_read_replica = Some(preferred);
+            return Ok(PartitionRead::new(status, FetchedRecords::default()));
         }
         if let Some(diverging) = diverging_epoch(partition, wanted)? {
-            let mut data = data_with(wanted.partition, offsets);
-            data.diverging_epoch = diverging;
-            return Ok(PartitionRead::new(data, FetchedRecords::default()));
+            let mut status = status();
+            status.diverging_epoch = Some(diverging);
+            return Ok(PartitionRead::new(status, FetchedRecords::default()));
         }
         let below = offsets.end_for(self.isolation);
         let records = partition.fetch(FetchParams {
@@ -299,20 +299,20 @@ impl Fetch<'_> {
             whole_first_batch: is_response_empty,
         });
         let mut records = records.await.map_err(|error| error_code::of_read(&error))?;
-        let mut data = data_with(wanted.partition, offsets);
-        data.aborted_transactions = records.aborted.take().map(aborted_transactions);
+        let mut status = PartitionStatus::new(wanted.partition, offsets);
+        status.aborted = records.aborted.take();
         Ok(PartitionRead {
             next_due,
             is_idle: wanted.fetch_offset >= below.0 && next_due.is_none(),
-            ..PartitionRead::new(data, records)
+            ..PartitionRead::new(status, records)
         })
     }
 }
 
 impl PartitionRead {
-    pub(super) fn new(data: PartitionData, records: FetchedRecords) -> Self {
+    pub(super) fn new(status: PartitionStatus, records: FetchedRecords) -> Self {
         Self {
-            data,
+            status,
             records,
             next_due: None,
             is_refused: false,
@@ -322,24 +322,6 @@ impl PartitionRead {
             marked: None,
         }
     }
-
-    /// Whether the client must be told at once.
-    pub(super) fn is_urgent(&self) -> bool {
-        self.data.error_code != 0
-            || self.data.diverging_epoch.epoch >= 0
-            || self.data.preferred_read_replica.0 >= 0
-    }
-}
-
-/// The response for a partition, without records. The setters of `PartitionData` would copy it each time.
-fn data_with(index: i32, offsets: PartitionOffsets) -> PartitionData {
-    let mut data = PartitionData::default();
-    data.partition_index = index;
-    data.high_watermark = offsets.high_watermark.0;
-    data.last_stable_offset = offsets.last_stable.0;
-    data.log_start_offset = offsets.log_start.0;
-    data.aborted_transactions = None;
-    data
 }
 
 fn refuse(index: i32, error: ResponseError) -> PartitionRead {
@@ -349,18 +331,12 @@ fn refuse(index: i32, error: ResponseError) -> PartitionRead {
             | ResponseError::UnknownTopicOrPartition
             | ResponseError::TopicAuthorizationFailed
     );
+    let mut status = PartitionStatus::failed(index, error);
     // These partitions have an empty list, other errors a null one (`FetchResponse.partitionResponse`).
-    let aborted = is_refused.then(Vec::new);
-    let data = PartitionData::default()
-        .with_partition_index(index)
-        .with_error_code(error.code())
-        .with_high_watermark(-1)
-        .with_last_stable_offset(-1)
-        .with_log_start_offset(-1)
-        .with_aborted_transactions(aborted);
+    status.aborted = is_refused.then(Vec::new);
     PartitionRead {
         is_refused,
-        ..PartitionRead::new(data, FetchedRecords::default())
+        ..PartitionRead::new(status, FetchedRecords::default())
     }
 }
 
@@ -369,7 +345,7 @@ fn refuse(index: i32, error: ResponseError) -> PartitionRead {
 fn diverging_epoch(
     partition: &Partition,
     wanted: &FetchPartition,
-) -> Result<Option<EpochEndOffset>, ResponseError> {
+) -> Result<Option<(LeaderEpoch, Offset)>, ResponseError> {
     let last_fetched = LeaderEpoch(wanted.last_fetched_epoch);
     if last_fetched < LeaderEpoch(0) {
         return Ok(None);
@@ -377,20 +353,5 @@ fn diverging_epoch(
     let known = partition.end_offset_for_epoch(last_fetched);
     let (epoch, end) = known.ok_or(ResponseError::OffsetOutOfRange)?;
     let diverges = epoch < last_fetched || end < Offset(wanted.fetch_offset);
-    Ok(diverges.then(|| epoch_end(epoch, end)))
-}
-
-pub(super) fn epoch_end(epoch: LeaderEpoch, end: Offset) -> EpochEndOffset {
-    EpochEndOffset::default()
-        .with_epoch(epoch.0)
-        .with_end_offset(end.0)
-}
-
-fn aborted_transactions(aborted: Vec<(ProducerId, Offset)>) -> Vec<AbortedTransaction> {
-    let aborted = aborted.into_iter().map(|(producer_id, first_offset)| {
-        AbortedTransaction::default()
-            .with_producer_id(producer_id.0.into())
-            .with_first_offset(first_offset.0)
-    });
-    aborted.collect()
+    Ok(diverges.then_some((epoch, end)))
 }
