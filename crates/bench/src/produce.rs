@@ -255,7 +255,8 @@ pub(crate) struct ToBroker {
 }
 
 impl ToBroker {
-    fn new(stream: Stream, template: Template, bytes: usize) -> Self {
+    /// Sends `template`, which has `bytes` of records, again and again.
+    pub(crate) fn new(stream: Stream, template: Template, bytes: usize) -> Self {
         Self {
             responses: FrameReader::new(stream),
             template,

@@ -10,8 +10,12 @@ use uuid::Uuid;
 
 use crate::batch;
 use crate::case::{Case, Measure, Path};
+use crate::drive::Conversation;
 use crate::error::{BenchError, Result};
+use crate::produce::ToBroker;
+use crate::request::Template;
 use crate::sample::{Sample, Target};
+use crate::stream::Security;
 use crate::testbed::{Configs, Testbed, timestamp_ms};
 use crate::versus::{FLUSHING, KAFKA, KAFKA_FLUSHING};
 use crate::{librdkafka, produce};
@@ -188,6 +192,9 @@ impl Load {
         Box::new(move || {
             let in_topic = |work: &dyn Fn(&str) -> Result<Sample>| {
                 testbed.with_topic(self.partitions, configs, &|topic| {
+                    if self.path == Path::VersusReplicas {
+                        run.await_followers(topic, self.partitions)?;
+                    }
                     run.with_cpu(&|| work(topic))
                 })
             };
@@ -246,6 +253,17 @@ impl Run<'_> {
         let sample = work()?;
         let cpu = broker.clock.read()?.saturating_sub(before);
         broker.with_usage(Sample { cpu, ..sample })
+    }
+
+    /// Commits a record in each partition. The followers of both brokers take up to a second to fetch a new topic, which
+    /// would be most of what a short sample measures.
+    fn await_followers(self, topic: &str, partitions: usize) -> Result<()> {
+        let batch = batch::sized(RECORD_LEN, timestamp_ms())?;
+        let template = Template::produce_to(topic, 0..partitions, &batch, -1)?;
+        let stream = self.testbed.connect(Security::Plaintext)?;
+        let mut conversation = ToBroker::new(stream, template, partitions * batch.len());
+        conversation.turn()?;
+        conversation.finish()
     }
 
     fn tool(
