@@ -20,6 +20,11 @@ impl BrokerConfig {
         !self.has_role("controller")
     }
 
+    /// Whether this node is the controller and the only broker of its cluster.
+    pub fn is_single_node(&self) -> bool {
+        self.has_role("broker") && self.has_role("controller")
+    }
+
     pub(super) fn has_role(&self, role: &str) -> bool {
         self.node.process_roles.iter().any(|item| item == role)
     }

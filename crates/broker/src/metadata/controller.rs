@@ -11,18 +11,25 @@ mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
 mod assign_replicas_to_dirs;
+mod broker_heartbeat;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
 mod delete_topics;
+mod directories;
 mod elect_leaders;
 mod error_text;
+mod heartbeat_manager;
+mod node_limits;
 mod partition_change;
+mod periodic_elections;
 mod placement;
 mod producer_ids;
 mod quorum;
+mod register_controller;
 mod registration;
 pub mod restore;
+mod striped_replica_placer;
 mod undelete_topic;
 mod unregister_broker;
 mod unregister_controller;
@@ -44,6 +51,7 @@ pub use alter_configs::{RequestedConfig, config_fault};
 pub(crate) use alter_configs::{broker_fault, form_fault};
 pub use alter_user_scram_credentials::failed_credentials;
 pub use error_text::error_text;
+pub use heartbeat_manager::BrokerHeartbeatManager;
 pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};
 pub use undelete_topic::Undeleted;
 pub use update_features::KRAFT_VERSION_FEATURE;
@@ -143,6 +151,21 @@ impl Controller<'_> {
     /// The configuration layers for a topic with the given topic configs.
     fn layers<'b>(&'b self, topic: &'b dyn Overrides) -> Layers<'b> {
         self.image.configs.layers(self.config, topic)
+    }
+
+    /// The image with `records` applied, for a decision in steps.
+    fn image_after(&self, records: &[MetadataRecord]) -> MetadataImage {
+        let mut image = self.image.clone();
+        for record in records {
+            // The caller of the decision replays them as well, and stops at an invalid one.
+            let _ = image.replay(record);
+        }
+        image
+    }
+
+    /// The offset that the last of `records` gets.
+    fn last_offset_of(&self, records: &[MetadataRecord]) -> Offset {
+        self.next_offset.plus(records.len() as i64 - 1)
     }
 
     fn check_quota(&self, partitions: usize) -> Result<(), ApiError> {

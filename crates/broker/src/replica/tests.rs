@@ -3,6 +3,9 @@
 //! they are killed and lose power at any time, also in the middle of a write; with `ottla.flush.on.acks.all`, which half of
 //! the seeds have, also all at once. Each seed is another history.
 //!
+//! The controller is the real one: brokers send heartbeats, are fenced when these are missing, also while they run, and shut
+//! down in steps.
+//!
 //! Checked all the time: what one replica considers committed is committed, with the same bytes, on all of them and in all
 //! later leaders. Records that were acknowledged with acks=all are among these. After each start, the leader epochs of a
 //! replica are those of its batches.

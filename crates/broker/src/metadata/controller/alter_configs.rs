@@ -20,7 +20,7 @@ use crate::config::dynamic_group::validate_group;
 use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::{ConfigRecord, MetadataRecord};
+use crate::metadata::record::{ClearElrRecord, ConfigRecord, MetadataRecord};
 use crate::metadata::topic_name;
 use crate::telemetry::client_metrics::subscription::{self, InvalidSubscription};
 
@@ -249,7 +249,28 @@ impl Controller<'_> {
         if validate_only {
             records.clear();
         }
+        let cleared: Vec<_> = records
+            .iter()
+            .filter_map(|one| self.clear_elr(one))
+            .collect();
+        records.extend(cleared);
         (records, results)
+    }
+
+    /// Replicas are eligible as leaders because nothing was committed below `min.insync.replicas`, so a change of that
+    /// ends it (`createClearElrRecordsAsNeeded`).
+    fn clear_elr(&self, record: &MetadataRecord) -> Option<MetadataRecord> {
+        let MetadataRecord::Config(config) = record else {
+            return None;
+        };
+        if config.name != MIN_INSYNC_REPLICAS || self.image.features.level(ELR_FEATURE) <= 0 {
+            return None;
+        }
+        let topic_name = match ConfigResourceType(config.resource_type) {
+            ConfigResourceType::TOPIC => config.resource_name.clone(),
+            _ => String::new(),
+        };
+        Some(ClearElrRecord { topic_name }.into())
     }
 
     fn alter_resource(
@@ -299,14 +320,14 @@ impl Controller<'_> {
         configs.iter().map(change).collect()
     }
 
-    /// Check that the configs of the resource can be altered on this broker.
+    /// Check that the configs of the resource can be altered.
     fn check_resource(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         match (resource.resource_type, resource.name.as_str()) {
             (ConfigResourceType::TOPIC, "") => {
                 Err(invalid_request("Default topic resources are not allowed."))
             }
             (ConfigResourceType::TOPIC, _) => Ok(()),
-            (ConfigResourceType::BROKER, name) => check_broker_name(self.config.node_id(), name),
+            (ConfigResourceType::BROKER, name) => self.check_node_name(name),
             (ConfigResourceType::GROUP, "") => {
                 Err(invalid_request("Default group resources are not allowed."))
             }
@@ -324,6 +345,21 @@ impl Controller<'_> {
             (ConfigResourceType(other), _) => {
                 Err(invalid_request(format!("Unknown resource type {other}")))
             }
+        }
+    }
+
+    /// Configs are of this node, of another registered one, or with an empty name of all.
+    fn check_node_name(&self, name: &str) -> Result<(), ApiError> {
+        let (own, cluster) = (self.config.node_id(), &self.image.cluster);
+        match name.parse::<i32>() {
+            Ok(id) if id != own.0 && !self.config.is_single_node() => {
+                if cluster.broker(BrokerId(id)).is_some() || cluster.has_controller(id) {
+                    return Ok(());
+                }
+                let message = format!("No node with id {id} found.");
+                Err(ApiError::new(ResponseError::BrokerIdNotRegistered, message))
+            }
+            _ => check_broker_name(own, name),
         }
     }
 
@@ -357,10 +393,13 @@ impl Controller<'_> {
                 .iter()
                 .filter_map(|(name, value)| Some((name, value.as_ref()?)));
             let is_default = resource.name.is_empty();
-            set.try_for_each(|(name, value)| {
-                dynamic::validate_broker_value(name, value, is_default)
-            })
-            .map_err(invalid_request)?;
+            // In a cluster that is up to the broker that has received the request: only it knows its keys.
+            if self.config.is_single_node() {
+                set.try_for_each(|(name, value)| {
+                    dynamic::validate_broker_value(name, value, is_default)
+                })
+                .map_err(invalid_request)?;
+            }
             return self
                 .check_min_insync(is_default, changes)
                 .map_err(|message| invalid_config(message.to_owned()));

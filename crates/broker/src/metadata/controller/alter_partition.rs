@@ -4,6 +4,8 @@
 //! replica joins that has restarted since the leader has last heard from it. If the new ISR completes a reassignment, the
 //! leader itself may have to go.
 
+use std::collections::HashSet;
+
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_protocol::messages::alter_partition_request::{BrokerState, PartitionData};
@@ -33,6 +35,7 @@ impl Controller<'_> {
             return Decision::without_records(response);
         }
         let mut records = Vec::new();
+        let mut changed = HashSet::new();
         let topics = request.topics.iter().map(|requested| {
             let topic = self.image.topics.get(TopicId(requested.topic_id));
             let partitions = requested.partitions.iter().map(|data| {
@@ -40,6 +43,12 @@ impl Controller<'_> {
                     .ok_or(ResponseError::UnknownTopicId)
                     .and_then(|topic| self.alter(broker, topic, data));
                 let altered = altered.and_then(|(record, after)| {
+                    // If the request has changed the partition already, its partition epoch is over.
+                    let id = (requested.topic_id, data.partition_index);
+                    if changed.contains(&id) {
+                        return Err(ResponseError::InvalidUpdateVersion);
+                    }
+                    changed.extend(record.as_ref().map(|_| id));
                     let leader = record
                         .as_ref()
                         .map_or(NO_LEADER_CHANGE, |record| record.leader);

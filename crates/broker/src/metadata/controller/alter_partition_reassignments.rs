@@ -1,6 +1,6 @@
 //! AlterPartitionReassignments (`ReplicationControlManager.alterPartitionReassignments`).
 //!
-//! A reassignment first adds the new replicas to the old ones; the old ones are removed once all remaining replicas are
+//! A reassignment first adds the new replicas to the old ones; the old ones are removed once the new ones are
 //! in sync. With a single broker only the second step is useful: it removes the other replicas from a data directory
 //! that was part of a larger cluster.
 

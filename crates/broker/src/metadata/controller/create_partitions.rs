@@ -120,9 +120,7 @@ impl Controller<'_> {
             .next()
             .map_or(1, |(_, partition)| partition.replicas.len());
         let partitions = match &request.assignments {
-            None => {
-                self.place_replicas(count, additional, i16::try_from(factor).unwrap_or(i16::MAX))?
-            }
+            None => self.place_replicas(additional, i16::try_from(factor).unwrap_or(i16::MAX))?,
             Some(assignments) => (count..)
                 .zip(assignments)
                 .map(|(index, assignment)| {

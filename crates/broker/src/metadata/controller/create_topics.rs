@@ -190,15 +190,10 @@ impl Controller<'_> {
         };
         let factor = self.clamped_factor(factor);
         let count = usize::try_from(count).unwrap_or(0);
-        self.place_replicas(0, count, factor)
+        self.place_replicas(count, factor)
             .map_err(|error| ApiError {
-                message: error.message.map(|reason| {
-                    match reason.strip_prefix("Unable to replicate") {
-                        Some(_) => reason,
-                        None => {
-                            format!("Unable to replicate the partition {factor} time(s): {reason}")
-                        }
-                    }
+                message: (error.message).map(|reason| {
+                    format!("Unable to replicate the partition {factor} time(s): {reason}")
                 }),
                 ..error
             })

@@ -79,7 +79,8 @@ impl Target {
         }
     }
 
-    /// Complete a reassignment once all remaining replicas are in sync (`maybeCompleteReassignment`).
+    /// Complete a reassignment once the added replicas are in sync. One that lowers the number of replicas waits for all
+    /// that remain (`maybeCompleteReassignment`).
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -91,7 +92,11 @@ impl Target {
                 .collect()
         };
         let (replicas, isr) = (remaining(&self.replicas), remaining(&self.isr));
-        if !isr.is_empty() && replicas.iter().all(|broker| isr.contains(broker)) {
+        let are_in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
+        let is_shrinking = self.adding.len() < self.removing.len();
+        // A reassignment that replaces another one can remove what that one was adding. Apache Kafka then waits for ever.
+        let is_complete = are_in_sync(&replicas) || (!is_shrinking && are_in_sync(&self.adding));
+        if !isr.is_empty() && is_complete {
             *self = Self {
                 replicas,
                 isr,
@@ -108,6 +113,15 @@ impl ElectionRules {
         self.allows_unclean
     }
 
+    /// The rules for an election of this kind, whatever the topic allows.
+    fn for_election(self, election: Election) -> Self {
+        Self {
+            allows_unclean: election == Election::Unclean,
+            elects_preferred: election == Election::Preferred,
+            ..self
+        }
+    }
+
     /// The same rules without unclean elections.
     pub(super) fn without_unclean(self) -> Self {
         Self {
@@ -120,14 +134,23 @@ impl ElectionRules {
 impl Controller<'_> {
     /// The changes to all partitions affected by `event`.
     pub(super) fn partition_changes(&self, event: BrokerEvent) -> Vec<MetadataRecord> {
-        let is_affected = |partition: &PartitionRegistration| match event {
+        self.changes_where(event, None, &|partition, _| match event {
             BrokerEvent::CleanShutdown(broker) => partition.isr.contains(&broker),
             BrokerEvent::UncleanShutdown(broker) => {
                 partition.isr.contains(&broker)
                     || partition.eligible_leader_replicas.contains(&broker)
             }
             BrokerEvent::Unfenced(_) | BrokerEvent::None => !partition.has_leader(),
-        };
+        })
+    }
+
+    /// The changes by `event`, or by an election, to the partitions that are affected under the rules of their topics.
+    pub(super) fn changes_where(
+        &self,
+        event: BrokerEvent,
+        election: Option<Election>,
+        is_affected: &dyn Fn(&PartitionRegistration, ElectionRules) -> bool,
+    ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         // Most topics have no configs of their own, and there can be many topics.
         let default_rules = self.rules_for_configs(&BTreeMap::new());
@@ -138,9 +161,10 @@ impl Controller<'_> {
             } else {
                 self.rules_for_configs(configs)
             };
+            let rules = election.map_or(rules, |election| rules.for_election(election));
             let affected = topic
                 .partitions()
-                .filter(|(_, partition)| is_affected(partition));
+                .filter(|(_, partition)| is_affected(partition, rules));
             records.extend(affected.filter_map(|(index, partition)| {
                 let change = self.change(topic.id(), index, partition, event, rules)?;
                 Some(MetadataRecord::from(change))
@@ -176,11 +200,7 @@ impl Controller<'_> {
         election: Election,
         rules: ElectionRules,
     ) -> Option<PartitionChangeRecord> {
-        let rules = ElectionRules {
-            allows_unclean: rules.allows_unclean || election == Election::Unclean,
-            elects_preferred: election == Election::Preferred,
-            ..rules
-        };
+        let rules = rules.for_election(election);
         self.change(topic_id, partition_id, partition, BrokerEvent::None, rules)
     }
 
@@ -196,7 +216,8 @@ impl Controller<'_> {
         self.change_to(id, partition, target, BrokerEvent::None, rules)
     }
 
-    fn change(
+    /// The change of one partition by `event`; `None` if nothing changes.
+    pub(super) fn change(
         &self,
         topic_id: TopicId,
         partition_id: PartitionIndex,
@@ -225,6 +246,7 @@ impl Controller<'_> {
         let is_available = |broker: BrokerId| {
             Some(broker) != stopped
                 && (event == BrokerEvent::Unfenced(broker) || self.image.cluster.is_active(broker))
+                && self.is_in_online_directory(partition, broker)
         };
         target.isr.retain(|broker| Some(*broker) != stopped);
         target.complete_reassignment();

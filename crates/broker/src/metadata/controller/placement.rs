@@ -4,6 +4,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
+use super::striped_replica_placer::{StripedReplicaPlacer, UsableBroker};
 use super::{ApiError, Controller};
 use crate::computation::sort::ColdSort;
 use crate::metadata::image::PartitionRegistration;
@@ -23,63 +24,56 @@ impl Controller<'_> {
         }
     }
 
-    /// Place the replicas of `count` partitions, starting with index `first`. Each partition starts at the next broker,
-    /// and fenced brokers come last (like `StripedReplicaPlacer`, but without racks).
+    /// The brokers that may get new replicas: not those that are shutting down, or whose directories are all cordoned.
+    fn usable_brokers(&self) -> Vec<UsableBroker<'_>> {
+        let usable = self.image.cluster.brokers().filter(|broker| {
+            (broker.is_active() || broker.record().fenced) && broker.has_uncordoned_dirs()
+        });
+        let described = usable.map(|broker| UsableBroker {
+            id: broker.id(),
+            rack: broker.record().rack.as_deref(),
+            is_fenced: broker.record().fenced,
+        });
+        described.collect()
+    }
+
+    /// Place the replicas of `count` partitions.
     pub(super) fn place_replicas(
         &self,
-        first: usize,
         count: usize,
         factor: i16,
     ) -> Result<Vec<PartitionRegistration>, ApiError> {
         let invalid =
             |message: String| ApiError::new(ResponseError::InvalidReplicationFactor, message);
-        let brokers = self.image.cluster.brokers();
+        let brokers = self.usable_brokers();
         let total = brokers.len();
-        let (unfenced, fenced): (Vec<_>, Vec<_>) =
-            brokers.partition(|broker| !broker.record().fenced);
         let factor = usize::try_from(factor).unwrap_or(0);
         if factor == 0 {
             return Err(invalid(
                 "Invalid replication factor 0: the replication factor must be positive.".into(),
             ));
         }
-        if unfenced.is_empty() {
+        let seed = match total {
+            ..=1 => 0,
+            _ => (self.new_id)().as_u64_pair().1,
+        };
+        let Some(mut placer) = StripedReplicaPlacer::new(&brokers, seed) else {
             return Err(invalid(
                 "All brokers are currently fenced, or have all their log directories cordoned."
                     .into(),
             ));
-        }
+        };
         if factor > total {
             return Err(invalid(format!(
                 "The target replication factor of {factor} cannot be reached because only {total} broker(s) are registered or some brokers have all their log directories cordoned."
             )));
         }
-        let replicas_of = |index: usize| -> Vec<BrokerId> {
-            let unfenced = unfenced
-                .iter()
-                .cycle()
-                .skip(index % unfenced.len())
-                .take(unfenced.len());
-            let fenced = fenced.iter().cycle().skip(index).take(fenced.len());
-            unfenced
-                .chain(fenced)
-                .take(factor)
-                .map(|broker| broker.id())
-                .collect()
+        let place = |_| {
+            let replicas = placer.place(factor);
+            let isr = self.active_replicas(&replicas);
+            self.partition(replicas, isr)
         };
-        (first..first + count)
-            .map(|index| {
-                let replicas = replicas_of(index);
-                let isr = self.active_replicas(&replicas);
-                if isr.is_empty() {
-                    return Err(invalid(format!(
-                        "Unable to replicate the partition {factor} time(s): All brokers are currently fenced or in \
-                         controlled shutdown."
-                    )));
-                }
-                Ok(self.partition(replicas, isr))
-            })
-            .collect()
+        Ok((0..count).map(place).collect())
     }
 
     /// Create a partition with a manual replica assignment.
@@ -100,8 +94,8 @@ impl Controller<'_> {
         Ok(self.partition(replicas, isr))
     }
 
-    /// Validate a manual assignment: all brokers must be registered and distinct, and their number must match `factor`
-    /// (`validateManualPartitionAssignment`).
+    /// Validate a manual assignment: all brokers must be registered, distinct and not cordoned, and their number must match
+    /// `factor` (`validateManualPartitionAssignment`).
     pub(super) fn check_assignment(
         &self,
         replicas: &[BrokerId],
@@ -116,9 +110,14 @@ impl Controller<'_> {
         sorted.cold_sort();
         let mut previous = None;
         for broker in sorted {
-            if self.image.cluster.broker(broker).is_none() {
+            let Some(registered) = self.image.cluster.broker(broker) else {
                 return Err(invalid(format!(
                     "The manual partition assignment includes broker {broker}, but no such broker is registered."
+                )));
+            };
+            if !registered.has_uncordoned_dirs() {
+                return Err(invalid(format!(
+                    "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
                 )));
             }
             if previous == Some(broker) {

@@ -6,15 +6,18 @@
 //! new registration first removes it as leader. So every start of a broker begins a new leader epoch for each of its
 //! partitions.
 
+use std::time::Duration;
+
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use uuid::Uuid;
 
+use super::node_limits::{NodeListener, check_node};
 use super::partition_change::BrokerEvent;
-use super::{ApiError, Controller, Decision};
+use super::{ApiError, BrokerHeartbeatManager, Controller, Decision, KRAFT_VERSION_FEATURE};
 use crate::computation::sort::{ColdCollect, ColdSort};
-use crate::metadata::image::LeaderRecoveryState;
+use crate::metadata::image::{BrokerRegistration, LeaderRecoveryState};
 use crate::metadata::record::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, METADATA_VERSION_FEATURE,
     MetadataRecord, MetadataVersion, PartitionChangeRecord, RegisterBrokerRecord, is_directory_id,
@@ -63,6 +66,66 @@ const UNFENCE: i8 = -1;
 const RECOVERED: i8 = 0;
 
 impl Controller<'_> {
+    /// Handle BrokerRegistration: [`Self::register_broker`], unless another process with that id is running. Returns the
+    /// epoch.
+    pub fn admit_broker(
+        &self,
+        request: &BrokerRegistrationRequest,
+        cluster_id: &str,
+        heartbeats: &BrokerHeartbeatManager,
+        now: Duration,
+    ) -> Decision<Result<i64, ApiError>> {
+        let id = BrokerId(request.broker_id.0);
+        let existing = self.image.cluster.broker(id);
+        let is_new =
+            existing.is_none_or(|known| known.record().incarnation_id != request.incarnation_id);
+        // The broker of this node has registered at its start.
+        let is_taken = id == self.config.node_id()
+            || existing.is_some_and(|known| heartbeats.has_valid_session(known, now));
+        let registered = check_cluster_id(request, cluster_id)
+            .and_then(|()| self.check_admission(request, is_new && is_taken))
+            .and_then(|()| self.register_broker(request, cluster_id));
+        match registered {
+            Ok(decision) => {
+                let epoch = decision.response.broker_epoch;
+                if is_new {
+                    let offset = self.last_offset_of(&decision.records);
+                    heartbeats.update(id, epoch, &|session| session.registered_at = offset);
+                }
+                decision.map(|_| Ok(epoch))
+            }
+            Err(refusal) => Decision::without_records(Err(refusal)),
+        }
+    }
+
+    fn check_admission(
+        &self,
+        request: &BrokerRegistrationRequest,
+        is_duplicate: bool,
+    ) -> Result<(), ApiError> {
+        if is_duplicate {
+            return Err(ApiError::new(
+                ResponseError::DuplicateBrokerRegistration,
+                "Another node has that id. After a restart the session of the previous process has to expire first.",
+            ));
+        }
+        if request.is_migrating_zk_broker {
+            let message = "Brokers with their metadata in ZooKeeper cannot register.";
+            return Err(ApiError::new(ResponseError::BrokerIdNotRegistered, message));
+        }
+        let listeners = request.listeners.iter().map(|listener| NodeListener {
+            name: &listener.name,
+            host: &listener.host,
+            security_protocol: listener.security_protocol,
+        });
+        let listeners: Vec<_> = listeners.collect();
+        let features = request.features.iter().map(|feature| &*feature.name);
+        let names: Vec<_> = features.chain(request.rack.as_deref()).collect();
+        let (id, cluster) = (request.broker_id.0, &self.image.cluster);
+        let others = cluster.brokers().len() - usize::from(cluster.broker(BrokerId(id)).is_some());
+        check_node(id, others, &listeners, &names, request.log_dirs.len())
+    }
+
     /// Register a broker in the cluster `cluster_id`. A new incarnation gets the next offset of the log as its epoch,
     /// and the leaderships of the previous incarnation are removed.
     ///
@@ -73,15 +136,14 @@ impl Controller<'_> {
         request: &BrokerRegistrationRequest,
         cluster_id: &str,
     ) -> Result<Decision<BrokerRegistrationResponse>, ApiError> {
-        if request.cluster_id.as_str() != cluster_id {
-            let message = format!(
-                "Expected cluster ID {cluster_id}, but got cluster ID {}",
-                request.cluster_id.as_str()
-            );
-            return Err(ApiError::new(ResponseError::InconsistentClusterId, message));
-        }
+        check_cluster_id(request, cluster_id)?;
         let broker_id = BrokerId(request.broker_id.0);
-        self.check_directories(broker_id, &request.log_dirs)?;
+        let has_directories =
+            self.image.features.metadata_version() >= MetadataVersion::IBP_3_7_IV2;
+        // Brokers before Apache Kafka 3.7 name none.
+        if has_directories {
+            self.check_directories(broker_id, &request.log_dirs)?;
+        }
         let features = self.check_features(request)?;
         let existing = self
             .image
@@ -90,16 +152,14 @@ impl Controller<'_> {
             .map(|broker| broker.record());
         let current = existing.filter(|existing| existing.incarnation_id == request.incarnation_id);
         let mut records = Vec::new();
-        if let (Some(existing), None) = (existing, current) {
-            let kind = if existing.broker_epoch == request.previous_broker_epoch {
-                ShutdownKind::Clean
-            } else {
-                ShutdownKind::Unclean
+        // In a cluster, an id that was unregistered can still be among the eligible leader replicas.
+        if current.is_none() && (existing.is_some() || !self.config.is_single_node()) {
+            let kind = match existing.map(|existing| existing.broker_epoch) {
+                Some(epoch) if epoch == request.previous_broker_epoch => ShutdownKind::Clean,
+                _ => ShutdownKind::Unclean,
             };
             records = self.end_incarnation(broker_id, kind);
         }
-        let has_directories =
-            self.image.features.metadata_version() >= MetadataVersion::IBP_3_7_IV2;
         let mut log_dirs = match has_directories {
             true => request.log_dirs.clone(),
             false => Vec::new(),
@@ -175,7 +235,21 @@ impl Controller<'_> {
         }
     }
 
-    /// Controlled shutdown: move the leaderships of a broker to other replicas if possible, and fence the broker.
+    /// The first step of a controlled shutdown: move the leaderships of a broker to other replicas if possible, and keep it
+    /// from getting new ones.
+    pub(super) fn begin_controlled_shutdown(
+        &self,
+        broker: &BrokerRegistration,
+    ) -> Vec<MetadataRecord> {
+        let mut records = Vec::new();
+        if !broker.record().in_controlled_shutdown {
+            records.push(registration_change(broker.id(), broker.epoch(), 0, 1));
+        }
+        records.extend(self.partition_changes(BrokerEvent::CleanShutdown(broker.id())));
+        records
+    }
+
+    /// Controlled shutdown in one step, which waits for no other broker: move the leaderships away, and fence the broker.
     pub fn shut_down_broker(&self, broker_id: BrokerId) -> Decision<()> {
         let Some(broker) = self
             .image
@@ -185,8 +259,7 @@ impl Controller<'_> {
         else {
             return Decision::without_records(());
         };
-        let mut records = vec![registration_change(broker_id, broker.epoch(), 0, 1)];
-        records.extend(self.partition_changes(BrokerEvent::CleanShutdown(broker_id)));
+        let mut records = self.begin_controlled_shutdown(broker);
         records.push(registration_change(broker_id, broker.epoch(), FENCE, 0));
         Decision {
             records,
@@ -194,10 +267,8 @@ impl Controller<'_> {
         }
     }
 
-    /// Fence a broker that has sent no heartbeats for too long (`ReplicationControlManager.handleBrokerFenced`). This node is
-    /// the only broker of its cluster, so only simulations of larger ones need it.
-    #[cfg(test)]
-    pub(crate) fn fence_broker(&self, broker_id: BrokerId) -> Decision<()> {
+    /// Fence a broker, which leaves all ISRs (`ReplicationControlManager.handleBrokerFenced`).
+    pub(super) fn fence_broker(&self, broker_id: BrokerId) -> Decision<()> {
         let broker = self.image.cluster.broker(broker_id);
         let Some(broker) = broker.filter(|broker| !broker.record().fenced) else {
             return Decision::without_records(());
@@ -258,7 +329,7 @@ impl Controller<'_> {
         Ok(())
     }
 
-    /// Check that the broker supports all finalized features.
+    /// Check that the broker supports the level of every feature in the cluster, which is 0 for those that are not finalized.
     fn check_features(
         &self,
         request: &BrokerRegistrationRequest,
@@ -272,11 +343,15 @@ impl Controller<'_> {
                 (feature.min_supported_version, feature.max_supported_version)
             })
         };
-        let version = (
-            METADATA_VERSION_FEATURE,
-            self.image.features.metadata_version().0,
-        );
-        for (name, level) in self.image.features.finalized().chain([version]) {
+        let finalized = &self.image.features;
+        let listed = request.features.iter().map(|feature| &*feature.name);
+        if !listed.clone().any(|name| name == METADATA_VERSION_FEATURE) {
+            let message = format!("Request features do not contain '{METADATA_VERSION_FEATURE}'");
+            return Err(ApiError::new(ResponseError::InvalidRegistration, message));
+        }
+        let names = listed.chain(finalized.finalized().map(|(name, _)| name));
+        for name in names.chain([KRAFT_VERSION_FEATURE]) {
+            let level = self.feature_level(name);
             let (low, high) = range_of(name);
             if !(low..=high).contains(&level) {
                 let message = format!(
@@ -293,6 +368,15 @@ impl Controller<'_> {
         });
         Ok(features.collect())
     }
+}
+
+fn check_cluster_id(request: &BrokerRegistrationRequest, cluster_id: &str) -> Result<(), ApiError> {
+    let requested = request.cluster_id.as_str();
+    if requested == cluster_id {
+        return Ok(());
+    }
+    let message = format!("Expected cluster ID {cluster_id}, but got cluster ID {requested}");
+    Err(ApiError::new(ResponseError::InconsistentClusterId, message))
 }
 
 fn registration_change(

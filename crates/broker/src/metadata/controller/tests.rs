@@ -7,6 +7,7 @@ mod configs;
 mod delegation_tokens;
 mod directories;
 mod elections;
+mod heartbeats;
 mod mutation_quota;
 mod reassignments;
 mod registration;

@@ -1,6 +1,6 @@
 //! UpdateFeatures (`FeatureControlManager.updateFeatures`): changes the levels of features, all of a request or none.
 //!
-//! With a single node, the cluster supports what this broker supports. The level of `kraft.version` is fixed when the
+//! All registered brokers and controllers must support a new level. The level of `kraft.version` is fixed when the
 //! directory is formatted; setting it to the current level has no effect. If eligible leader replicas are enabled,
 //! `min.insync.replicas` becomes a dynamic cluster config (`maybeGenerateElrSafetyRecords`).
 
@@ -125,11 +125,7 @@ impl Controller<'_> {
         if let Some(reason) = self.unsupported_reason(name, level) {
             return reject(&reason);
         }
-        let current = match name {
-            KRAFT_VERSION_FEATURE => self.kraft_version,
-            METADATA_VERSION_FEATURE => self.image.features.metadata_version().0,
-            other => self.image.features.level(other),
-        };
+        let current = self.feature_level(name);
         if level < current && upgrade_type == UpgradeType::Upgrade {
             return reject(
                 "Can't downgrade the version of this feature without setting the upgrade type to either safe or \
@@ -162,17 +158,47 @@ impl Controller<'_> {
         }
     }
 
-    fn unsupported_reason(&self, name: &str, level: i16) -> Option<String> {
-        let range = supported_features().find(|(feature, _, _)| *feature == name);
-        let (min, max) = range.map_or((0, 0), |(_, min, max)| (min, max));
-        if (min..=max).contains(&level) {
-            return None;
+    /// The level of a feature in the cluster.
+    pub(super) fn feature_level(&self, name: &str) -> i16 {
+        match name {
+            KRAFT_VERSION_FEATURE => self.kraft_version,
+            METADATA_VERSION_FEATURE => self.image.features.metadata_version().0,
+            other => self.image.features.level(other),
         }
-        let controller = format!("Local controller {}", self.config.node_id());
-        Some(match max {
-            0 => format!("{controller} does not support this feature."),
-            _ => format!("{controller} only supports versions {min}-{max}"),
-        })
+    }
+
+    /// The first node that does not support a level (`FeatureControlManager.reasonNotSupported`).
+    fn unsupported_reason(&self, name: &str, level: i16) -> Option<String> {
+        let reason = |kind: &str, id: i32, range: Option<(i16, i16)>| match range.unwrap_or((0, 0))
+        {
+            (min, max) if (min..=max).contains(&level) => None,
+            (_, 0) => Some(format!("{kind} {id} does not support this feature.")),
+            (min, max) => Some(format!("{kind} {id} only supports versions {min}-{max}")),
+        };
+        let own = self.config.node_id().0;
+        let range = supported_features().find(|(feature, _, _)| *feature == name);
+        let local = reason(
+            "Local controller",
+            own,
+            range.map(|(_, min, max)| (min, max)),
+        );
+        // The other registrations of a single node are of a cluster that it has left.
+        if local.is_some() || self.config.is_single_node() {
+            return local;
+        }
+        let brokers = self.image.cluster.brokers().filter_map(|broker| {
+            let feature = broker.record().features.iter().find(|one| one.name == name);
+            let range = feature.map(|one| (one.min_supported_version, one.max_supported_version));
+            reason("Broker", broker.id().0, range)
+        });
+        let controllers = self.image.cluster.controllers();
+        let others = controllers.filter(|controller| controller.controller_id != own);
+        let others = others.filter_map(|controller| {
+            let feature = controller.features.iter().find(|one| one.name == name);
+            let range = feature.map(|one| (one.min_supported_version, one.max_supported_version));
+            reason("Controller", controller.controller_id, range)
+        });
+        brokers.chain(others).next()
     }
 
     /// The `metadata.version` after the request.
@@ -202,10 +228,12 @@ impl Controller<'_> {
             let fixed = self.config.topic_defaults().min_insync_replicas;
             records.push(record("", Some(fixed.to_string())));
         }
-        let this = self.config.node_id();
-        if configs.broker(this).get(MIN_INSYNC_REPLICAS).is_some() {
-            records.push(record(&this.to_string(), None));
-        }
+        let overriding = configs.resources().filter(|resource| {
+            resource.resource_type == ConfigResourceType::BROKER
+                && !resource.name.is_empty()
+                && configs.get(resource).contains_key(MIN_INSYNC_REPLICAS)
+        });
+        records.extend(overriding.map(|broker| record(&broker.name, None)));
     }
 }
 

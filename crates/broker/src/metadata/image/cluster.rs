@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_protocol::ids::BrokerId;
+use uuid::Uuid;
 
 use super::ReplayError;
 use crate::metadata::record::{
-    BrokerEndpoint, BrokerRegistrationChangeRecord, FenceBrokerRecord, MetadataRecord,
-    RegisterBrokerRecord, RegisterControllerRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
+    BrokerEndpoint, BrokerRegistrationChangeRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING,
+    DIRECTORY_UNASSIGNED, FenceBrokerRecord, MetadataRecord, RegisterBrokerRecord,
+    RegisterControllerRecord, UnfenceBrokerRecord, UnregisterBrokerRecord,
     UnregisterControllerRecord,
 };
 
@@ -33,6 +35,22 @@ impl BrokerRegistration {
     /// clients.
     pub fn is_active(&self) -> bool {
         !self.0.fenced && !self.0.in_controlled_shutdown
+    }
+
+    /// Whether a replica of this broker in `directory` can be used, as far as the metadata know
+    /// (`DirectoryId.isOnline`).
+    pub fn has_online_dir(&self, directory: Uuid) -> bool {
+        let online = &self.0.log_dirs;
+        let is_unknown =
+            online.is_empty() || [DIRECTORY_UNASSIGNED, DIRECTORY_MIGRATING].contains(&directory);
+        directory != DIRECTORY_LOST && (is_unknown || online.contains(&directory))
+    }
+
+    /// Whether the broker has a directory for new replicas.
+    pub fn has_uncordoned_dirs(&self) -> bool {
+        let (online, cordoned) = (&self.0.log_dirs, self.0.cordoned_log_dirs.as_deref());
+        let cordoned = cordoned.unwrap_or_default();
+        online.is_empty() || online.iter().any(|id| !cordoned.contains(id))
     }
 
     /// The advertised endpoint of the listener `name`.
@@ -145,6 +163,11 @@ impl ClusterImage {
 
     pub(super) fn unregister_controller(&mut self, record: &UnregisterControllerRecord) {
         Arc::make_mut(&mut self.controllers).remove(&record.controller_id);
+    }
+
+    /// All registered controllers, ordered by id.
+    pub fn controllers(&self) -> impl ExactSizeIterator<Item = &RegisterControllerRecord> {
+        self.controllers.values().map(Arc::as_ref)
     }
 
     /// Whether a controller is registered.

@@ -2,17 +2,20 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
-use ottla_protocol::messages::elect_leaders_request::TopicPartitions;
+use ottla_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use ottla_protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerId as WireId, ElectLeadersRequest,
-    TopicName,
+    AlterPartitionRequest, AlterPartitionResponse, AssignReplicasToDirsRequest, BrokerId as WireId,
 };
 use uuid::Uuid;
 
 use crate::config::BrokerConfig;
-use crate::metadata::controller::{Controller, Decision};
+use crate::metadata::controller::{BrokerHeartbeatManager, Controller, Decision};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::metadata::record::{
@@ -26,6 +29,9 @@ pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_ID: TopicId = TopicId(Uuid::from_u128(700));
 pub(super) const ONLY: PartitionIndex = PartitionIndex(0);
 
+/// `broker.session.timeout.ms`.
+pub(super) const SESSION: Duration = Duration::from_millis(500);
+
 /// The id of the only data directory of a broker.
 pub(super) fn directory_of(broker: BrokerId) -> Uuid {
     Uuid::from_u128(500 + broker.0 as u128)
@@ -35,6 +41,7 @@ pub(super) struct Metadata {
     pub(super) records: Vec<MetadataRecord>,
     pub(super) image: MetadataImage,
     config: BrokerConfig,
+    heartbeats: Arc<BrokerHeartbeatManager>,
     last_id: Cell<u128>,
     incarnations: i32,
 }
@@ -42,10 +49,13 @@ pub(super) struct Metadata {
 impl Metadata {
     /// A cluster in which `brokers` run. Each has a replica of the only partition.
     pub(super) fn new(brokers: &[BrokerId], min_isr: u64) -> Self {
+        let mut config = BrokerConfig::default();
+        (config.node.node_id, config.node.process_roles) = (100, vec!["controller".to_owned()]);
         let mut metadata = Self {
             records: Vec::new(),
             image: MetadataImage::default(),
-            config: BrokerConfig::default(),
+            config,
+            heartbeats: Arc::new(BrokerHeartbeatManager::new(SESSION)),
             last_id: Cell::new(1_000),
             incarnations: 0,
         };
@@ -62,8 +72,8 @@ impl Metadata {
             metadata.append(vec![record.into()]);
         }
         for broker in brokers {
-            metadata.register(*broker, -1);
-            metadata.run(|controller| controller.unfence_broker(*broker));
+            metadata.register(*broker, -1, Duration::ZERO).unwrap();
+            metadata.heartbeat(*broker, metadata.records.len(), false, Duration::ZERO);
         }
         metadata.add_topic(TOPIC, 1);
         metadata.configure("min.insync.replicas", &min_isr.to_string());
@@ -126,33 +136,25 @@ impl Metadata {
         is_valid
     }
 
-    /// Record the directory of a replica as Apache Kafka's controller does: a lost one leaves the ISR, and a report that
-    /// changes nothing leads to an election if there is no leader.
+    /// A broker reports the directory of its replica.
     pub(super) fn assign(&mut self, broker: BrokerId, replica: &ReplicaDirectory) {
-        assert_eq!((replica.topic_id, replica.partition), (TOPIC_ID, ONLY));
-        let known = self.partition().clone();
-        let mut directories = known.directories.clone();
-        directories[broker.0 as usize - 1] = replica.directory;
-        if directories != known.directories {
-            let change = PartitionChangeRecord {
-                topic_id: TOPIC_ID,
-                partition_id: ONLY,
-                directories: Some(directories),
-                ..Default::default()
-            };
-            self.append(vec![change.into()]);
-        } else if replica.directory != DIRECTORY_LOST && !known.has_leader() {
-            self.fence(broker);
-            self.unfence(broker);
-        }
-        if replica.directory == DIRECTORY_LOST {
-            self.run(|controller| {
-                let mut decision = controller.fence_broker(broker);
-                // The last record would fence the broker.
-                decision.records.pop();
-                decision
-            });
-        }
+        let partition = PartitionData::default().with_partition_index(replica.partition.0);
+        let topic = TopicData::default()
+            .with_topic_id(replica.topic_id.0)
+            .with_partitions(vec![partition]);
+        let directory = DirectoryData::default()
+            .with_id(replica.directory)
+            .with_topics(vec![topic]);
+        let request = AssignReplicasToDirsRequest::default()
+            .with_broker_id(WireId(broker.0))
+            .with_broker_epoch(self.epoch(broker))
+            .with_directories(vec![directory]);
+        let response = self.run(|controller| controller.assign_replicas_to_dirs(&request));
+        assert_eq!(response.error_code, 0);
+    }
+
+    fn epoch(&self, broker: BrokerId) -> i64 {
+        self.image.cluster.broker(broker).unwrap().epoch()
     }
 
     fn append(&mut self, records: Vec<MetadataRecord>) {
@@ -178,30 +180,50 @@ impl Metadata {
         decision.response
     }
 
-    /// Register a new process of a broker, and return its epoch.
-    pub(super) fn register(&mut self, broker: BrokerId, previous_epoch: i64) -> i64 {
+    /// Register a new process of a broker, and return its epoch. `None` while the previous one has a session.
+    pub(super) fn register(
+        &mut self,
+        broker: BrokerId,
+        previous_epoch: i64,
+        now: Duration,
+    ) -> Option<i64> {
         self.incarnations += 1;
         let request = registration(self.incarnations)
             .with_broker_id(WireId(broker.0))
             .with_log_dirs(vec![directory_of(broker)])
             .with_previous_broker_epoch(previous_epoch);
-        let registered = self.run(|controller| {
-            let decision = controller.register_broker(&request, CLUSTER_ID);
-            decision.unwrap()
-        });
-        registered.broker_epoch
+        let heartbeats = Arc::clone(&self.heartbeats);
+        let admitted =
+            self.run(|controller| controller.admit_broker(&request, CLUSTER_ID, &heartbeats, now));
+        admitted.ok()
     }
 
-    pub(super) fn unfence(&mut self, broker: BrokerId) {
-        self.run(|controller| controller.unfence_broker(broker));
+    /// A heartbeat of a broker that has applied this number of records.
+    pub(super) fn heartbeat(
+        &mut self,
+        broker: BrokerId,
+        applied: usize,
+        want_shut_down: bool,
+        now: Duration,
+    ) -> BrokerHeartbeatResponse {
+        let request = BrokerHeartbeatRequest {
+            broker_id: broker.0,
+            broker_epoch: self.epoch(broker),
+            current_metadata_offset: applied as i64 - 1,
+            want_shut_down,
+            ..Default::default()
+        };
+        let heartbeats = Arc::clone(&self.heartbeats);
+        self.run(|controller| controller.broker_heartbeat(&request, &heartbeats, now))
     }
 
-    pub(super) fn fence(&mut self, broker: BrokerId) {
-        self.run(|controller| controller.fence_broker(broker));
-    }
-
-    pub(super) fn shut_down(&mut self, broker: BrokerId) {
-        self.run(|controller| controller.shut_down_broker(broker));
+    /// Fence the brokers whose sessions have expired.
+    pub(super) fn fence_stale_brokers(&mut self, now: Duration) {
+        let heartbeats = Arc::clone(&self.heartbeats);
+        while self
+            .run(|controller| controller.fence_stale_broker(&heartbeats, now))
+            .is_some()
+        {}
     }
 
     pub(super) fn alter_partition(
@@ -213,11 +235,7 @@ impl Metadata {
 
     /// Make the preferred replica the leader, if it is in sync.
     pub(super) fn elect_preferred(&mut self) {
-        let partition = TopicPartitions::default()
-            .with_topic(TopicName(TOPIC.into()))
-            .with_partitions(vec![ONLY.0]);
-        let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![partition]));
-        self.run(|controller| controller.elect_leaders(&request));
+        self.run(|controller| controller.elect_preferred_leaders());
     }
 
     pub(super) fn partition(&self) -> &PartitionRegistration {

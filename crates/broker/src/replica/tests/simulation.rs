@@ -12,7 +12,7 @@ use ottla_protocol::testing::Random;
 use ottla_storage::fs::crash::CrashFs;
 
 use super::checker::{Checker, check_epochs, content};
-use super::metadata::Metadata;
+use super::metadata::{Metadata, SESSION};
 use super::node::{FETCH_VERSION, FetchAnswer, Node, Setup};
 use crate::clock::{Clock, ManualClock};
 use crate::metadata::record::DIRECTORY_LOST;
@@ -239,7 +239,8 @@ impl Simulation {
             124..138 => self.learn(any),
             138..144 => {
                 let seconds = self.random.below(12);
-                self.clock.advance(Duration::from_secs(seconds));
+                self.pass(Duration::from_secs(seconds));
+                self.metadata.fence_stale_brokers(self.clock.monotonic());
             }
             144..149 => self.shrink(any),
             149..153 => self.checkpoint(any),
@@ -258,6 +259,27 @@ impl Simulation {
         }
         self.note(&format!("event {event} at {any}"));
         self.check();
+    }
+
+    /// Let time pass. Some of the running brokers do not get their heartbeats through.
+    fn pass(&mut self, time: Duration) {
+        self.clock.advance(time);
+        for id in BROKERS {
+            if self.is_healing || self.random.chance(90) {
+                self.heartbeat(id, false);
+            }
+        }
+    }
+
+    /// Send a heartbeat of a broker that runs. True if it may shut down.
+    fn heartbeat(&mut self, id: BrokerId, want_shut_down: bool) -> bool {
+        let Some(applied) = self.running(id).map(|node| node.applied) else {
+            return false;
+        };
+        let now = self.clock.monotonic();
+        let response = self.metadata.heartbeat(id, applied, want_shut_down, now);
+        assert_eq!(response.error_code, 0);
+        response.should_shut_down
     }
 
     /// For a moment everything goes as it should.
@@ -545,13 +567,7 @@ impl Simulation {
         if let Some(partition) = node.led().filter(|_| leader_epoch(node) != before) {
             self.checker.check_leader(&partition);
         }
-        // A broker is unfenced once it knows everything from before its registration.
-        let registered = self.metadata.image.cluster.broker(id);
-        if registered
-            .is_some_and(|known| known.record().fenced && known.epoch() < node.applied as i64)
-        {
-            self.metadata.unfence(id);
-        }
+        self.heartbeat(id, false);
     }
 
     fn shrink(&mut self, id: BrokerId) {
@@ -577,11 +593,21 @@ impl Simulation {
         let Broker::Down { disk, clean } = &self.brokers[id.0 as usize - 1] else {
             return;
         };
+        let (disk, previous_epoch) = (disk.clone(), clean.unwrap_or(-1));
         if !starts {
-            return self.metadata.fence(id);
+            self.pass(2 * SESSION);
+            return self.metadata.fence_stale_brokers(self.clock.monotonic());
         }
-        let disk = disk.clone();
-        let epoch = self.metadata.register(id, clean.unwrap_or(-1));
+        // The session of a process that was killed has to expire, but the controller need not have fenced it.
+        let epoch = loop {
+            match self
+                .metadata
+                .register(id, previous_epoch, self.clock.monotonic())
+            {
+                Some(epoch) => break epoch,
+                None => self.pass(SESSION),
+            }
+        };
         // Its partitions open only with the metadata of its registration, which has taken all leaderships away from it.
         let clock = Arc::clone(&self.clock);
         let node = Node::start(id, disk, epoch, clock, &self.metadata, self.setup);

@@ -36,9 +36,9 @@ pub(super) fn last_known_leader(
     partition: &PartitionRegistration,
     record: &PartitionChangeRecord,
 ) -> Option<Vec<BrokerId>> {
-    let becomes_empty = record.isr.as_ref().is_some_and(Vec::is_empty);
+    let loses_leader = partition.has_leader() && record.leader == NO_LEADER;
     let has_leader = record.leader.0 >= 0 || (partition.has_leader() && record.leader != NO_LEADER);
-    if becomes_empty && partition.last_known_elr != [partition.leader] {
+    if loses_leader && partition.last_known_elr != [partition.leader] {
         Some(vec![partition.leader])
     } else if has_leader && !partition.last_known_elr.is_empty() {
         Some(Vec::new())

@@ -86,6 +86,17 @@ fn reassignment_waits_for_new_replicas_and_can_be_cancelled() {
 }
 
 #[test]
+fn a_reassignment_back_to_the_old_replicas_ends_the_one_in_progress() {
+    let mut cluster = cluster(&[(&[1], &[1], 1)]);
+    assert_eq!(reassign(&mut cluster, "t", 0, Some(&[2])), 0);
+    assert_eq!(reassign(&mut cluster, "t", 0, Some(&[1])), 0);
+    assert_eq!(
+        state(&cluster, 0),
+        ([vec![1], vec![1], vec![], vec![]], 1, 1)
+    );
+}
+
+#[test]
 fn replicas_can_be_reordered_immediately() {
     let mut cluster = cluster(&[(&[1, 2], &[1, 2], 1)]);
     assert_eq!(reassign(&mut cluster, "t", 0, Some(&[2, 1])), 0);

@@ -174,9 +174,14 @@ fn invalid_registrations_are_rejected() {
                 r.features
                     .retain(|feature| feature.name.as_str() != "metadata.version")
             }),
+            119,
+            "Request features do not contain 'metadata.version'",
+        ),
+        (
+            change(|r| r.features[3].max_supported_version = 26),
             35,
             "Unable to register because the broker does not support finalized version 27 of metadata.version. The broker \
-             wants a version between 0 and 0, inclusive.",
+             wants a version between 7 and 26, inclusive.",
         ),
     ];
     for (request, code, message) in table {

@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::fs::crash::CrashFs;
 
-use super::{BROKERS, Broker, Message, Simulation};
+use super::{BROKERS, Broker, Message, SESSION, Simulation};
+use crate::clock::Clock;
 
 impl Simulation {
     /// Stop a broker in any way that the cluster has to survive.
@@ -71,13 +72,29 @@ impl Simulation {
         (!must_be_clean, self.min_isr > 1 && !is_only_one)
     }
 
+    /// A controlled shutdown. The broker does not always wait until the others know the new leader.
     fn stop(&mut self, id: BrokerId) {
+        let waits = self.running(id).is_some() && self.random.chance(50);
+        for attempt in 0.. {
+            if self.heartbeat(id, true) || !waits {
+                break;
+            }
+            assert!(
+                attempt < 100,
+                "the controlled shutdown of {id} does not end"
+            );
+            self.clock.advance(SESSION / 2);
+            for other in BROKERS.into_iter().filter(|other| *other != id) {
+                self.learn(other);
+            }
+            self.metadata.fence_stale_brokers(self.clock.monotonic());
+        }
         let Some(node) = self.node(id) else { return };
         let epoch = node.epoch;
         node.manager.checkpoint_high_watermarks();
         node.manager.logs().close(epoch).unwrap();
         let disk = node.disk.kill();
-        self.metadata.shut_down(id);
+
         self.take_down(id, disk, Some(epoch));
     }
 

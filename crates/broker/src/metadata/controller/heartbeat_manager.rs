@@ -1,0 +1,113 @@
+//! What the active controller knows of brokers beside the metadata: when each was last heard of, and how much of the
+//! metadata it has applied (`BrokerHeartbeatManager`, `BrokerHeartbeatTracker`).
+//!
+//! None of it is in the log, so a controller that becomes active gives every running broker a full session. Whether a
+//! broker is fenced is in the image alone: a decision whose records are not committed leaves nothing here that the next
+//! heartbeat does not correct. All times are those of the monotonic clock.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use ottla_protocol::ids::{BrokerId, Offset};
+
+use crate::lock::lock;
+use crate::metadata::image::{BrokerRegistration, ClusterImage};
+
+/// The sessions of the registered brokers. The connections note each heartbeat as it arrives, so a controller that is slow
+/// fences nobody.
+#[derive(Debug)]
+pub struct BrokerHeartbeatManager {
+    session_timeout: Duration,
+    sessions: Mutex<HashMap<BrokerId, Session>>,
+}
+
+/// The session of one registration.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Session {
+    epoch: i64,
+    /// When its latest heartbeat arrived; `None` before the first, and after a controlled shutdown.
+    pub(super) last_contact: Option<Duration>,
+    /// Offset of the record of the registration. The broker has caught up when it has applied that.
+    pub(super) registered_at: Offset,
+    /// The last offset that the broker has applied.
+    pub(super) metadata_offset: Offset,
+    /// Offset of the last record that has moved its leaderships away, during a controlled shutdown.
+    pub(super) shutdown_offset: Option<Offset>,
+}
+
+impl Session {
+    fn new(epoch: i64) -> Self {
+        Self {
+            epoch,
+            last_contact: None,
+            // The epoch is the offset of the first record that was written with the registration.
+            registered_at: Offset(epoch),
+            metadata_offset: Offset(-1),
+            shutdown_offset: None,
+        }
+    }
+}
+
+impl BrokerHeartbeatManager {
+    /// A manager without sessions, for `broker.session.timeout.ms`.
+    pub fn new(session_timeout: Duration) -> Self {
+        Self {
+            session_timeout,
+            sessions: Mutex::default(),
+        }
+    }
+
+    /// How long a session lasts without a heartbeat.
+    pub fn session_timeout(&self) -> Duration {
+        self.session_timeout
+    }
+
+    /// The controller becomes active: forget everything, and begin a session for each broker that is not fenced.
+    pub fn activate(&self, cluster: &ClusterImage, now: Duration) {
+        let mut sessions = lock(&self.sessions);
+        sessions.clear();
+        for broker in cluster.brokers() {
+            let session = Session {
+                last_contact: (!broker.record().fenced).then_some(now),
+                ..Session::new(broker.epoch())
+            };
+            sessions.insert(broker.id(), session);
+        }
+    }
+
+    /// A heartbeat has arrived, and waits for the controller. That of an unknown registration leaves no trace.
+    pub fn arrived(&self, broker: BrokerId, epoch: i64, now: Duration) {
+        let mut sessions = lock(&self.sessions);
+        if let Some(session) = sessions.get_mut(&broker).filter(|of| of.epoch == epoch) {
+            session.last_contact = session.last_contact.max(Some(now));
+        }
+    }
+
+    /// Whether a heartbeat of this registration has arrived within the session timeout.
+    pub(super) fn has_valid_session(&self, broker: &BrokerRegistration, now: Duration) -> bool {
+        let last_contact = self.session(broker).last_contact;
+        last_contact.is_some_and(|at| now.saturating_sub(at) <= self.session_timeout)
+    }
+
+    pub(super) fn session(&self, broker: &BrokerRegistration) -> Session {
+        let known = lock(&self.sessions).get(&broker.id()).copied();
+        let current = known.filter(|session| session.epoch == broker.epoch());
+        current.unwrap_or_else(|| Session::new(broker.epoch()))
+    }
+
+    /// Change the session of a registration, which replaces that of another one.
+    pub(super) fn update(&self, broker: BrokerId, epoch: i64, change: &dyn Fn(&mut Session)) {
+        let mut sessions = lock(&self.sessions);
+        let session = sessions.entry(broker).or_insert(Session::new(epoch));
+        if session.epoch != epoch {
+            *session = Session::new(epoch);
+        }
+        change(session);
+    }
+
+    /// Forget the brokers that were unregistered.
+    pub(super) fn retain_registered(&self, cluster: &ClusterImage) {
+        lock(&self.sessions).retain(|broker, _| cluster.broker(*broker).is_some());
+    }
+}
