@@ -9,6 +9,7 @@ mod client_telemetry;
 mod commands;
 mod compaction;
 mod connections;
+mod controller_listener;
 mod delay_topics;
 mod delegation_tokens;
 mod disks;

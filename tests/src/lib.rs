@@ -150,6 +150,17 @@ impl TestBroker {
         listeners.map(|(_, address, _)| *address).collect()
     }
 
+    /// Addresses of the controller listeners that are open.
+    pub fn controller_addresses(&self) -> Vec<SocketAddr> {
+        let listeners = self.running().controller_addresses().iter();
+        listeners.map(|(_, address, _)| *address).collect()
+    }
+
+    /// Set a property for the next start.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.overrides.push((key.to_owned(), value.to_owned()));
+    }
+
     /// The data directory.
     pub fn data_dir(&self) -> &Path {
         self.dir.path()

@@ -12,12 +12,13 @@ use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share::coordinator::ShareCoordinator;
 use crate::coordinator::transaction::coordinator::TransactionCoordinator;
 use crate::metadata::controller_client::{ControllerClient, Requester};
+use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::service::MetadataService;
 use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::manager::PartitionManager;
 use crate::quota::ClientQuotas;
-use crate::request::RequestContext;
 use crate::request::repeats_by_peer::RepeatsByPeer;
+use crate::request::{ConnectionContext, RequestContext};
 use crate::security::{Authorizer, Decision, Operation, Resource, ResourceType};
 use crate::share::share_partition_manager::SharePartitionManager;
 use crate::shutdown::Shutdown;
@@ -38,6 +39,7 @@ pub struct Broker {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) shutdown: Shutdown,
     pub(crate) metadata: MetadataService,
+    pub(crate) controller_server: Option<Arc<ControllerServer>>,
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) fetch_sessions: Arc<FetchSessionCache>,
     pub(crate) producer_limit: ProducerLimit,
@@ -83,12 +85,24 @@ impl Broker {
     /// The client of the controller for requests that a client has sent.
     pub fn controller(&self, context: &RequestContext<'_>) -> ControllerClient {
         let connection = context.connection;
-        self.metadata.controller.on_behalf_of(Requester {
+        let client = self.metadata.controller.on_behalf_of(Requester {
             user: connection.user().to_owned(),
             is_token_authenticated: connection.principal.is_token_authenticated(),
             address: connection.peer_addr.ip().to_canonical(),
             client_id: context.client_id.clone(),
-        })
+        });
+        client.reporting_to(connection.forwarded.clone())
+    }
+
+    /// The active controller, if this node controls other brokers.
+    pub fn controller_server(&self) -> Option<&Arc<ControllerServer>> {
+        self.controller_server.as_ref()
+    }
+
+    /// Whether a connection is one of a controller listener.
+    pub fn is_to_controller(&self, connection: &ConnectionContext) -> bool {
+        let server = self.controller_server();
+        server.is_some_and(|server| server.endpoint(&connection.listener).is_some())
     }
 
     /// The partitions this broker leads.

@@ -289,29 +289,32 @@ impl BrokerConfig {
         }
         config.settings = settings;
         let mut errors = config.invalid_combinations();
-        match Listeners::parse(&config.network, &config.quorum) {
+        let listeners = match config.is_broker() {
+            true => Listeners::parse(&config.network, &config.quorum),
+            false => Listeners::parse_any(&config.network, &config.quorum),
+        };
+        match listeners {
             Ok(listeners) => {
                 config.listeners = listeners;
                 if config.joins_cluster() {
                     errors.extend(config.listener_fault_of_member());
+                } else if config.controls_cluster() {
+                    errors.extend(config.listener_faults_of_controller());
                 }
             }
             Err(error) => errors.push(error),
         }
+        let mut sasl_listeners = BTreeMap::new();
         for listener in config
-            .listeners
-            .for_clients()
+            .open_listeners()
             .filter(|one| one.protocol.uses_sasl())
         {
             match SaslListener::new(&config, listener) {
-                Ok(sasl) => drop(
-                    config
-                        .sasl_listeners
-                        .insert(listener.name.clone(), Arc::new(sasl)),
-                ),
+                Ok(sasl) => drop(sasl_listeners.insert(listener.name.clone(), Arc::new(sasl))),
                 Err(error) => errors.push(error),
             }
         }
+        config.sasl_listeners = sasl_listeners;
         if errors.is_empty() {
             Ok(config)
         } else {
@@ -421,8 +424,8 @@ impl BrokerConfig {
             "You must set `node.id` to the same value as `broker.id`.".into(),
         );
         check(
-            self.has_role("broker"),
-            "process.roles needs broker: there is no controller without a broker".into(),
+            self.is_broker() || self.has_role("controller"),
+            "process.roles needs broker, controller or both".into(),
         );
         let is_alone = !self.joins_cluster();
         check(

@@ -1,5 +1,6 @@
-//! Request handlers, one file per API. [`APIS`] is the only list of them: dispatch, ApiVersions and metric labels read
-//! it. Everything specific to an API is in its own file, as an implementation of `Handler`.
+//! Request handlers, one file per API. [`APIS`] and, for the controller listeners, [`CONTROLLER_APIS`] are the only
+//! lists of them: dispatch, ApiVersions and metric labels read these. Everything specific to an API is in its own file, as
+//! an implementation of `Handler`.
 //! The shape of its request, which bounds the decoder, is in `ottla_protocol::guard::shapes`; messages that the crate
 //! kafka-protocol lacks are in `ottla_protocol::declared`.
 
@@ -14,8 +15,8 @@ use ottla_protocol::messages::{ApiKey, GetTelemetrySubscriptionsRequest, PushTel
 
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
-use crate::request::RequestContext;
 use crate::request::response::{Reply, RequestError};
+use crate::request::{ConnectionContext, RequestContext};
 use crate::telemetry::ErrorTally;
 
 pub mod acls;
@@ -31,6 +32,7 @@ mod authorized_operations;
 mod client_telemetry;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod controller_apis;
 mod create_partitions;
 mod create_topics;
 mod current_leader;
@@ -95,6 +97,8 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 mod write_txn_markers;
+
+pub use controller_apis::CONTROLLER_APIS;
 
 /// A Kafka API whose response is a plain message.
 trait Handler: Sized {
@@ -167,7 +171,7 @@ impl Api {
     }
 }
 
-/// All supported APIs.
+/// All APIs of the listeners for clients.
 pub static APIS: &[Api] = &[
     produce::API,
     fetch::API,
@@ -250,11 +254,32 @@ pub static APIS: &[Api] = &[
     api::<share_group_offsets::DeleteShareGroupOffsets>(),
 ];
 
-/// Look up the API of a request and check that it supports the request's version.
+/// The APIs of the listener that has accepted `connection`.
+fn apis_of(broker: &Broker, connection: &ConnectionContext) -> &'static [Api] {
+    match broker.is_to_controller(connection) {
+        true => CONTROLLER_APIS,
+        false => APIS,
+    }
+}
+
+/// As [`find`], among the APIs of the listener that has accepted `connection`.
+pub fn find_for(
+    broker: &Broker,
+    connection: &ConnectionContext,
+    prefix: RequestPrefix,
+) -> Result<&'static Api, RequestError> {
+    find_in(apis_of(broker, connection), prefix)
+}
+
+/// Look up the API of a client's request and check that it supports the request's version.
 ///
 /// ApiVersions is returned for unsupported versions as well, because its handler responds to them.
 pub fn find(prefix: RequestPrefix) -> Result<&'static Api, RequestError> {
-    let api = APIS
+    find_in(APIS, prefix)
+}
+
+fn find_in(apis: &'static [Api], prefix: RequestPrefix) -> Result<&'static Api, RequestError> {
+    let api = apis
         .iter()
         .find(|api| api.key == prefix.api_key)
         .ok_or(RequestError::UnknownApi(prefix.api_key))?;

@@ -1,6 +1,6 @@
 //! Background jobs of the broker: flushes, checkpoints, retention, compaction, file deletion, moves between data
 //! directories and reports of where partitions are, retries for offline partitions, the removal of expired delegation
-//! tokens, and the return of deleted topics.
+//! tokens, the return of deleted topics, and the periodic tasks of a controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use crate::partition::manager::PartitionManager;
 
 mod assignments_manager;
 pub mod cleaner;
+mod controller_tasks;
 mod delegation_tokens;
 mod moves;
 mod returning_topics;
@@ -94,6 +95,7 @@ pub fn start(broker: &Arc<Broker>) {
         PartitionManager::expire_producers,
     );
     delegation_tokens::start(broker);
+    controller_tasks::start(broker);
     moves::start(broker, assignments_manager::start(broker));
     returning_topics::start(broker);
 }

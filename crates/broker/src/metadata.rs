@@ -5,6 +5,7 @@ pub mod broker_epoch;
 pub mod cache;
 pub mod controller;
 pub mod controller_client;
+pub mod controller_server;
 pub mod deleted_topic;
 pub mod delta;
 pub mod dump;

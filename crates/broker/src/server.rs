@@ -26,6 +26,7 @@ use metadata_source::Opening;
 use startup::Recovered;
 
 mod backup;
+mod controller_listener;
 mod data_dirs;
 mod directory_states;
 mod election_metrics;
@@ -61,6 +62,9 @@ pub struct RunningBroker {
     broker: Arc<Broker>,
     certificates: Arc<SslContexts>,
     addresses: Vec<(Arc<str>, SocketAddr, SecurityProtocol)>,
+    controller_addresses: Vec<(Arc<str>, SocketAddr, SecurityProtocol)>,
+    /// That of the broker on a node that controls a cluster.
+    own_membership: Option<Membership>,
     /// Opens the logs.
     loading: JoinHandle<()>,
     loaded: watch::Receiver<bool>,
@@ -112,9 +116,10 @@ impl RunningBroker {
         shutdown: Shutdown,
     ) -> Result<Self, StartError> {
         telemetry.set_state(BrokerState::Starting);
-        let listeners = bind_listeners(&config).await?;
+        let (listeners, controller_listeners) = bind_listeners(&config).await?;
         let addresses = bound_addresses(&listeners)?;
-        let bound = addresses.iter();
+        let controller_addresses = bound_addresses(&controller_listeners)?;
+        let bound = addresses.iter().chain(&controller_addresses);
         exposure::warn(
             &config,
             bound.map(|(name, address, protocol)| (&**name, *address, *protocol)),
@@ -125,6 +130,7 @@ impl RunningBroker {
             clock: &clock,
             telemetry: &telemetry,
             shutdown: &shutdown,
+            controller_addresses: &controller_addresses,
         };
         let recovered = startup::recover(&opening, &addresses).await?;
         let (client, calls) = ControllerClient::new();
@@ -135,16 +141,26 @@ impl RunningBroker {
             certificates,
             signing_keys,
             is_new,
+            registration,
             ..
         } = recovered;
-        let membership = source.membership();
         let network = startup::network_resources(&broker, signing_keys)?;
+        let own_membership = startup::join_own_controller(&broker, registration);
+        let membership = source.membership().or_else(|| own_membership.clone());
+        let own = own_membership.as_ref();
         let controller =
-            startup::publish_metadata(&broker, source, calls, &network, &certificates)?;
+            startup::publish_metadata(&broker, source, calls, &network, &certificates, own)?;
         startup::start_monitoring(&broker, &network, &certificates, &addresses);
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
+        if let Some(server) = broker.controller_server() {
+            server.activate();
+            for (listener, address, _) in &controller_addresses {
+                tracing::info!(%listener, %address, "controlling a cluster as its only controller, without fail-over");
+            }
+            startup::accept(&broker, controller_listeners, &network, &certificates);
+        }
         housekeeping::start(&broker);
         if let Some(other_brokers) = other_brokers {
             startup::start_replication(&broker, other_brokers);
@@ -153,21 +169,28 @@ impl RunningBroker {
         backup::serve(&broker, fs, metadata_log, loaded.clone());
         let all_open = loaded.wait_for(|loaded| *loaded);
         drop(tokio::time::timeout(OPEN_LIMIT, all_open).await);
-        startup::accept_clients(&broker, listeners, &network, &certificates);
+        startup::accept(&broker, listeners, &network, &certificates);
         Ok(Self {
             broker,
             certificates,
             loading,
             loaded,
             addresses,
+            controller_addresses,
+            own_membership,
             controller,
             is_new,
         })
     }
 
-    /// The listeners: name, the address that was bound, protocol.
+    /// The listeners for clients: name, the address that was bound, protocol.
     pub fn addresses(&self) -> &[(Arc<str>, SocketAddr, SecurityProtocol)] {
         &self.addresses
+    }
+
+    /// The same for the controller listeners, which are open only if this node controls a cluster.
+    pub fn controller_addresses(&self) -> &[(Arc<str>, SocketAddr, SecurityProtocol)] {
+        &self.controller_addresses
     }
 
     /// Id of the cluster.
@@ -215,15 +238,20 @@ impl RunningBroker {
             broker,
             loading,
             controller,
+            own_membership,
             ..
         } = self;
         broker
             .telemetry
             .set_state(BrokerState::PendingControlledShutdown);
-        let leaves_cluster = broker.config.joins_cluster();
+        let leaves_cluster = !broker.config.is_single_node();
         if leaves_cluster {
             // The clients find the new leaders while this broker still answers them.
+            if let Some(membership) = own_membership {
+                membership.shut_down().await;
+            }
             leave(&broker).await;
+            controller_listener::wait_for_brokers(&broker).await;
         }
         broker.shutdown.request();
         let limit = Duration::from_millis(

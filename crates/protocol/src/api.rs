@@ -10,7 +10,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use thiserror::Error;
 
-use crate::frame::PREFIX_LEN;
+pub use crate::frame::PREFIX_LEN;
 use crate::guard::{self, GuardError};
 use crate::legacy;
 use crate::untagged::Reader;

@@ -4,15 +4,13 @@
 use std::net::IpAddr;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla_protocol::api::{DecodeError, EncodeError, decode_response, encode_request};
+use ottla_protocol::api::{DecodeError, EncodeError, PREFIX_LEN, decode_response, encode_request};
 use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use ottla_protocol::messages::{DefaultPrincipalData, EnvelopeRequest};
 
 use crate::client::ClientError;
 use crate::metadata::controller_client::Requester;
 
-/// The length before a frame, which an envelope does not need.
-const PREFIX_LEN: usize = 4;
 /// Version of `DefaultPrincipalData`.
 const PRINCIPAL_VERSION: i16 = 0;
 /// Type of all principals (`KafkaPrincipal.USER_TYPE`).

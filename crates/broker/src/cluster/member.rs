@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 use super::controller_channel::ControllerChannel;
 use super::fetch::Reader;
-use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories};
+use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories, Route};
 use super::observer::{self, Observer};
 use super::registration_tracker::RegistrationTracker;
 use super::remote_controller::RemoteController;
@@ -37,11 +37,13 @@ use crate::lock::lock;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::controller_client::ControllerCall;
+use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::{MetadataError, MetadataPublisher};
 use crate::metadata::quorum::Identity;
 use crate::metadata::raft_log::{LogReplay, MetadataLogConfig, MetadataLogError};
 use crate::metadata::record::MetadataRecord;
+use crate::metadata::service::MetadataService;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Health;
 
@@ -168,10 +170,7 @@ impl ClusterMember {
         let Joining { config, clock, .. } = joining;
         let client = ClientConfig::for_controllers_with(config, &joining.saved_configs());
         let client = Arc::new(client.map_err(|error| JoinError::Config(error.to_string()))?);
-        let status = Arc::new(MemberStatus::default());
-        let [verdict, warning] = [&status, &status].map(Arc::clone);
-        joining.health.add("cluster", move || verdict.verdict());
-        (joining.health).add_warning("controllers", move || warning.warning());
+        let status = reported_status(joining.health);
         let log = joining
             .open_log()
             .and_then(LogReplay::follow)
@@ -202,9 +201,9 @@ impl ClusterMember {
         });
         let channel = || ControllerChannel::new(Arc::clone(&client), current_leader.clone());
         let epoch = BrokerEpoch::default();
-        let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+
         let lifecycle = LifecycleManager::start(manager::Dependencies {
-            channel: channel(),
+            route: Route::Remote(Box::new(channel())),
             registration: joining.registration,
             epoch: epoch.clone(),
             applied: reported,
@@ -212,6 +211,7 @@ impl ClusterMember {
             clock: Arc::clone(clock),
             interval: ms(quorum.broker_heartbeat_interval_ms),
             session: ms(quorum.broker_session_timeout_ms),
+            stop: stop.clone(),
         });
         let member = Self {
             observer,
@@ -290,6 +290,7 @@ impl ClusterMember {
         let Self {
             mut observer, stop, ..
         } = self;
+        publishers.push(self.membership.registration_tracker(self.node_id));
         let controller = RemoteController {
             forwarding: self.forwarding,
             own: self.own,
@@ -297,10 +298,7 @@ impl ClusterMember {
             cache: Arc::clone(observer.cache()),
             clock: self.clock,
         };
-        publishers.push(Arc::new(RegistrationTracker {
-            node_id: self.node_id,
-            lifecycle: controller.lifecycle.clone(),
-        }));
+
         observer.publish_first(publishers);
         spawn::task(async move {
             controller.serve(calls).await;
@@ -318,7 +316,56 @@ impl ClusterMember {
     }
 }
 
+/// A status that `health` reports.
+fn reported_status(health: &Health) -> Arc<MemberStatus> {
+    let status = Arc::new(MemberStatus::default());
+    let [verdict, warning] = [&status, &status].map(Arc::clone);
+    health.add("cluster", move || verdict.verdict());
+    health.add_warning("controllers", move || warning.warning());
+    status
+}
+
+fn ms(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
 impl Membership {
+    /// Start the heartbeats of the broker on the node of `server`, which has registered with `registration` already. They end
+    /// with `shutdown`.
+    pub fn of_controller(
+        server: Arc<ControllerServer>,
+        registration: BrokerRegistrationRequest,
+        metadata: &MetadataService,
+        clock: Arc<dyn Clock>,
+        health: &Health,
+        shutdown: Shutdown,
+    ) -> Self {
+        let (quorum, epoch) = (&metadata.config.quorum, metadata.broker_epoch.clone());
+        let lifecycle = LifecycleManager::start(manager::Dependencies {
+            route: Route::Local(server),
+            registration,
+            epoch: epoch.clone(),
+            applied: metadata.cache.subscribe(),
+            status: reported_status(health),
+            clock,
+            interval: ms(quorum.broker_heartbeat_interval_ms),
+            session: ms(quorum.broker_session_timeout_ms),
+            stop: shutdown,
+        });
+        Self { lifecycle, epoch }
+    }
+
+    /// A publisher that registers this broker again when `metadata.version` requires that.
+    pub fn registration_tracker(&self, node_id: BrokerId) -> Arc<dyn MetadataPublisher> {
+        let lifecycle = self.lifecycle.clone();
+        Arc::new(RegistrationTracker { node_id, lifecycle })
+    }
+
+    /// Have the leaderships moved away from this broker. Resolves when the controller allows it to end, or does not answer.
+    pub async fn shut_down(&self) {
+        self.lifecycle.shut_down().await;
+    }
+
     /// The epoch of the registration.
     pub fn epoch(&self) -> BrokerEpoch {
         self.epoch.clone()
@@ -327,6 +374,7 @@ impl Membership {
     /// Everything works: ask to be unfenced, so that the broker gets leaderships and clients. Resolves when it is, or when it
     /// leaves the cluster.
     pub async fn unfence(&self, directories: ReadDirectories) {
+        self.lifecycle.caught_up().await;
         self.lifecycle.unfence(directories).await;
     }
 

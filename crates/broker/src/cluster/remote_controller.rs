@@ -255,9 +255,18 @@ impl RequestSender {
             Q::RemoveRaftVoter(request) => {
                 A::RemoveRaftVoter(Some(self.forward(&request, NEWEST).await?))
             }
-            Q::ShutDownBroker(_) | Q::RemoveExpiredDelegationTokens() | Q::UndeleteTopic(..) => {
+            Q::ShutDownBroker(_)
+            | Q::RemoveExpiredDelegationTokens()
+            | Q::UndeleteTopic(..)
+            | Q::BrokerRegistration(..)
+            | Q::BrokerHeartbeat(..)
+            | Q::ControllerRegistration(_)
+            | Q::FenceStaleBroker(..)
+            | Q::ElectPreferredLeaders()
+            | Q::ElectUncleanLeaders()
+            | Q::WriteNoOp() => {
                 return Err(ClientError::Invalid(
-                    "the controllers have no such request".to_owned(),
+                    "only an embedded controller takes this call".to_owned(),
                 ));
             }
         })

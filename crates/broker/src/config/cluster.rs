@@ -2,7 +2,7 @@
 
 use ottla_protocol::ids::BrokerId;
 
-use super::{BrokerConfig, Endpoint, Listeners, SecurityProtocol};
+use super::{BrokerConfig, Endpoint, Listener, Listeners, SecurityProtocol};
 
 /// A listener of other nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,7 +22,25 @@ impl BrokerConfig {
 
     /// Whether this node is the controller and the only broker of its cluster.
     pub fn is_single_node(&self) -> bool {
-        self.has_role("broker") && self.has_role("controller")
+        self.is_broker()
+            && self.has_role("controller")
+            && !self.quorum.ottla_controller_listener_enable
+    }
+
+    /// Whether this node controls other brokers, through its controller listeners.
+    pub fn controls_cluster(&self) -> bool {
+        !self.joins_cluster() && !self.is_single_node()
+    }
+
+    /// Whether this node is a broker, and not only a controller.
+    pub fn is_broker(&self) -> bool {
+        self.has_role("broker")
+    }
+
+    /// The listeners that this node opens. A single node leaves out its controller listeners.
+    pub fn open_listeners(&self) -> impl Iterator<Item = &Listener> {
+        let all = self.listeners.all.iter();
+        all.filter(|listener| !listener.is_controller || self.controls_cluster())
     }
 
     pub(super) fn has_role(&self, role: &str) -> bool {
@@ -129,6 +147,47 @@ impl BrokerConfig {
                 listener.name
             ));
         }
+        self.inter_broker_listener_fault()
+    }
+
+    /// What is wrong with the listeners of a node that controls a cluster, one line each.
+    pub(super) fn listener_faults_of_controller(&self) -> Vec<String> {
+        let mut faults = Vec::new();
+        let all = &self.listeners.all;
+        match self.controller_listener() {
+            Ok(first) if all.iter().all(|listener| listener.name != first.name) => faults.push(format!(
+                "brokers connect to the controller listener {}, which is not in listeners: add it",
+                first.name
+            )),
+            Ok(_) => {}
+            Err(error) => faults.push(error),
+        }
+        // Whoever reaches it in plain text can read and change all metadata.
+        let is_secured = all
+            .iter()
+            .any(|one| one.protocol != SecurityProtocol::Plaintext);
+        for listener in all.iter().filter(|one| one.is_controller) {
+            let named = Listeners::protocol(&self.network, &listener.name);
+            if named.map_or(is_secured, |protocol| protocol != listener.protocol) {
+                faults.push(format!(
+                    "the controller listener {} would be open without TLS or SASL: add it to listener.security.protocol.map",
+                    listener.name
+                ));
+            }
+        }
+        if self.is_broker() {
+            faults.extend(self.inter_broker_listener().err());
+            faults.extend(self.inter_broker_listener_fault());
+        } else if let Some(listener) = self.listeners.for_clients().next() {
+            faults.push(format!(
+                "listeners has {}, but process.roles=controller serves no clients: remove it, or set process.roles=broker,controller",
+                listener.name
+            ));
+        }
+        faults
+    }
+
+    fn inter_broker_listener_fault(&self) -> Option<String> {
         let wanted = self.inter_broker_listener().ok()?.name;
         let mut listeners = self.listeners.for_clients();
         let is_missing = listeners.all(|listener| listener.name != wanted);
@@ -207,6 +266,52 @@ mod tests {
     }
 
     #[test]
+    fn controller_listeners_are_opened_only_on_request() {
+        let config = |more: &[(&'static str, &'static str)]| {
+            let sample = [
+                ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+                ("controller.listener.names", "CONTROLLER"),
+            ];
+            let config = BrokerConfig::with_overrides(sample.iter().chain(more).copied());
+            config.map_err(|error| error.to_string())
+        };
+        let open =
+            |more| config(more).map(|it| (it.controls_cluster(), it.open_listeners().count()));
+        const ENABLED: (&str, &str) = ("ottla.controller.listener.enable", "true");
+        const ALONE: (&str, &str) = ("process.roles", "controller");
+        assert_eq!(open(&[]), Ok((false, 1)));
+        assert_eq!(open(&[ENABLED]), Ok((true, 2)));
+        assert_eq!(
+            open(&[ALONE, ("listeners", "CONTROLLER://:9093")]),
+            Ok((true, 1))
+        );
+        const MAP: &str = "listener.security.protocol.map";
+        for (more, words) in [
+            (&[ALONE][..], "serves no clients"),
+            (
+                &[ENABLED, ("listeners", "PLAINTEXT://:9092")],
+                "CONTROLLER, which is not in listeners",
+            ),
+            (
+                &[ENABLED, ("listeners", "CONTROLLER://:9093")],
+                "only controller listeners",
+            ),
+            (&[ENABLED, (MAP, "PLAINTEXT:SSL")], "without TLS or SASL"),
+            (
+                &[ENABLED, (MAP, "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL")],
+                "sasl.enabled.mechanisms",
+            ),
+            (
+                &[ENABLED, ("controller.quorum.voters", "1@a:9093,2@b:9093")],
+                "nodes other than this one",
+            ),
+        ] {
+            let error = config(more).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    #[test]
     fn what_a_member_lacks_is_named() {
         for (more, words) in [
             (
@@ -237,7 +342,7 @@ mod tests {
                 &[("inter.broker.listener.name", "INNER")],
                 "no security protocol for INNER",
             ),
-            (&[("process.roles", "controller")], "no controller"),
+            (&[("process.roles", "")], "process.roles"),
         ] {
             let error = member(more).unwrap_err();
             assert!(error.contains(words), "{error}");

@@ -13,8 +13,8 @@ pub struct ConnectionLimits {
     /// For all listeners together.
     pub max: usize,
     of_listener: HashMap<String, usize>,
-    /// The inter-broker listener, if there are other listeners.
-    protected: Option<String>,
+    /// The inter-broker listener if there are other listeners for clients, and the controller listeners of a broker.
+    protected: Vec<String>,
     per_ip: usize,
     of_ip: HashMap<IpAddr, usize>,
     /// New connections per second; `None` without a limit.
@@ -27,21 +27,30 @@ impl ConnectionLimits {
     pub fn new(layers: &Layers<'_>) -> Self {
         let network = broker_config(layers).network;
         let count = |value: i32| usize::try_from(value).unwrap_or(0);
-        let listeners = layers.fixed.listeners.for_clients();
+        let listeners = layers.fixed.open_listeners();
         let names: Vec<String> = listeners.map(|listener| listener.name.clone()).collect();
         let rate = network.max_connection_creation_rate;
         let inter_broker = match &network.inter_broker_listener_name {
             Some(name) => Some(name.clone()),
             None => layers.fixed.get("security.inter.broker.protocol"),
         };
+        let for_clients = layers.fixed.listeners.for_clients().count();
+        let inter_broker = inter_broker
+            .map(|name| name.to_uppercase())
+            .filter(|_| for_clients > 1);
+        let of_controller = layers
+            .fixed
+            .open_listeners()
+            .filter(|one| one.is_controller && for_clients > 0);
         Self {
             max: count(network.max_connections),
             of_listener: per_listener(layers, &names, "max.connections"),
             rate: (rate < i32::MAX).then_some(rate.unsigned_abs()),
             rate_of_listener: per_listener(layers, &names, "max.connection.creation.rate"),
-            protected: inter_broker
-                .map(|name| name.to_uppercase())
-                .filter(|_| names.len() > 1),
+            protected: of_controller
+                .map(|one| one.name.clone())
+                .chain(inter_broker)
+                .collect(),
             per_ip: count(network.max_connections_per_ip),
             // A dynamic value has only had its type checked, so it may be invalid.
             of_ip: parse_overrides(&network.max_connections_per_ip_overrides).unwrap_or_default(),
@@ -55,7 +64,7 @@ impl ConnectionLimits {
 
     /// Whether the listener called `name` accepts connections beyond [`Self::max`].
     pub fn is_protected(&self, name: &str) -> bool {
-        self.protected.as_deref() == Some(name)
+        self.protected.iter().any(|protected| protected == name)
     }
 
     /// New connections per second for all listeners together, if that limit applies to the listener called `name`.

@@ -149,6 +149,20 @@ pub struct Listeners {
 impl Listeners {
     /// Parses the listener configs. The error is a single line.
     pub fn parse(network: &NetworkSettings, quorum: &QuorumSettings) -> Result<Self, String> {
+        let listeners = Self::parse_any(network, quorum)?;
+        if listeners.for_clients().next().is_none() {
+            return Err(
+                "listeners contains only controller listeners; clients need one as well".into(),
+            );
+        }
+        Ok(listeners)
+    }
+
+    /// The same for a node that may have no listener for clients.
+    pub(super) fn parse_any(
+        network: &NetworkSettings,
+        quorum: &QuorumSettings,
+    ) -> Result<Self, String> {
         let controllers = names(
             quorum
                 .controller_listener_names
@@ -172,15 +186,9 @@ impl Listeners {
             let advertised = fixed.or_else(|| is_host_name(&endpoint.host).then(|| endpoint.clone()));
             Ok(Listener { name, endpoint, protocol, advertised, is_controller })
         });
-        let listeners = Self {
+        Ok(Self {
             all: all.collect::<Result<_, _>>()?,
-        };
-        if listeners.for_clients().next().is_none() {
-            return Err(
-                "listeners contains only controller listeners; clients need one as well".into(),
-            );
-        }
-        Ok(listeners)
+        })
     }
 
     /// The security protocol of a listener of any node: that of `listener.security.protocol.map`, or the one with its

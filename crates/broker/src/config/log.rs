@@ -94,7 +94,7 @@ config_keys! {
         /// Maximum size of a record in a compressed batch after decompression, bytes.
         Int "max.decompressed.message.bytes" = 2147483639, ClusterWide, Between(1, 2_147_483_639), Applied;
         /// Whether replicas outside of the ISR can become leader as a last resort, which may lose data.
-        Boolean "unclean.leader.election.enable" = false, ClusterWide, Any, NoEffect;
+        Boolean "unclean.leader.election.enable" = false, ClusterWide, Any, Applied;
         /// Local retention time of tiered segments, ms; -2 uses log.retention.ms.
         Long "log.local.retention.ms" = "-2", ClusterWide, AtLeast(-2), NoEffect;
         /// Local retention size of tiered segments, bytes; -2 uses log.retention.bytes.

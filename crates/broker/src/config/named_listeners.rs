@@ -19,7 +19,7 @@ impl NamedListeners {
             network.assign(name, Some(&setting.value));
             quorum.assign(name, Some(&setting.value));
         }
-        let listeners = Listeners::parse(&network, &quorum).ok()?;
+        let listeners = Listeners::parse_any(&network, &quorum).ok()?;
         let own = listeners.for_clients().map(|listener| NodeListener {
             name: listener.name.clone(),
             protocol: listener.protocol,

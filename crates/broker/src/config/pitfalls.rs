@@ -40,7 +40,7 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
         });
     };
     let factor = config.node.default_replication_factor;
-    if factor > 1 && !config.joins_cluster() && !config.ottla.ottla_replication_factor_clamp {
+    if factor > 1 && config.is_single_node() && !config.ottla.ottla_replication_factor_clamp {
         warn(
             "default.replication.factor",
             format!(
@@ -65,7 +65,7 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
         );
     }
     let mut has_sasl = false;
-    for listener in config.listeners.for_clients() {
+    for listener in config.open_listeners() {
         let name = &listener.name;
         let own = prefixed(name, "ssl.client.auth");
         let asks = |key: &str| config.get(key).is_some_and(|text| text != "none");

@@ -36,8 +36,13 @@ config_keys! {
         controller_quorum_fetch_max_bytes: i32, "controller.quorum.fetch.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
         /// Maximum size of a fetch from a metadata snapshot, bytes.
         controller_quorum_fetch_snapshot_max_bytes: i32, "controller.quorum.fetch.snapshot.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
-        /// Maximum memory for the topics, partitions, configs, quotas, ACLs, users and tokens of a single node, bytes. New
-        /// topics and partitions are refused from three quarters of it on.
+        /// Interval at which the idle controller of a cluster writes no-op records, ms; 0 disables them.
+        metadata_max_idle_interval_ms: i32, "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
+        /// Whether a node with both roles opens its controller listeners and controls other brokers. It is the only
+        /// controller, so there is no fail-over: for tests.
+        ottla_controller_listener_enable: bool, "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
+        /// Maximum memory for the topics, partitions, configs, quotas, ACLs, users and tokens of which this node is the
+        /// controller, bytes. New topics and partitions are refused from three quarters of it on.
         ottla_metadata_memory_bytes: i64, "ottla.metadata.memory.bytes" = "4294967296", ReadOnly, AtLeast(1_048_576), Applied;
     }
     without_field {
@@ -51,8 +56,6 @@ config_keys! {
         Int "controller.quorum.append.linger.ms" = 25, ReadOnly, AtLeast(0), NoEffect;
         /// Backoff before a quorum request is retried, ms.
         Int "controller.quorum.retry.backoff.ms" = 20, ReadOnly, AtLeast(0), NoEffect;
-        /// Interval at which an idle controller writes no-op records, ms.
-        Int "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), NoEffect;
         /// Whether a controller joins a dynamic quorum automatically.
         Boolean "controller.quorum.auto.join.enable" = false, ReadOnly, Any, NoEffect;
     }

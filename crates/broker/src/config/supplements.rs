@@ -97,7 +97,9 @@ fn add_default_truststore(
     settings: &mut Settings,
 ) {
     let roles = settings.get("process.roles");
-    let has_peers = roles.is_some_and(|roles| !roles.value.to_string().contains("controller"));
+    let controls = settings.get("ottla.controller.listener.enable");
+    let has_peers = roles.is_some_and(|roles| !roles.value.to_string().contains("controller"))
+        || controls.is_some_and(|controls| controls.value.to_string() == "true");
     for listener in listeners.with_tls() {
         let client_auth = settings.get(&prefixed(&listener.name, "ssl.client.auth"));
         let client_auth = client_auth.or_else(|| settings.get("ssl.client.auth"));

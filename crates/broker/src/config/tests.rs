@@ -137,10 +137,7 @@ fn invalid_combinations_are_reported_together() {
     assert!(error_for(&[("ottla.cluster.id", "a b")]).contains("is not a valid cluster id"));
     assert!(error_for(&[("log.dirs", " , ")]).contains("at least one directory"));
     assert!(error_for(&[("ottla.http.listener", "9404")]).contains("not host:port"));
-    let both = error_for(&[
-        ("process.roles", "controller"),
-        ("listeners", "PLAIN://:9093"),
-    ]);
+    let both = error_for(&[("ottla.cluster.id", "a b"), ("listeners", "PLAIN://:9093")]);
     assert_eq!(both.lines().count(), 2, "{both}");
     let quickstart = [
         ("broker.id", "7"),

@@ -76,7 +76,7 @@ config_keys! {
         /// Age at which a new segment is rolled even if the current one is not full, ms.
         segment_ms: i64, "segment.ms" = 604800000, ClusterWide, AtLeast(1), Applied, from [same("log.roll.ms"), hours("log.roll.hours")];
         /// Whether replicas outside of the ISR can become leader as a last resort, which may lose data.
-        unclean_leader_election_enable: bool, "unclean.leader.election.enable" = false, ClusterWide, Any, NoEffect, from [same("unclean.leader.election.enable")];
+        unclean_leader_election_enable: bool, "unclean.leader.election.enable" = false, ClusterWide, Any, Applied, from [same("unclean.leader.election.enable")];
     }
     without_field {
         /// Local retention size of tiered segments, bytes; -2 uses retention.bytes.

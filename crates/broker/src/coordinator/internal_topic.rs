@@ -29,9 +29,9 @@ pub async fn create(
     now: Timestamp,
     topic: CreatableTopic,
 ) -> Result<(), ResponseError> {
-    let replicas = match metadata.config.joins_cluster() {
-        true => topic.replication_factor,
-        false => 1,
+    let replicas = match metadata.config.is_single_node() {
+        true => 1,
+        false => topic.replication_factor,
     };
     let name = topic.name.to_string();
     let topic = topic.with_replication_factor(replicas);

@@ -21,7 +21,7 @@ use ottla_protocol::declared::unregister_controller::UnregisterControllerRequest
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::ApiKey;
 
-use super::{APIS, Api, Reply, ResponseFuture};
+use super::{Api, Reply, ResponseFuture, apis_of};
 use crate::broker::Broker;
 use crate::metadata::controller::{self, KRAFT_VERSION_FEATURE};
 use crate::request::RequestContext;
@@ -54,7 +54,18 @@ const DECIDED_BY_CONTROLLER: [ApiKey; 19] = [
     ApiKey::RemoveRaftVoter,
 ];
 
-/// The entry in [`APIS`].
+/// Whether the controller decides on requests of this API, whichever broker receives them.
+fn is_decided_by_controller(key: i16) -> bool {
+    key == UnregisterControllerRequest::KEY
+        || DECIDED_BY_CONTROLLER.iter().any(|api| *api as i16 == key)
+}
+
+/// Whether a broker may send requests of this API to the controller in an envelope.
+pub(super) fn is_forwardable(key: i16) -> bool {
+    is_decided_by_controller(key) || key == ApiKey::ListPartitionReassignments as i16
+}
+
+/// The entry in the tables of APIs.
 pub(super) const API: Api = Api {
     key: ApiKey::ApiVersions as i16,
     name: "ApiVersions",
@@ -132,7 +143,8 @@ fn respond(
     if is_other {
         return error(ResponseError::RebootstrapRequired);
     }
-    let enabled = APIS.iter().filter(|api| api.is_enabled(broker.config()));
+    let apis = apis_of(broker, context.connection);
+    let enabled = apis.iter().filter(|api| api.is_enabled(broker.config()));
     let observed = broker.metadata().cache.observed();
     let controller = observed.map(|quorum| Arc::clone(&quorum.api_versions));
     let controller = controller.filter(|versions| !versions.is_empty());
@@ -185,11 +197,7 @@ fn announce(api: &Api) -> ApiVersion {
 /// The versions of an API that the controllers of the cluster serve, too, if they have to decide on it; `None` if there are
 /// none (`ApiVersionsResponse.controllerApiVersions`).
 fn common(ours: ApiVersion, controller: Option<&BTreeMap<i16, (i16, i16)>>) -> Option<ApiVersion> {
-    let is_decided = |api: &ApiKey| *api as i16 == ours.api_key;
-    let Some(controller) = controller.filter(|_| {
-        DECIDED_BY_CONTROLLER.iter().any(is_decided)
-            || ours.api_key == UnregisterControllerRequest::KEY
-    }) else {
+    let Some(controller) = controller.filter(|_| is_decided_by_controller(ours.api_key)) else {
         return Some(ours);
     };
     let (low, high) = *controller.get(&ours.api_key)?;

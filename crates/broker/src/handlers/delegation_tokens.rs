@@ -35,10 +35,11 @@ const USER: &str = "User";
 /// Fails unless the client may ask for tokens at all (`KafkaApis.allowTokenRequests`).
 fn check_allowed(broker: &Broker, context: &RequestContext<'_>) -> Result<(), ResponseError> {
     let connection = context.connection;
-    let mut listeners = broker.config().listeners.for_clients();
+    let mut listeners = broker.config().open_listeners();
     let listener = listeners.find(|listener| *listener.name == *connection.listener);
     let is_authenticated = listener.is_some_and(|listener| match listener.protocol {
-        SecurityProtocol::Plaintext => false,
+        // The broker that has passed the request on knows how its client has logged in.
+        SecurityProtocol::Plaintext => connection.forwarded.is_some(),
         SecurityProtocol::Ssl => connection.principal != Principal::anonymous(),
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
     });

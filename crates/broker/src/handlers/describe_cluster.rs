@@ -18,7 +18,7 @@ use crate::request::RequestContext;
 /// `EndpointType.BROKER`.
 const BROKER: i8 = 1;
 /// `EndpointType.CONTROLLER`.
-const CONTROLLER: i8 = 2;
+pub(super) const CONTROLLER: i8 = 2;
 
 /// The DescribeCluster API.
 #[derive(Debug)]
@@ -37,28 +37,8 @@ impl Handler for DescribeCluster {
         version: i16,
         request: DescribeClusterRequest,
     ) -> DescribeClusterResponse {
-        let refuse = |error: ResponseError, message: String| {
-            let error = if version == 0 {
-                ResponseError::InvalidRequest
-            } else {
-                error
-            };
-            DescribeClusterResponse::default()
-                .with_error_code(error.code())
-                .with_error_message(Some(StrBytes::from_string(message)))
-        };
-        match request.endpoint_type {
-            BROKER => {}
-            CONTROLLER => {
-                let message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
-                return refuse(ResponseError::MismatchedEndpointType, message.to_owned());
-            }
-            other => {
-                return refuse(
-                    ResponseError::UnsupportedEndpointType,
-                    format!("Unsupported endpoint type {other}"),
-                );
-            }
+        if let Some(refusal) = check_endpoint_type(BROKER, request.endpoint_type, version) {
+            return refusal;
         }
         let metadata = broker.metadata();
         let image = metadata.image();
@@ -85,6 +65,43 @@ impl Handler for DescribeCluster {
             .with_brokers(nodes.iter().map(described).collect())
             .with_cluster_authorized_operations(operations)
     }
+}
+
+/// The refusal of a request that asks for another type of endpoint than `own`.
+pub(super) fn check_endpoint_type(
+    own: i8,
+    wanted: i8,
+    version: i16,
+) -> Option<DescribeClusterResponse> {
+    let name = |kind| {
+        if kind == BROKER {
+            "BROKER"
+        } else {
+            "CONTROLLER"
+        }
+    };
+    let (error, message) = match wanted {
+        _ if wanted == own => return None,
+        BROKER | CONTROLLER => (
+            ResponseError::MismatchedEndpointType,
+            format!(
+                "The request was sent to an endpoint of type {}, but we wanted an endpoint of type {}",
+                name(own),
+                name(wanted)
+            ),
+        ),
+        other => (
+            ResponseError::UnsupportedEndpointType,
+            format!("Unsupported endpoint type {other}"),
+        ),
+    };
+    let error = if version == 0 {
+        ResponseError::InvalidRequest
+    } else {
+        error
+    };
+    let refusal = DescribeClusterResponse::default().with_error_code(error.code());
+    Some(refusal.with_error_message(Some(StrBytes::from_string(message))))
 }
 
 fn described(node: &Node) -> DescribeClusterBroker {

@@ -1,8 +1,8 @@
 //! DescribeQuorum: the leader of the metadata log, and the progress of its voters.
 //!
-//! Versions 0-2. In a cluster, the active controller answers. A single node is the only voter, and there are no observers,
-//! so all offsets equal the end of the log. v1: the time of each voter's last fetch, which for the leader is the current time, as in Kafka. v2: the voters' directory
-//! ids and the endpoints of their controllers.
+//! Versions 0-2. The active controller answers. An embedded one is the only voter, whose offsets equal the end of the log;
+//! its observers are the brokers that fetch from it. v1: the time of each replica's last fetch, which for the leader is the
+//! current time, as in Kafka. v2: the directory ids, and the endpoints of the voters.
 
 use std::ops::RangeInclusive;
 
@@ -17,6 +17,7 @@ use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumRe
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::controller::error_text;
+use crate::metadata::controller_server::Observer;
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
 use crate::request::RequestContext;
@@ -61,7 +62,10 @@ impl Handler for DescribeQuorum {
             return refused(version, &request);
         }
         let metadata = broker.metadata();
-        let partition = partition(metadata, version, broker.now());
+        let observers = broker.controller_server().map(|server| server.observers());
+        let observers = observers.iter().flatten().map(|one| observer(one, version));
+        let partition =
+            partition(metadata, version, broker.now()).with_observers(observers.collect());
         let topics = request.topics.iter();
         let topics = topics.map(|topic| {
             TopicData::default()
@@ -101,6 +105,20 @@ fn partition(metadata: &MetadataService, version: i16, now: Timestamp) -> Partit
         .with_leader_epoch(provenance.last_contained_epoch.0)
         .with_high_watermark(end)
         .with_current_voters(vec![voter])
+}
+
+fn observer(observer: &Observer, version: i16) -> ReplicaState {
+    let mut state = ReplicaState::default()
+        .with_replica_id(BrokerId(observer.id.0))
+        .with_log_end_offset(observer.end_offset.0);
+    if version >= 1 {
+        state.last_fetch_timestamp = observer.fetched_at.0;
+        state.last_caught_up_timestamp = observer.caught_up_at.0;
+    }
+    if version >= 2 {
+        state.replica_directory_id = observer.directory_id;
+    }
+    state
 }
 
 fn nodes(metadata: &MetadataService) -> Vec<Node> {

@@ -84,7 +84,7 @@ async fn fetch(
     request: &mut FetchRequest,
 ) -> Result<Fetched, EncodeError> {
     let fetch = Fetch::new(broker, context, version, request);
-    if broker.config().joins_cluster() {
+    if !broker.config().is_single_node() {
         context.fetched_by.get_or_init(|| match fetch.fetcher {
             Fetcher::Consumer => FetchedBy::Consumer,
             Fetcher::Follower(_) => FetchedBy::Follower,

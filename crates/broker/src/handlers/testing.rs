@@ -125,6 +125,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
         telemetry,
         shutdown,
         metadata,
+        controller_server: None,
         partitions,
         groups,
         shares,

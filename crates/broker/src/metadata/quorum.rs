@@ -15,8 +15,8 @@ pub struct Identity {
     pub node_id: BrokerId,
     /// `directory.id` of the log directory with the metadata log.
     pub directory_id: Uuid,
-    /// Controller listeners. Nothing connects to them while this node is the only voter, but Apache Kafka's tools and a
-    /// later extension of the quorum need an address.
+    /// Controller listeners. Brokers of Apache Kafka look up the active controller here. Nothing connects to a single
+    /// node, but Apache Kafka's tools need an address.
     pub endpoints: Vec<VoterEndpoint>,
 }
 

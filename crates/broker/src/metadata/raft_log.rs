@@ -12,6 +12,7 @@
 //! The directory is compatible with Apache Kafka in both directions: regular log segments, snapshots
 //! ([`super::snapshot`]) and `quorum-state` ([`super::quorum_state`]). The records are interpreted by the image.
 
+mod committed;
 mod follower;
 mod hand_over;
 mod replay;
@@ -25,8 +26,10 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::ValidBatch;
 use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::{AppendError, AppendOrigin, Fs, Log, OpenError, ReadError, remove_garbage};
+use tokio::sync::watch;
 
 pub use super::quorum::Identity;
+pub use committed::{CommittedLog, Continuation};
 pub use follower::FollowedLog;
 pub use hand_over::HandOver;
 pub use replay::{LogReplay, Replayed};
@@ -178,6 +181,8 @@ pub struct MetadataLog {
     bytes_since_snapshot: u64,
     last_snapshot_at: Timestamp,
     failed: bool,
+    /// What brokers may fetch.
+    committed: watch::Sender<committed::Committed>,
 }
 
 impl MetadataLog {
@@ -321,7 +326,9 @@ impl MetadataLog {
         self.snapshots.insert(written.id, written.meta);
         self.bytes_since_snapshot = self.bytes_since_snapshot.saturating_sub(written.covered);
         self.last_snapshot_at = now;
-        self.clean(now).inspect_err(|_| self.failed = true)
+        self.clean(now).inspect_err(|_| self.failed = true)?;
+        self.announce();
+        Ok(())
     }
 
     /// Close the log at a clean shutdown.
@@ -360,6 +367,7 @@ impl MetadataLog {
         }
         self.log.flush()?;
         self.failed = false;
+        self.announce();
         Ok(())
     }
 

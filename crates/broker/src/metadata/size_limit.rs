@@ -1,5 +1,5 @@
-//! The limit on what clients add to the metadata of a single node: topics, partitions, configs, quotas, ACLs, users and
-//! delegation tokens. In a cluster the controllers of Apache Kafka decide, and have no such limit.
+//! The limit on what clients add to the metadata of the embedded controller: topics, partitions, configs, quotas, ACLs,
+//! users and delegation tokens. The controllers of Apache Kafka have no such limit.
 //!
 //! A request that would exceed it fails as a whole with POLICY_VIOLATION. Topics and partitions may take three quarters,
 //! so that users and ACLs can still be managed when there is no room for them. The coordinators' topics are always created.

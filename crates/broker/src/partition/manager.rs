@@ -153,9 +153,9 @@ impl PartitionManager {
         replicas.set_cluster(&image.cluster);
         let dirs = LogDirs::new(&config, &logs, lost_dirs);
         // The controllers of a cluster cannot bring a topic back.
-        let trash = Trash::new(match config.joins_cluster() {
-            true => 0,
-            false => config.ottla.ottla_topic_trash_retention_ms,
+        let trash = Trash::new(match config.is_single_node() {
+            true => config.ottla.ottla_topic_trash_retention_ms,
+            false => 0,
         });
         let manager = Self {
             config,

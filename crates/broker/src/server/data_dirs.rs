@@ -416,7 +416,7 @@ fn format_dir(
 }
 
 fn identity(config: &BrokerConfig, directory_id: Uuid) -> Identity {
-    // No node connects to the only voter, but Apache Kafka requires an address.
+    // No node connects to a single node, but Apache Kafka requires an address.
     let endpoint = VoterEndpoint {
         name: "CONTROLLER".to_owned(),
         host: "localhost".to_owned(),

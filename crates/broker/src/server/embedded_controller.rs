@@ -19,6 +19,7 @@ use crate::metadata::format::{METADATA_DIR, activation_records, read_bootstrap};
 use crate::metadata::image::{MetadataImage, MetadataProvenance};
 use crate::metadata::loader::MetadataLoader;
 use crate::metadata::publisher::EmbeddedController;
+use crate::metadata::quorum::Identity;
 use crate::metadata::raft_log::{LogReplay, MetadataLog, MetadataLogConfig};
 use crate::metadata::record::MetadataRecord;
 
@@ -28,13 +29,14 @@ pub(super) fn open(
     config: &Arc<BrokerConfig>,
     clock: &Arc<dyn Clock>,
     dirs: &DataDirs,
+    identity: Identity,
 ) -> Result<EmbeddedController<MetadataLog>, StartError> {
     let dir = config.metadata_log_dir();
     let now = clock.now();
     let log = LogReplay::open(
         Arc::clone(fs),
         &dir.join(METADATA_DIR),
-        dirs.identity().clone(),
+        identity,
         limits(config),
         now,
     );
@@ -124,19 +126,24 @@ pub(super) fn registration(
         .with_previous_broker_epoch(dirs.previous_broker_epoch())
 }
 
-/// The address for the broker's registration: the configured one, or else the bound one. Other nodes of a cluster need the
-/// name of this machine, which Apache Kafka takes, too.
-fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -> Endpoint {
+/// The address for a registration: the configured one, or else the bound one. Other nodes of a cluster need the name of
+/// this machine, which Apache Kafka takes, too.
+pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -> Endpoint {
     let configured = config
-        .listeners
-        .for_clients()
+        .open_listeners()
         .find(|listener| listener.name == name);
-    let mut endpoint = match configured.and_then(|listener| listener.advertised.clone()) {
+    let configured = configured.and_then(|listener| listener.advertised.clone());
+    // `controller.quorum.voters` has no other node, and the address of the first controller listener.
+    let is_of_voters = config
+        .controller_listener()
+        .is_ok_and(|first| first.name == name);
+    let of_voter = config.static_voters().pop().filter(|_| is_of_voters);
+    let mut endpoint = match configured.or(of_voter.map(|(_, endpoint)| endpoint)) {
         Some(endpoint) => endpoint,
         None if bound.ip().is_unspecified() => Endpoint {
-            host: match config.joins_cluster() {
-                true => host_name(),
-                false => "localhost".to_owned(),
+            host: match config.is_single_node() {
+                true => "localhost".to_owned(),
+                false => host_name(),
             },
             port: 0,
         },

@@ -1,4 +1,4 @@
-//! Binds the listeners for clients.
+//! Binds the listeners.
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,12 +14,19 @@ use crate::network::transport::tls::support::KernelTls;
 /// A listener's name, the address that was bound, and its protocol.
 pub(super) type BoundAddress = (Arc<str>, SocketAddr, SecurityProtocol);
 
-/// Binds every listener for clients, in the order of `listeners`.
+/// Bound listeners, in the order of `listeners`.
+pub(super) type BoundListeners = Vec<(Listener, SecurityProtocol)>;
+
+/// Binds the listeners for clients, and those for brokers if this node controls a cluster.
 pub(super) async fn bind_listeners(
     config: &BrokerConfig,
-) -> Result<Vec<(Listener, SecurityProtocol)>, StartError> {
-    let mut listeners = Vec::new();
-    for listener in config.listeners.for_clients() {
+) -> Result<(BoundListeners, BoundListeners), StartError> {
+    let (mut for_clients, mut for_brokers) = (Vec::new(), Vec::new());
+    for listener in config.open_listeners() {
+        let listeners = match listener.is_controller {
+            true => &mut for_brokers,
+            false => &mut for_clients,
+        };
         let (name, protocol) = (listener.name.clone(), listener.protocol);
         let bound = bind(config, &listener.endpoint, &name).await;
         let endpoint = listener.endpoint.clone();
@@ -33,10 +40,13 @@ pub(super) async fn bind_listeners(
         ));
     }
     let is_tls = |protocol| matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
-    if listeners.iter().any(|(_, protocol)| is_tls(*protocol)) {
+    if config
+        .open_listeners()
+        .any(|listener| is_tls(listener.protocol))
+    {
         KernelTls::of_this_machine().log();
     }
-    Ok(listeners)
+    Ok((for_clients, for_brokers))
 }
 
 /// The addresses of `listeners`, with the ports that the system has chosen for port 0.

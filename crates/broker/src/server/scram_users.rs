@@ -6,7 +6,7 @@ use crate::security::sasl::scram;
 
 /// One line for each such listener, with the commands that add the first user.
 pub(super) fn warnings(config: &BrokerConfig, image: &MetadataImage) -> Vec<String> {
-    let locked = config.listeners.for_clients().filter_map(|listener| {
+    let locked = config.open_listeners().filter_map(|listener| {
         let mechanisms = &config.sasl_listener(&listener.name)?.mechanisms;
         let mut lack_users = mechanisms.iter().map(|(mechanism, _)| scram::lacks_users(*mechanism, image));
         let (first, _) = mechanisms.first()?;

@@ -5,23 +5,24 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_storage::backup::MetadataLogFiles;
 use tokio::sync::mpsc::Receiver;
 
 use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
-use super::listeners::BoundAddress;
+use super::listeners::{BoundAddress, BoundListeners};
 use super::metadata_source::{MetadataSource, Opening};
 use super::restore::Restore;
 use super::samples::BrokerSamples;
-use super::{StartError, embedded_controller, scram_users};
+use super::{StartError, controller_listener, embedded_controller, scram_users};
 use crate::banner::local_address;
 use crate::broker::Broker;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::client::Brokers;
+use crate::cluster::Membership;
 use crate::computation::spawn;
-use crate::config::SecurityProtocol;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share;
 use crate::coordinator::share::coordinator::ShareCoordinator;
@@ -31,12 +32,13 @@ use crate::coordinator::transaction::coordinator::{
 use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::controller_client::{ControllerCall, ControllerClient};
+use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
 use crate::network::cold_read::ColdReads;
 use crate::network::connection_slots::ConnectionSlots;
 use crate::network::handshakes::Handshakes;
-use crate::network::listener::Listener;
+
 use crate::network::{NetworkLimits, NetworkResources};
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::fetch_session::cache::FetchSessionCache;
@@ -60,6 +62,7 @@ pub(super) struct Recovered {
     pub(super) signing_keys: SigningKeys,
     /// The data directories were formatted by this start.
     pub(super) is_new: bool,
+    pub(super) registration: BrokerRegistrationRequest,
     cluster_id: Arc<str>,
     broker_epoch: BrokerEpoch,
     partitions: Arc<PartitionManager>,
@@ -89,7 +92,7 @@ pub(super) async fn recover(
         .map_err(|(name, error)| StartError::Ssl { name, error })?;
     let signing_keys = SigningKeys::open(config)
         .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
-    let broker_epoch = source.register(&registration, &cluster_id)?;
+    let broker_epoch = source.register(opening, &dirs, &registration)?;
     restore.continue_metadata(&mut source).await?;
     let metadata_log = source.files();
 
@@ -111,6 +114,7 @@ pub(super) async fn recover(
         certificates: Arc::new(certificates),
         signing_keys,
         is_new,
+        registration,
         cluster_id,
         broker_epoch,
         partitions,
@@ -149,6 +153,18 @@ pub(super) fn assemble(
     let transactions = transaction_coordinator(opening, &metadata, partitions, &groups, others);
     let (shares, share_partitions) = share_groups(opening, &metadata, partitions, brokers.clone());
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
+    let controller_server = source
+        .committed()
+        .filter(|_| config.controls_cluster())
+        .map(|log| {
+            let endpoints = controller_listener::endpoints(config, opening.controller_addresses);
+            Arc::new(ControllerServer::new(
+                metadata.clone(),
+                log,
+                endpoints,
+                Arc::clone(clock),
+            ))
+        });
     let broker = Broker {
         producer_limit: ProducerLimit::new(&config.transactions),
         fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
@@ -157,6 +173,7 @@ pub(super) fn assemble(
         telemetry: Arc::clone(opening.telemetry),
         shutdown: opening.shutdown.clone(),
         metadata,
+        controller_server,
         partitions: Arc::clone(partitions),
         groups,
         shares,
@@ -241,6 +258,24 @@ pub(super) fn network_resources(
     }))
 }
 
+/// Start the heartbeats of the broker on a node that controls a cluster; `None` on any other node.
+pub(super) fn join_own_controller(
+    broker: &Broker,
+    registration: BrokerRegistrationRequest,
+) -> Option<Membership> {
+    let server = broker
+        .controller_server()
+        .filter(|_| broker.config.is_broker())?;
+    Some(Membership::of_controller(
+        Arc::clone(server),
+        registration,
+        &broker.metadata,
+        Arc::clone(&broker.clock),
+        &broker.telemetry.health,
+        broker.shutdown.clone(),
+    ))
+}
+
 /// Give the parts of the broker the first image, and start the thread that publishes changes and serves `calls`. The
 /// broker's gauges, which are read from the published state, are reported from then on.
 pub(super) fn publish_metadata(
@@ -249,10 +284,11 @@ pub(super) fn publish_metadata(
     calls: Receiver<ControllerCall>,
     network: &NetworkResources,
     certificates: &Arc<SslContexts>,
+    own_membership: Option<&Membership>,
 ) -> Result<JoinHandle<()>, StartError> {
     let elections = Arc::new(UncleanElections::default());
     // The partitions change their roles first, then the coordinators follow.
-    let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
+    let mut publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
         broker.partitions.clone(),
         broker.groups.clone(),
         Arc::new(Arc::downgrade(&broker.transactions)),
@@ -263,12 +299,13 @@ pub(super) fn publish_metadata(
         certificates.clone(),
         Arc::new(IgnoredConfigs(broker.config.node_id())),
     ];
+    publishers.extend(own_membership.map(|own| own.registration_tracker(broker.config.node_id())));
     let shutdown = broker.shutdown.clone();
     let thread = source.run(calls, publishers, move |error| {
         tracing::error!(target: LOG_TARGET, %error, "the metadata log has failed, stopping the broker");
         shutdown.request();
     })?;
-    if broker.config.joins_cluster() {
+    if broker.config.is_broker() && !broker.config.is_single_node() {
         // Clients may have found this coordinator at another broker.
         broker.transactions.start();
     }
@@ -311,9 +348,9 @@ pub(super) fn start_replication(broker: &Broker, brokers: Arc<Brokers>) {
 }
 
 /// Accept connections on `listeners` until the broker stops.
-pub(super) fn accept_clients(
+pub(super) fn accept(
     broker: &Arc<Broker>,
-    listeners: Vec<(Listener, SecurityProtocol)>,
+    listeners: BoundListeners,
     network: &Arc<NetworkResources>,
     certificates: &SslContexts,
 ) {

@@ -1,6 +1,7 @@
 //! Shapes of all requests that the generated codec decodes.
 
 mod cluster;
+mod controller;
 mod data;
 mod group;
 mod security;
@@ -57,6 +58,13 @@ pub(super) static ALL: &[&Shape] = &[
     &cluster::ALTER_CLIENT_QUOTAS,
     &cluster::GET_TELEMETRY_SUBSCRIPTIONS,
     &cluster::PUSH_TELEMETRY,
+    &controller::BROKER_REGISTRATION,
+    &controller::CONTROLLER_REGISTRATION,
+    &controller::FETCH_SNAPSHOT,
+    &controller::ALTER_PARTITION,
+    &controller::ALLOCATE_PRODUCER_IDS,
+    &controller::ASSIGN_REPLICAS_TO_DIRS,
+    &controller::ENVELOPE,
     &security::SASL_HANDSHAKE,
     &security::SASL_AUTHENTICATE,
     &security::DESCRIBE_ACLS,

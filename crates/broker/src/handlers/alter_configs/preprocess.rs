@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
 use crate::broker::Broker;
@@ -90,16 +91,25 @@ impl<'a> Preprocess<'a> {
     }
 
     fn check_broker(&self, name: &str, configs: &[RequestedConfig<'_>]) -> Option<ApiError> {
+        // The broker that has passed the request on has checked it, with the keys that it knows.
+        if self.context.connection.forwarded.is_some() {
+            return None;
+        }
         let metadata = self.broker.metadata();
         let (image, own) = (metadata.image(), metadata.node_id());
+        // A controller takes the configs of any node.
+        let own = match self.broker.is_to_controller(self.context.connection) {
+            true => name.parse().map_or(own, BrokerId),
+            false => own,
+        };
         let current = match name {
             "" => image.configs.all_brokers(),
             _ => image.configs.broker(own),
         };
         // Apache Kafka accepts keys that it does not know: plugins of its brokers in the cluster may read them.
-        let joins_cluster = metadata.config.joins_cluster();
+        let is_in_cluster = !metadata.config.is_single_node();
         let is_foreign =
-            |key: &str| joins_cluster && config::key(key).is_none() && !key.starts_with("ottla.");
+            |key: &str| is_in_cluster && config::key(key).is_none() && !key.starts_with("ottla.");
         broker_fault(own, name, current, configs, is_foreign)
     }
 

@@ -7,8 +7,17 @@ use ottla_protocol::messages::{
 };
 
 use super::{Controller, Decision};
+use crate::metadata::record::NoOpRecord;
 
 impl Controller<'_> {
+    /// A record without effect, by which brokers see that they are up to date.
+    pub fn write_no_op(&self) -> Decision<()> {
+        Decision {
+            records: vec![NoOpRecord {}.into()],
+            response: (),
+        }
+    }
+
     /// Describe the quorum: there is no other node in it.
     pub fn describe_quorum(
         &self,

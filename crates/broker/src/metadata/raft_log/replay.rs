@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
 use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
-use ottla_storage::fs::read_up_to;
-use ottla_storage::{Fs, Log, LogConfig, LogReader, LogSlice, Opening};
+use ottla_storage::{Fs, Log, LogConfig, LogReader, Opening};
+use tokio::sync::watch;
 
+use super::committed::{Committed, read_slice};
 use super::{MetadataLog, MetadataLogConfig, MetadataLogError, SnapshotMeta, remove};
 use crate::metadata::quorum::{Identity, Quorum};
 use crate::metadata::quorum_state::QuorumState;
@@ -162,6 +163,7 @@ impl LogReplay {
             bytes_since_snapshot: 0,
             last_snapshot_at: now,
             failed: false,
+            committed: watch::Sender::new(Committed::NOTHING),
         };
         let decoded = VecDeque::new();
         Ok(Self {
@@ -249,7 +251,10 @@ impl LogReplay {
         let slice = self
             .reader
             .read(self.next_offset, self.end_offset, READ_BYTES, true)?;
-        let bytes = self.read_slice(&slice)?;
+        let bytes = read_slice(&slice).map_err(|source| MetadataLogError::Io {
+            path: self.log.dir.clone(),
+            source,
+        })?;
         let mut rest = &bytes[..];
         while let Some((header, body, after)) = split_batch(rest) {
             rest = after;
@@ -275,21 +280,6 @@ impl LogReplay {
             });
         }
         Ok(())
-    }
-
-    fn read_slice(&self, slice: &LogSlice) -> Result<Vec<u8>, MetadataLogError> {
-        let io = |source| MetadataLogError::Io {
-            path: self.log.dir.clone(),
-            source,
-        };
-        let mut bytes = Vec::new();
-        for range in &slice.ranges {
-            let start = bytes.len();
-            bytes.resize(start + range.len as usize, 0);
-            let read = read_up_to(&*range.file, &mut bytes[start..], range.position).map_err(io)?;
-            bytes.truncate(start + read);
-        }
-        Ok(bytes)
     }
 
     fn decode_content(

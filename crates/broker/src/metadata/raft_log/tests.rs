@@ -1,3 +1,4 @@
+mod committed;
 mod crash;
 mod damage;
 mod follower;

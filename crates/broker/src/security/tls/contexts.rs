@@ -165,7 +165,7 @@ impl MetadataPublisher for SslContexts {
 }
 
 fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = (&str, SecurityProtocol)> {
-    let listeners = config.listeners.for_clients();
+    let listeners = config.open_listeners();
     listeners
         .map(|listener| (listener.name.as_str(), listener.protocol))
         .filter(|(_, protocol)| {

@@ -80,7 +80,7 @@ impl SigningKeys {
     pub fn open(config: &BrokerConfig) -> Result<Self, (String, JwksError)> {
         let mut all = BTreeMap::new();
         let proxies = Proxies::new(config.system_properties(), &|name| std::env::var(name).ok());
-        for listener in config.listeners.for_clients() {
+        for listener in config.open_listeners() {
             let sasl = config.sasl_listener(&listener.name);
             let oauthbearer = sasl.and_then(|sasl| sasl.oauthbearer.as_ref());
             match oauthbearer {

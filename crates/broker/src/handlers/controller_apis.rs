@@ -1,0 +1,85 @@
+//! The APIs of the controller listeners (`ControllerApis`): those that only brokers send, and those of administrators,
+//! which arrive directly or in an envelope and have the same handlers as on the listeners for clients.
+//!
+//! There is neither Vote nor BeginQuorumEpoch: the voters of Apache Kafka cannot share a quorum with this node.
+
+use ottla_protocol::ResponseError;
+
+use super::{
+    Api, acls, alter_client_quotas, alter_configs, alter_partition_reassignments,
+    alter_user_scram_credentials, api, api_versions, create_partitions, create_topics,
+    delegation_tokens, delete_topics, describe_configs, describe_quorum,
+    describe_user_scram_credentials, elect_leaders, incremental_alter_configs,
+    list_partition_reassignments, raft_voters, sasl, unregister_broker, unregister_controller,
+    update_features,
+};
+use crate::broker::Broker;
+use crate::metadata::controller_server::ControllerServer;
+use crate::request::RequestContext;
+use crate::security::{Operation, Resource};
+
+mod allocate_producer_ids;
+mod alter_partition;
+mod assign_replicas_to_dirs;
+mod broker_heartbeat;
+mod describe_controllers;
+mod envelope;
+mod fetch_metadata;
+mod registration;
+
+/// All APIs of the controller listeners.
+pub static CONTROLLER_APIS: &[Api] = &[
+    api::<fetch_metadata::Fetch>(),
+    api::<broker_heartbeat::BrokerHeartbeat>(),
+    api::<alter_partition::AlterPartition>(),
+    api::<envelope::Envelope>(),
+    api::<fetch_metadata::FetchSnapshot>(),
+    api::<registration::BrokerRegistration>(),
+    api::<registration::ControllerRegistration>(),
+    api::<allocate_producer_ids::AllocateProducerIds>(),
+    api::<assign_replicas_to_dirs::AssignReplicasToDirs>(),
+    api::<describe_controllers::DescribeCluster>(),
+    api_versions::API,
+    api::<sasl::SaslHandshake>(),
+    api::<sasl::SaslAuthenticate>(),
+    api::<create_topics::CreateTopics>(),
+    api::<delete_topics::DeleteTopics>(),
+    api::<create_partitions::CreatePartitions>(),
+    api::<acls::DescribeAcls>(),
+    api::<acls::CreateAcls>(),
+    api::<acls::DeleteAcls>(),
+    api::<describe_configs::DescribeConfigs>(),
+    api::<alter_configs::AlterConfigs>(),
+    api::<incremental_alter_configs::IncrementalAlterConfigs>(),
+    api::<delegation_tokens::CreateDelegationToken>(),
+    api::<delegation_tokens::RenewDelegationToken>(),
+    api::<delegation_tokens::ExpireDelegationToken>(),
+    api::<delegation_tokens::DescribeDelegationToken>(),
+    api::<elect_leaders::ElectLeaders>(),
+    api::<alter_partition_reassignments::AlterPartitionReassignments>(),
+    api::<list_partition_reassignments::ListPartitionReassignments>(),
+    api::<alter_client_quotas::AlterClientQuotas>(),
+    api::<describe_user_scram_credentials::DescribeUserScramCredentials>(),
+    api::<alter_user_scram_credentials::AlterUserScramCredentials>(),
+    api::<describe_quorum::DescribeQuorum>(),
+    api::<update_features::UpdateFeatures>(),
+    api::<unregister_broker::UnregisterBroker>(),
+    api::<unregister_controller::UnregisterController>(),
+    api::<raft_voters::AddRaftVoter>(),
+    api::<raft_voters::RemoveRaftVoter>(),
+];
+
+/// The error code for a request that the controller has not answered.
+const NOT_CONTROLLER: i16 = ResponseError::NotController.code();
+
+/// The controller, for a request that only the nodes of the cluster may send; else the error code.
+fn cluster_action<'a>(
+    broker: &'a Broker,
+    context: &RequestContext<'_>,
+) -> Result<&'a ControllerServer, i16> {
+    if !broker.authorize(context, Operation::ClusterAction, Resource::Cluster) {
+        return Err(ResponseError::ClusterAuthorizationFailed.code());
+    }
+    let server = broker.controller_server();
+    server.map(|server| &**server).ok_or(NOT_CONTROLLER)
+}

@@ -1,0 +1,69 @@
+//! DescribeCluster on a controller listener: the cluster id, the registered controllers and the active one (KIP-919).
+//!
+//! Versions 0-2, of which 0 cannot ask for controllers. Unlike on a broker, it needs Alter on the cluster.
+
+use std::ops::RangeInclusive;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+
+use crate::broker::Broker;
+use crate::handlers::describe_cluster::{CONTROLLER, check_endpoint_type};
+use crate::handlers::{Errors, Handler, ThrottleTime, authorized_operations};
+use crate::metadata::controller::error_text;
+use crate::request::RequestContext;
+use crate::security::{Operation, Resource};
+
+/// The DescribeCluster API.
+#[derive(Debug)]
+pub(super) struct DescribeCluster;
+
+impl Handler for DescribeCluster {
+    type Request = DescribeClusterRequest;
+    const NAME: &'static str = "DescribeCluster";
+    const VERSIONS: RangeInclusive<i16> = 0..=2;
+    const ERRORS: Errors<Self> = |response, errors| errors.add(response.error_code);
+    const THROTTLE_TIME: ThrottleTime<Self> = |response, ms| response.throttle_time_ms = ms;
+
+    async fn handle(
+        broker: &Broker,
+        context: &RequestContext<'_>,
+        version: i16,
+        request: DescribeClusterRequest,
+    ) -> DescribeClusterResponse {
+        if !broker.authorize(context, Operation::Alter, Resource::Cluster) {
+            let error = ResponseError::ClusterAuthorizationFailed;
+            return DescribeClusterResponse::default()
+                .with_error_code(error.code())
+                .with_error_message(Some(error_text(error).into()));
+        }
+        if let Some(refusal) = check_endpoint_type(CONTROLLER, request.endpoint_type, version) {
+            return refusal;
+        }
+        let metadata = broker.metadata();
+        let image = metadata.image();
+        let controllers = image.cluster.controllers().filter_map(|controller| {
+            let mut endpoints = controller.end_points.iter();
+            let endpoint = endpoints.find(|one| *one.name == *context.connection.listener)?;
+            let described = DescribeClusterBroker::default()
+                .with_broker_id(BrokerId(controller.controller_id))
+                .with_host(StrBytes::from_string(endpoint.host.clone()))
+                .with_port(endpoint.port.into())
+                .with_rack(None);
+            Some(described)
+        });
+        let operations = match request.include_cluster_authorized_operations {
+            true => authorized_operations::on_cluster(broker, context),
+            false => authorized_operations::NOT_REQUESTED,
+        };
+        DescribeClusterResponse::default()
+            .with_error_message(None)
+            .with_endpoint_type(CONTROLLER)
+            .with_cluster_id(StrBytes::from_string(metadata.cluster_id.to_string()))
+            .with_controller_id(BrokerId(metadata.node_id().0))
+            .with_brokers(controllers.collect())
+            .with_cluster_authorized_operations(operations)
+    }
+}
