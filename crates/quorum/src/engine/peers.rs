@@ -1,0 +1,175 @@
+//! Calls to other nodes: at which address, for how long, and what has failed.
+//!
+//! A member can have two addresses, one in `controller.quorum.voters` and one that it has announced, and either can be
+//! out of date. They are tried in turn. That is safe because each message names its receiver.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::formation::report::{Answer, Report};
+use crate::lock::lock;
+use crate::member::{Group, MemberId, Peer, Seat};
+use crate::message::{Message, Request, Response};
+use crate::settings::Settings;
+use crate::transport::{CallError, Lane, Transport};
+
+/// Number of failures that are remembered; all members with both addresses take fewer.
+const MAX_FAILURES: usize = 128;
+
+/// The other nodes.
+pub(crate) struct Peers {
+    settings: Arc<Settings>,
+    transport: Arc<dyn Transport>,
+    announced: Mutex<BTreeMap<MemberId, String>>,
+    /// The receivers whose last call has failed, oldest first.
+    failures: Mutex<Vec<Failure>>,
+}
+
+struct Failure {
+    /// `None` for a greeting.
+    member: Option<MemberId>,
+    address: String,
+    error: CallError,
+    /// When a failure of this receiver was last logged.
+    logged_at: Instant,
+}
+
+impl Peers {
+    pub(crate) fn new(settings: Arc<Settings>, transport: Arc<dyn Transport>) -> Self {
+        Self {
+            settings,
+            transport,
+            announced: Mutex::default(),
+            failures: Mutex::default(),
+        }
+    }
+
+    pub(super) fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Take over the addresses of the current members. openraft keeps those with which it has begun to replicate.
+    pub(crate) fn announce(&self, seats: &BTreeMap<MemberId, Seat>) {
+        let address = |(id, seat): (&MemberId, &Seat)| (*id, seat.contact.address.clone());
+        *lock(&self.announced) = seats.iter().map(address).collect();
+    }
+
+    /// Why the last message to a member has failed, unless one of its addresses works.
+    pub(crate) fn error_of(&self, id: MemberId, seat: &Seat) -> Option<String> {
+        let address = self.choose_address(id, &seat.contact.address);
+        let failures = lock(&self.failures);
+        let index = position(&failures, Some(id), &address)?;
+        Some(failures[index].error.to_string())
+    }
+
+    /// Send our report to a node, and get its own.
+    pub(crate) async fn greet(&self, peer: Peer, own: &Report) -> Answer {
+        let request = Request::Hello(own.clone());
+        let timeout = self.settings.fetch_timeout;
+        let response = self.call(None, &peer, Lane::Control, request, timeout);
+        let report = response.await.and_then(|response| match response {
+            Response::Hello(report) => Ok(report),
+            _ => Err(unexpected()),
+        });
+        Answer { peer, report }
+    }
+
+    /// Send a message of Raft to a member, whose address was `address` when openraft asked for a connection.
+    pub(super) async fn send(
+        &self,
+        (group, id, address): &(Group, MemberId, String),
+        lane: Lane,
+        message: Message,
+        timeout: Duration,
+    ) -> Result<Response, CallError> {
+        let peer = Peer {
+            node_id: id.node_id,
+            address: self.choose_address(*id, address),
+        };
+        let request = Request::Raft(group.clone(), *id, message);
+        self.call(Some(*id), &peer, lane, request, timeout).await
+    }
+
+    /// The address that has not failed, or else the one that failed longer ago.
+    fn choose_address(&self, id: MemberId, known: &str) -> String {
+        let announced = lock(&self.announced).get(&id).cloned();
+        let announced = announced.unwrap_or_else(|| known.to_owned());
+        let mut listed = self.settings.voters.iter();
+        let Some(listed) = listed.find(|peer| peer.node_id == id.node_id) else {
+            return announced;
+        };
+        let failures = lock(&self.failures);
+        let failed = |address: &str| position(&failures, Some(id), address);
+        match failed(&announced) < failed(&listed.address) {
+            true => announced,
+            false => listed.address.clone(),
+        }
+    }
+
+    async fn call(
+        &self,
+        member: Option<MemberId>,
+        peer: &Peer,
+        lane: Lane,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, CallError> {
+        let encoded = request.encode();
+        drop(request);
+        let call = self.transport.call(&peer.address, lane, encoded);
+        let result = match tokio::time::timeout(timeout, call).await {
+            Ok(Ok(bytes)) => match Response::decode(bytes) {
+                Ok(Response::Refused(reason)) => Err(CallError::Failed(reason)),
+                Ok(response) => Ok(response),
+                Err(error) => Err(CallError::Failed(format!("invalid response: {error}"))),
+            },
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(CallError::Failed("no answer in time".to_owned())),
+        };
+        self.note(member, peer, result.as_ref().err());
+        result
+    }
+
+    /// Remember the result of a call. A failure is logged when it begins, and now and then if its cause changes.
+    fn note(&self, member: Option<MemberId>, peer: &Peer, error: Option<&CallError>) {
+        let mut failures = lock(&self.failures);
+        let last = position(&failures, member, &peer.address).map(|index| failures.remove(index));
+        let Some(error) = error else {
+            if last.is_some() {
+                tracing::info!("voter {peer} answers");
+            }
+            return;
+        };
+        let (error, logged_at) = match last {
+            Some(last) if last.error == *error => (last.error, last.logged_at),
+            Some(last) if last.logged_at.elapsed() < self.settings.fetch_timeout => {
+                (last.error, last.logged_at)
+            }
+            _ => {
+                tracing::warn!("cannot reach voter {peer}: {error}");
+                (error.clone(), Instant::now())
+            }
+        };
+        if failures.len() == MAX_FAILURES {
+            failures.remove(0);
+        }
+        failures.push(Failure {
+            member,
+            address: peer.address.clone(),
+            error,
+            logged_at,
+        });
+    }
+}
+
+fn position(failures: &[Failure], member: Option<MemberId>, address: &str) -> Option<usize> {
+    (failures.iter()).position(|failure| failure.member == member && failure.address == address)
+}
+
+/// The error for a response that does not belong to the request.
+pub(super) fn unexpected() -> CallError {
+    CallError::Failed("the response does not fit the request".to_owned())
+}

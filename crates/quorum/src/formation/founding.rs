@@ -1,0 +1,88 @@
+//! How a node without a group gets one.
+//!
+//! If a listed node belongs to a group, this one joins it, and waits for that until the group has a leader: only a
+//! leader can take it in, and a group without one may be the remains of a cluster that was recovered elsewhere.
+//!
+//! Otherwise all listed nodes must answer with the same list, however long that takes. They then agree on the founder:
+//! the node with metadata, or else the lowest one that was formatted, or else the lowest one.
+
+use std::collections::BTreeMap;
+
+use super::report::{Answer, Report, Standing, reports, silent};
+use crate::member::{Group, MemberId, Seat};
+use crate::problem::Problem;
+use crate::state_machine::Origin;
+
+/// What a node without a group does next.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Start a group with these members, of which only this one votes until the others have caught up.
+    Found(BTreeMap<MemberId, Seat>),
+    Join(Group),
+    Wait(Problem),
+}
+
+/// Decide from the `answers` of all other listed nodes.
+pub(crate) fn next_step(own: &Report, answers: &[Answer]) -> Step {
+    let all: Vec<&Report> = [own].into_iter().chain(reports(answers)).collect();
+    let is_led = |report: &&Report| report.joined().is_some_and(|it| it.leader.is_some());
+    for (index, one) in all.iter().enumerate() {
+        for other in &all[index + 1..] {
+            match one.conflict_with(other) {
+                Some(Problem::TwoGroups(..)) if !(is_led(one) && is_led(other)) => {}
+                Some(problem) => return Step::Wait(problem),
+                None => {}
+            }
+        }
+    }
+    if let Some(group) = all.iter().copied().find(is_led).and_then(Report::group) {
+        return Step::Join(group.clone());
+    }
+    if all.iter().any(|report| report.joined().is_some()) {
+        return Step::Wait(Problem::NoLeader(silent(answers)));
+    }
+    if let Some(problem) = disagreement(own, answers) {
+        return Step::Wait(problem);
+    }
+    let rank = |report: &Report| match report.standing {
+        Standing::Alone(Origin::Metadata(_)) => 0,
+        Standing::Alone(Origin::Formatted(_)) => 1,
+        _ => 2,
+    };
+    let mut ranked: Vec<_> = all.iter().map(|it| (rank(it), it.id.node_id)).collect();
+    ranked.sort();
+    if ranked.get(1).is_some_and(|(rank, _)| *rank == 0) {
+        let with_metadata = ranked.iter().filter(|(rank, _)| *rank == 0);
+        let nodes = with_metadata.map(|(_, node_id)| *node_id).collect();
+        return Step::Wait(Problem::SeveralFounders(nodes));
+    }
+    let (_, founder) = ranked[0];
+    if founder != own.id.node_id {
+        return Step::Wait(Problem::OtherFounder(founder));
+    }
+    let seat = |report: &Report| Seat {
+        contact: report.contact.clone(),
+        is_founding: true,
+    };
+    Step::Found(all.iter().map(|it| (it.id, seat(it))).collect())
+}
+
+/// Why the listed nodes, none of which has a group, cannot found one.
+fn disagreement(own: &Report, answers: &[Answer]) -> Option<Problem> {
+    if let Some(problem) = answers.iter().find_map(Answer::mismatch) {
+        return Some(problem);
+    }
+    if own.listed.iter().all(|it| it.node_id != own.id.node_id) {
+        return Some(Problem::NotListed);
+    }
+    let different = answers.iter().find_map(|answer| {
+        let theirs = &answer.report.as_ref().ok()?.listed;
+        (*theirs != own.listed).then(|| Problem::DifferentLists {
+            peer: answer.peer.clone(),
+            ours: own.listed.clone(),
+            theirs: theirs.clone(),
+        })
+    });
+    let silent = silent(answers);
+    different.or((!silent.is_empty()).then_some(Problem::NoAnswer(silent)))
+}

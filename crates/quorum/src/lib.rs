@@ -1,0 +1,67 @@
+//! Replicates a state machine among the voters of a cluster, and forms that cluster.
+//!
+//! Consensus is that of the crate openraft, which no other crate imports and no public type mentions. [`start`] takes a
+//! [`StateMachine`] and a [`Transport`], and returns a [`Quorum`]. [`inspect`] and [`recover`] work on a stopped voter.
+//!
+//! The modules, the highest layer first:
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `voter` | the running node: implements [`Quorum`], and carries out what `formation` decides |
+//! | `offline`, `fuzzing` | commands on the files of a stopped voter; the decoders for the fuzz targets |
+//! | `engine` | openraft with its storage, state machine and network |
+//! | `message` | what voters send each other |
+//! | `formation` | pure decisions: who founds, which group to join, how the members change, what to report |
+//! | `store` | the files in the directory `raft` |
+//! | `raft_types` | openraft's types for our ids and entries, and their encoding |
+//! | `quorum`, `state_machine`, `transport` | the three traits |
+//! | `settings`, `status`, `problem`, `member` | plain data |
+//! | `codec`, `limits`, `lock` | the encoding of files and messages; all limits; locks that ignore poisoning |
+//!
+//! # Invariants
+//!
+//! 1. Nothing is applied or acknowledged before it is committed.
+//! 2. All voters apply the same entries in the same order.
+//! 3. An entry is appended only under the [`Mandate`] with which it was proposed.
+//! 4. Votes and entries are synced before they are acknowledged, and a leader syncs an entry before it sends it.
+//! 5. A [`MemberId`] lives and dies with its Raft files. If only some of them are lost, the node does not start.
+//! 6. A Raft message is accepted only by the member and the group that it names.
+//! 7. No timeout founds a cluster or shrinks a quorum, and a voter that was removed returns only on request.
+//!
+//! Two faults of a disk cannot be detected: a return to an older image of all files, and damage to the very last write
+//! of the log, which looks like a write that a power cut has interrupted.
+//!
+//! openraft logs every failed message. This crate logs what an operator needs, so the target `openraft` can be off.
+
+mod codec;
+mod engine;
+mod formation;
+#[doc(hidden)]
+pub mod fuzzing;
+pub mod limits;
+mod lock;
+mod member;
+mod message;
+mod offline;
+mod problem;
+mod quorum;
+mod raft_types;
+mod settings;
+mod state_machine;
+mod status;
+mod store;
+#[cfg(test)]
+mod tests;
+mod transport;
+mod voter;
+
+pub use member::{Contact, Group, MemberId, Peer};
+pub use offline::{Summary, inspect, recover};
+pub use problem::Problem;
+pub use quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};
+pub use settings::Settings;
+pub use state_machine::{Founded, Origin, SnapshotWriter, StateMachine};
+pub use status::{Mandate, MemberStatus, Phase, State, Status};
+pub use store::{DIR_NAME, StoreError};
+pub use transport::{CallError, Lane, Transport};
+pub use voter::{StartError, start};
