@@ -1,7 +1,7 @@
 //! The encoding of all files and messages.
 //!
-//! Each of them is *sealed*: one byte with the version, one with the [`Kind`], the content, and the CRC-32C of all this.
-//! Later versions must keep the version in front and the checksum at the end.
+//! Each of them is *sealed*: one byte with the version, one with the [`Kind`], the content, and the CRC-32C of all
+//! this. Later versions must keep the version in front and the checksum at the end.
 //!
 //! Numbers are big-endian. Bytes, texts and lists follow their length of 32 bits, and an optional value follows a
 //! boolean. A decoder allocates only for what it has read, never for a length that it was told.

@@ -286,7 +286,8 @@ fn config(settings: &Settings) -> Config {
         election_timeout_max: timeout / 2,
         // A member that cannot win does not disturb a leader.
         enable_pre_vote: Some(true),
-        // A leader that hears nobody stops its heartbeats for a while, so that those who still hear it can elect another.
+        // A leader that hears nobody stops its heartbeats for a while, so that those who still hear it can elect
+        // another.
         quorum_loss_probe_interval: Some(timeout),
         // A restarted leader needs a new term: it has forgotten what is committed, and a mandate must not come back.
         enable_leader_restore: Some(false),

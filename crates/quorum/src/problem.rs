@@ -6,8 +6,8 @@ use ottla_protocol::ids::BrokerId;
 
 use crate::member::Peer;
 
-/// What keeps a node from being a working voter. Except for [`Self::Failed`], the node keeps trying, and goes on as soon
-/// as the cause is gone.
+/// What keeps a node from being a working voter. Except for [`Self::Failed`], the node keeps trying, and goes on as
+/// soon as the cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// A cluster is founded only when all voters answer.

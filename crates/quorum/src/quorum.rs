@@ -33,8 +33,8 @@ pub trait Quorum: Send + Sync {
     /// End the mandate, and let the voter with the longest log take over at once. Returns the new leader.
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<BrokerId, TransferError>>;
 
-    /// Make a running node a voter, once it has caught up. It must have joined the group, which it does by itself if its
-    /// own list of voters leads to a member.
+    /// Make a running node a voter, once it has caught up. It must have joined the group, which it does by itself if
+    /// its own list of voters leads to a member.
     fn add_voter(&self, peer: Peer, timeout: Duration) -> BoxFuture<'_, Result<(), ChangeError>>;
 
     /// Remove a node from the voters and learners. It may be the leader itself.

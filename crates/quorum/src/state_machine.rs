@@ -44,7 +44,8 @@ pub struct Founded {
     pub snapshot: String,
 }
 
-/// Writes and syncs a snapshot, and returns its name. The methods of the state machine are called in the meantime.
+/// Writes and syncs a snapshot, and returns its name. The methods of the state machine are called in the meantime. If
+/// it fails, the voter goes on with the last snapshot.
 pub type SnapshotWriter = Box<dyn FnOnce() -> io::Result<String> + Send>;
 
 /// The replicated state. Its methods are called one at a time, on threads that may block.
@@ -55,18 +56,18 @@ pub type SnapshotWriter = Box<dyn FnOnce() -> io::Result<String> + Send>;
 /// A snapshot is a file with a name of at most 255 letters, digits, `.`, `-` and `_`, which does not start with a dot.
 /// Snapshots with the same name must hold the same state.
 ///
-/// An error stops the voter. If its kind is `StorageFull` or `QuotaExceeded`, the voter starts again a little later with
-/// the same state machine, from [`Self::origin`] on.
+/// An error stops the voter. If its kind is `StorageFull` or `QuotaExceeded`, the voter starts again when there is
+/// room, with the same state machine, from [`Self::origin`] on.
 pub trait StateMachine: Send {
     /// What the data directories have. This is called first.
     fn origin(&mut self) -> io::Result<Origin>;
 
-    /// This node founds the cluster: format it if it is empty, and write a snapshot of all that it has. After a crash this
-    /// may be called again.
+    /// This node founds the cluster: format it if it is empty, and write a snapshot of all that it has. After a crash
+    /// this may be called again.
     fn found(&mut self) -> io::Result<Founded>;
 
-    /// This node joins a cluster: store its id durably, and set aside any records, because a snapshot will replace them.
-    /// If the node has a cluster id, it is this one. After a crash this may be called again.
+    /// This node joins a cluster: store its id durably, and set aside any records, because a snapshot will replace
+    /// them. If the node has a cluster id, it is this one. After a crash this may be called again.
     fn join(&mut self, cluster_id: &str) -> io::Result<()>;
 
     /// Replace the state by that of a snapshot. A newer one may exist after a crash, and must not be used instead.

@@ -7,8 +7,8 @@ use ottla_protocol::ids::BrokerId;
 use crate::member::{Contact, Group, MemberId};
 use crate::problem::Problem;
 
-/// The right of this node to propose entries, from one election. It holds the Raft term, which is unique only within one
-/// node, and must not be used as a leader epoch.
+/// The right of this node to propose entries, from one election. It holds the Raft term, which is unique only within
+/// one node, and must not be used as a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mandate(pub u64);
 

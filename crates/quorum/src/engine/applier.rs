@@ -157,8 +157,14 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let write = writer.ok_or_else(|| io::Error::other("the snapshot was written before"))??;
         let meta = self.meta.clone();
         let built = self.disk.run(move |disk| {
-            record(disk, write()?, meta)?;
-            open_current(disk)?.ok_or_else(|| io::Error::other("the snapshot was not recorded"))
+            match write() {
+                Ok(name) => record(disk, name, meta)?,
+                // Voters that share their disks with partitions would all stop at the same entry.
+                Err(error) => {
+                    tracing::warn!(%error, "no snapshot was written; the Raft log is kept")
+                }
+            }
+            open_current(disk)?.ok_or_else(|| io::Error::other("there is no snapshot"))
         });
         built.await
     }

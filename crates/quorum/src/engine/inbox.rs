@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use ottla_storage::File;
 use ottla_storage::fs::write_all_at;
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use super::disk::{Disk, blocking};
 use crate::lock::lock;
 use crate::member::{Group, MemberId};
 use crate::message::{Message, Piece, Response};
+use crate::raft_types::Vote;
 
 /// Passes messages on to Raft.
 pub(crate) struct Inbox {
@@ -153,10 +154,28 @@ impl Inbox {
         // So the lock is held to the end, also if the sender gives up.
         let (raft, vote) = (self.raft.clone(), piece.vote);
         let installed = tokio::spawn(async move {
-            let result = raft.install_full_snapshot(vote, snapshot).await;
+            let result = install(&raft, vote, snapshot).await;
             drop(download);
-            result.map_err(text)
+            result
         });
-        Ok(Response::Installed(installed.await.map_err(text)??.vote))
+        Ok(Response::Installed(installed.await.map_err(text)??))
     }
+}
+
+/// Install a snapshot from the leader with `vote`, and return the vote of this member.
+///
+/// If the log has another entry where the snapshot ends, openraft first removes all entries that it does not know to be
+/// committed, which after a start are all of them. A crash before the snapshot is stored would then lose acknowledged
+/// entries, and bring back an old set of voters. So it gets the heartbeat that the leader could have sent for this
+/// position, which makes it remove only the entries from there on.
+async fn install(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, String> {
+    let heartbeat = AppendEntriesRequest {
+        vote,
+        prev_log_id: snapshot.meta.last_log_id,
+        entries: Vec::new(),
+        leader_commit: None,
+    };
+    raft.append_entries(heartbeat).await.map_err(text)?;
+    let response = raft.install_full_snapshot(vote, snapshot).await;
+    Ok(response.map_err(text)?.vote)
 }

@@ -1,8 +1,8 @@
 //! How the leader changes the members.
 //!
 //! Every learner is meant to become a voter, so a new leader can continue from the members alone. A node gets a seat by
-//! itself only as the successor of a silent member with its node id, and only if it has never been a voter. So the set of
-//! node ids changes only on request, and what was removed stays out.
+//! itself only as the successor of a silent member with its node id, and only if it has never been a voter. So the set
+//! of node ids changes only on request, and what was removed stays out.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -8,8 +8,8 @@
 //! | | sealed ([`crate::codec`]): in the first frame the last purged entry, later either entries or a truncation |
 //!
 //! A frame is synced before the next one is begun. So a bad frame was acknowledged if the header of another follows it,
-//! and the log is then refused. That is why this is not an `ottla_storage::Log`, which cuts off what follows a bad batch
-//! and goes on: a voter that has forgotten entries could elect a leader that lacks them.
+//! and the log is then refused. That is why this is not an `ottla_storage::Log`, which cuts off what follows a bad
+//! batch and goes on: a voter that has forgotten entries could elect a leader that lacks them.
 
 use std::io;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! A simulated cluster: voters on simulated disks and a simulated network.
 //!
 //! Each process has a runtime with a paused clock, and they take turns for one step. So a process is killed by dropping
-//! its runtime, and paused by leaving it out. The seed decides faults, delays and losses, but not the election timeouts of
+//! its runtime, and paused by leaving it out. The seed decides the faults, but not the election timeouts of
 //! openraft or the order of tasks, so two runs with one seed can differ. A run prints its faults for that reason.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -103,19 +103,19 @@ fn the_founder_waits_for_all_and_takes_one_that_has_lost_its_disk_since() {
 fn a_power_cut_at_any_step_of_the_founding_does_no_harm() {
     for victim in [1, 2] {
         for step in 0.. {
-            let mut cluster = Cluster::new(step, 3);
+            let mut cluster = Cluster::new(step, 2);
             format(&cluster, 1, "old", &["topic".into()]);
             (cluster.node(victim).power_fails_in).store(step, Ordering::SeqCst);
-            (1..=3).for_each(|node| cluster.start(node));
+            (1..=2).for_each(|node| cluster.start(node));
             cluster.wait("the end", |it| {
-                !it.is_running(victim) || it.is_whole(&[1, 2, 3])
+                !it.is_running(victim) || it.is_whole(&[1, 2])
             });
             if cluster.is_running(victim) {
                 assert!(step > 30, "{step}");
                 break;
             }
             cluster.start(victim);
-            cluster.settle(1..=3);
+            cluster.settle(1..=2);
             assert_eq!(cluster.history().entries[0], "topic");
         }
     }

@@ -10,6 +10,7 @@ use super::{companion, entry, group, log_id, member, peer, seat};
 use crate::codec::{Codec, DecodeError, checksum, content};
 use crate::formation::report::{Joined, Report, Standing};
 use crate::fuzzing;
+use crate::limits::{MAX_ENTRY_LEN, MAX_MESSAGE_LEN};
 use crate::message::{Message, Piece, Request, Response};
 use crate::raft_types::{Entry, Payload, Vote};
 
@@ -106,6 +107,13 @@ fn messages_are_decoded_as_they_were_encoded_and_the_encoding_is_fixed() {
     // Voters of two releases talk to each other. A change of this needs a new version, and a decoder for the old one.
     let all = [requests, responses].concat().concat();
     assert_eq!((all.len(), checksum(&all)), (1551, 3989334218));
+}
+
+#[test]
+fn the_largest_entry_fits_into_a_message() {
+    let bytes = request(append(vote(), vec![entry(2, 5, MAX_ENTRY_LEN)]));
+    assert!(bytes.len() <= MAX_MESSAGE_LEN);
+    assert!(Request::decode(bytes).is_ok());
 }
 
 #[test]

@@ -25,6 +25,9 @@ use crate::raft_types::{Companion, LeaderId, LogId, SnapshotMeta, StoredMembersh
 use crate::status::Phase;
 use crate::store::{Store, StoreError};
 
+/// Free bytes that a voter waits for after a full disk has stopped it.
+const MIN_ROOM: u64 = 16 << 20;
+
 /// Run the voter until it is stopped.
 pub(super) async fn run(
     voter: Arc<Voter>,
@@ -63,11 +66,11 @@ pub(super) async fn run(
             break;
         }
         voter.publish_idle(Phase::Failed, Some(Problem::DiskFull(error.to_string())));
-        let pause = voter.settings.fetch_timeout;
-        if timeout(pause, voter.stopping()).await.is_ok() {
-            break;
+        tokio::select! {
+            biased;
+            () = voter.stopping() => break,
+            () = wait_for_room(&voter, &fs) => opened = reopen(&voter, &fs, &machine).await,
         }
-        opened = reopen(&voter, &fs, &machine).await;
     }
     voter.publish_idle(Phase::Stopped, None);
 }
@@ -75,6 +78,18 @@ pub(super) async fn run(
 fn is_no_space(error: &io::Error) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded)
+}
+
+/// Each start loads the snapshot, so it is not tried while it would fail again at once.
+async fn wait_for_room(voter: &Voter, fs: &Arc<dyn Fs>) {
+    loop {
+        sleep(voter.settings.fetch_timeout).await;
+        let (fs, dir) = (Arc::clone(fs), voter.settings.dir.clone());
+        let available = blocking(move || fs.available(&dir)).await;
+        if !available.is_ok_and(|len| len < MIN_ROOM) {
+            return;
+        }
+    }
 }
 
 async fn reopen(
