@@ -15,10 +15,6 @@ use crate::raft_types::{Companion, Types, Vote, follows};
 
 /// A request.
 #[derive(Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "it is only built to be encoded, or decoded to be taken apart"
-)]
 pub(crate) enum Request {
     /// Tells the state of the sender, and asks for that of the receiver, whoever it is.
     Hello(Report),

@@ -25,7 +25,7 @@ enum Plant {
     EarlyAnswer,
     /// A node with an empty disk has the member id that it had before.
     ReusedIdentity,
-    /// This file is not synced, so a power cut leaves it as it was one fault earlier.
+    /// This file is not synced, so a power cut leaves it as it was when the faults began.
     Unsynced(&'static str),
 }
 
@@ -59,11 +59,11 @@ impl Run {
 
     /// Inject `count` faults, take them all away, and return the invariants that are broken.
     fn play(&mut self, count: usize) -> Vec<(Invariant, String)> {
+        let earlier = Vec::from_iter(self.cluster.nodes.values().map(|it| it.fs.kill()));
         for _ in 0..count {
             let any = self.schedule.one_of(&self.voters);
             let hits_leader = self.schedule.chance(40);
             let node = self.cluster.leader().filter(|_| hits_leader).unwrap_or(any);
-            let earlier = self.cluster.nodes[&node].fs.kill();
             self.cluster.run(TIME_BETWEEN_FAULTS);
             self.check_quorum();
             if !self.cluster.broken().is_empty() {
@@ -72,7 +72,7 @@ impl Run {
             self.cluster.random = Random(self.schedule.bits());
             self.mend(25);
             self.cluster.random = Random(self.schedule.bits());
-            self.inject(node, &earlier);
+            self.inject(node, &earlier[node as usize - 1]);
         }
         self.mend(100);
         let has_settled = self.cluster.try_settle(&self.voters);
@@ -155,7 +155,7 @@ impl Run {
                 cluster.loss_percent = cluster.random.below(15);
                 cluster.max_delay = Duration::from_millis(cluster.random.below(1500));
             }
-            9 => self.wipe(node),
+            9 if !matches!(self.plant, Some(Plant::Unsynced(_))) => self.wipe(node),
             10 if cluster.is_running(node) => {
                 cluster.note(format_args!("transfer from {node}"));
                 cluster.spawn(node, |quorum| quorum.transfer_leadership());
@@ -176,9 +176,8 @@ impl Run {
         self.cluster.cut_power(node);
         if let Some(Plant::Unsynced(name)) = self.plant {
             let path = Path::new(DIR).join(DIR_NAME).join(name);
-            if let Some(bytes) = read_small(earlier, &path, usize::MAX).unwrap() {
-                write_atomically(&self.cluster.nodes[&node].fs, &path, &bytes).unwrap();
-            }
+            let bytes = read_small(earlier, &path, usize::MAX).unwrap().unwrap();
+            write_atomically(&self.cluster.nodes[&node].fs, &path, &bytes).unwrap();
         }
     }
 
