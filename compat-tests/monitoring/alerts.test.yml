@@ -96,6 +96,20 @@ tests:
             exp_annotations:
               summary: The controllers of cluster A keep electing a new leader
               description: Check their disks, their heap and the network between them.
+  - name: a voter is without a leader, first for an election and then for long
+    interval: 1m
+    input_series:
+      - series: 'kafka_server_raftmetrics_current_state{job="kafka", instance="a", current_state="unattached"}'
+        values: 1 stale _x8 1x10
+    alert_rule_test:
+      - {eval_time: 3m, alertname: OttlaVoterWithoutLeader, exp_alerts: []}
+      - eval_time: 15m
+        alertname: OttlaVoterWithoutLeader
+        exp_alerts:
+          - exp_labels: {job: kafka, instance: a, current_state: unattached, severity: warning}
+            exp_annotations:
+              summary: Voter a takes no part in its quorum
+              description: It hears no leader, or its disk is full. Its /readyz and its log show the reason.
   - name: two clusters were formatted with one id
     interval: 1m
     input_series:

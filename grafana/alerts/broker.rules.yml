@@ -70,6 +70,13 @@ groups:
         annotations:
           summary: "The controllers of cluster {{ $labels.cluster_id }} keep electing a new leader"
           description: "Check their disks, their heap and the network between them."
+      - alert: OttlaVoterWithoutLeader
+        expr: kafka_server_raftmetrics_current_state{current_state="unattached"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Voter {{ $labels.instance }} takes no part in its quorum"
+          description: "It hears no leader, or its disk is full. Its /readyz and its log show the reason."
       - alert: OttlaOfflineLogDirectory
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}

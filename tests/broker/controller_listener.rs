@@ -1,4 +1,4 @@
-//! One node controls a cluster of brokers through its controller listener.
+//! A quorum of one controls a cluster of brokers through its controller listener.
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
@@ -12,6 +12,7 @@ use ottla_broker::metadata::image::{MetadataImage, PartitionRegistration};
 use ottla_broker::security::tls::TrialCertificates;
 use ottla_protocol::api as wire;
 use ottla_protocol::declared::broker_heartbeat::BrokerHeartbeatRequest;
+use ottla_protocol::declared::ottla_raft::OttlaRaftRequest;
 use ottla_protocol::ids::{self, PartitionIndex, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::{Encodable, Request, StrBytes};
 use ottla_protocol::messages::broker_registration_request::Feature;
@@ -302,7 +303,7 @@ async fn three_brokers_replicate_while_each_of_them_restarts() {
     let observers: Vec<_> = quorum.observers.iter().map(|it| it.replica_id.0).collect();
     assert_eq!(
         (quorum.leader_id.0, quorum.leader_epoch, observers),
-        (1, 2, vec![2, 3])
+        (1, 3, vec![2, 3])
     );
     assert_eq!(
         described.nodes[0].listeners[0].port,
@@ -381,10 +382,10 @@ async fn requests_of_brokers_are_checked_and_answered() {
 
     let end = controller.metadata().provenance.last_contained_offset.0 + 1;
     for (epoch, position, error, diverging_at) in [
-        (0, (0, 0), 74, -1),
-        (2, (0, 0), 75, -1),
-        (1, (-1, 0), 42, -1),
-        (1, (end + 1, 1), 0, end),
+        (1, (0, 0), 74, -1),
+        (3, (0, 0), 75, -1),
+        (2, (-1, 0), 42, -1),
+        (2, (end + 1, 2), 0, end),
     ] {
         let response = client.call(17, &metadata_fetch(epoch, position)).await;
         let data = &response.responses[0].partitions[0];
@@ -393,7 +394,7 @@ async fn requests_of_brokers_are_checked_and_answered() {
             (error, diverging_at)
         );
         let leader = &data.current_leader;
-        assert_eq!((leader.leader_id.0, leader.leader_epoch), (CONTROLLER, 1));
+        assert_eq!((leader.leader_id.0, leader.leader_epoch), (CONTROLLER, 2));
         assert_eq!(
             response.node_endpoints[0].port,
             i32::from(address_of(&controller).port())
@@ -405,7 +406,7 @@ async fn requests_of_brokers_are_checked_and_answered() {
     // A fetch at the end waits for the next records.
     let mut fetcher = Client::connect(address_of(&controller)).await;
     let waiting = fetcher
-        .send(18, &metadata_fetch(1, (end, 1)).with_max_wait_ms(30_000))
+        .send(18, &metadata_fetch(2, (end, 2)).with_max_wait_ms(30_000))
         .await;
     create(&mut client, "t", &[7, 8]).await;
     let fetched = fetcher.receive::<FetchRequest>(18, waiting).await;
@@ -551,6 +552,33 @@ async fn brokers_log_in_over_tls_and_only_they_may_act_as_brokers() {
 
     let mut node = Client::connect(local).await;
     assert_eq!(log_in(&mut node, "\0node\0node-secret").await.error_code, 0);
+    // No ACL lets a user act as a voter.
+    let on_cluster = create_acls_request::AclCreation::default()
+        .with_resource_type(4)
+        .with_resource_name(text("kafka-cluster"))
+        .with_principal(text("User:alice"))
+        .with_host(text("*"))
+        .with_permission_type(3);
+    let acls = [7, 9].map(|operation| on_cluster.clone().with_operation(operation));
+    let request = CreateAclsRequest::default().with_creations(acls.into());
+    assert_eq!(node.call(3, &request).await.results[1].error_code, 0);
+    assert_eq!(
+        alice.call(17, &metadata_fetch(1, (0, 0))).await.error_code,
+        0
+    );
+    let refused = alice.call(0, &OttlaRaftRequest::default()).await;
+    assert_eq!(refused.error_code, CLUSTER_AUTHORIZATION_FAILED);
+    assert!(
+        refused
+            .error_message
+            .unwrap()
+            .contains("add User:alice to its super.users")
+    );
+    assert_eq!(
+        node.call(0, &OttlaRaftRequest::default()).await.error_code,
+        0
+    );
+
     for (user, error) in [("alice", 29), ("node", 0)] {
         let response = node
             .call(0, &envelope(user, 7, &new_topic("t", &[1])))

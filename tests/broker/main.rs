@@ -30,6 +30,7 @@ mod old_versions;
 mod one_node;
 mod produce_and_fetch;
 mod produce_validation;
+mod quorum;
 mod quotas;
 mod response_size;
 mod restart;

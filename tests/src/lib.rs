@@ -3,6 +3,7 @@
 pub mod client;
 pub mod groups;
 pub mod process;
+pub mod quorum;
 pub mod records;
 pub mod transactions;
 pub mod transfers;

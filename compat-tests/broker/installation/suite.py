@@ -146,6 +146,14 @@ def kubernetes_cluster_is_valid(context: Context) -> None:
 
 
 @SUITE.case
+def kubernetes_quorum_is_valid(context: Context) -> None:
+    """The same for three nodes with both roles, of which nothing is Apache Kafka's."""
+    kinds = manifests(context, "kubernetes-quorum")
+    assert sorted(kinds) == ["configmap", "poddisruptionbudget", *["service"] * 2, "statefulset"], kinds
+    check_settings(context, DEPLOY / "kubernetes-quorum/server.properties", "process.roles=broker,controller", NAMESPACE="events", NODE_ID="2")
+
+
+@SUITE.case
 def compose_files_are_valid(context: Context) -> None:
     """Docker Compose accepts them, and the broker all settings of its services."""
     for file in sorted((DEPLOY / "compose").glob("*.yaml")):
@@ -157,7 +165,7 @@ def compose_files_are_valid(context: Context) -> None:
             settings = run(binary(context), "config", "print", "--config", empty, "--strict", **environment)
             listeners = environment["KAFKA_ADVERTISED_LISTENERS"]
             assert f"\nadvertised.listeners={listeners}\n" in settings, settings
-        assert len(brokers) == (3 if file.name == "cluster.yaml" else 1), brokers
+        assert len(brokers) == (1 if file.name == "compose.yaml" else 3), brokers
 
 
 @SUITE.case

@@ -1,4 +1,5 @@
-//! The state that a running broker's connections and handlers share.
+//! The state that the connections and handlers of a running broker share. The controller listeners of a voter have one of
+//! their own, without partitions and coordinators.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::manager::PartitionManager;
 use crate::quota::ClientQuotas;
 use crate::request::repeats_by_peer::RepeatsByPeer;
-use crate::request::{ConnectionContext, RequestContext};
+use crate::request::{RequestContext, forwarded};
 use crate::security::{Authorizer, Decision, Operation, Resource, ResourceType};
 use crate::share::share_partition_manager::SharePartitionManager;
 use crate::shutdown::Shutdown;
@@ -39,7 +40,19 @@ pub struct Broker {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) shutdown: Shutdown,
     pub(crate) metadata: MetadataService,
-    pub(crate) controller_server: Option<Arc<ControllerServer>>,
+    pub(crate) quotas: Arc<ClientQuotas>,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) role: Role,
+}
+
+/// Whose listeners the state is for.
+pub(crate) enum Role {
+    Broker(BrokerParts),
+    Controller(Arc<ControllerServer>),
+}
+
+/// What only the listeners for clients need.
+pub(crate) struct BrokerParts {
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) fetch_sessions: Arc<FetchSessionCache>,
     pub(crate) producer_limit: ProducerLimit,
@@ -47,8 +60,6 @@ pub struct Broker {
     pub(crate) shares: Arc<ShareCoordinator>,
     pub(crate) share_partitions: Arc<SharePartitionManager>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
-    pub(crate) quotas: Arc<ClientQuotas>,
-    pub(crate) authorizer: Arc<Authorizer>,
 }
 
 impl Broker {
@@ -91,48 +102,70 @@ impl Broker {
             address: connection.peer_addr.ip().to_canonical(),
             client_id: context.client_id.clone(),
         });
-        client.reporting_to(connection.forwarded.clone())
+        client.reporting_to(forwarded::current())
     }
 
-    /// The active controller, if this node controls other brokers.
-    pub fn controller_server(&self) -> Option<&Arc<ControllerServer>> {
-        self.controller_server.as_ref()
+    /// The controller, if this is the state of the controller listeners.
+    pub(crate) fn controller_server(&self) -> Option<&Arc<ControllerServer>> {
+        match &self.role {
+            Role::Broker(_) => None,
+            Role::Controller(server) => Some(server),
+        }
     }
 
-    /// Whether a connection is one of a controller listener.
-    pub fn is_to_controller(&self, connection: &ConnectionContext) -> bool {
-        let server = self.controller_server();
-        server.is_some_and(|server| server.endpoint(&connection.listener).is_some())
+    /// Whether calls of [`Self::controller`] go to the active controller of a cluster, wherever that is.
+    pub(crate) fn forwards(&self) -> bool {
+        !self.config.is_single_node() && self.controller_server().is_none()
+    }
+
+    /// The id of the cluster; empty on a controller that has not joined it yet.
+    pub(crate) fn cluster_id(&self) -> &str {
+        let joined = self.controller_server().and_then(|it| it.cluster_id());
+        joined.unwrap_or(&self.metadata.cluster_id)
+    }
+
+    /// The partitions, if deleted topics are kept with them. Only a single node does that.
+    pub(crate) fn trash(&self) -> Option<&Arc<PartitionManager>> {
+        let partitions = self.config.is_single_node().then(|| self.partitions());
+        partitions.filter(|partitions| partitions.keeps_deleted())
+    }
+
+    /// The partitions and coordinators.
+    pub(crate) fn parts(&self) -> &BrokerParts {
+        match &self.role {
+            Role::Broker(parts) => parts,
+            Role::Controller(_) => panic!("invariant: no API of a controller needs partitions"),
+        }
     }
 
     /// The partitions this broker leads.
     pub fn partitions(&self) -> &Arc<PartitionManager> {
-        &self.partitions
+        &self.parts().partitions
     }
 
     /// The fetch sessions of consumers and followers.
     pub fn fetch_sessions(&self) -> &FetchSessionCache {
-        &self.fetch_sessions
+        &self.parts().fetch_sessions
     }
 
     /// The coordinator of consumer groups.
     pub fn groups(&self) -> &GroupCoordinator {
-        &self.groups
+        &self.parts().groups
     }
 
     /// The coordinator that stores the progress of share groups.
     pub fn shares(&self) -> &Arc<ShareCoordinator> {
-        &self.shares
+        &self.parts().shares
     }
 
     /// The partitions of this broker that share groups read.
     pub fn share_partitions(&self) -> &Arc<SharePartitionManager> {
-        &self.share_partitions
+        &self.parts().share_partitions
     }
 
     /// The coordinator of transactions.
     pub fn transactions(&self) -> &TransactionCoordinator {
-        &self.transactions
+        &self.parts().transactions
     }
 
     /// The quotas of clients.
@@ -156,6 +189,9 @@ impl Broker {
         let Some(decision) = self.authorizer.decide(subject, operation, resource) else {
             return true;
         };
+        if self.lacks_acls() {
+            return self.authorize_super_user(context);
+        }
         if !decision.is_allowed() {
             self.log_denial(context, &decision);
         } else {
@@ -175,11 +211,24 @@ impl Broker {
         let subject = context.connection.subject();
         let decision = self.authorizer.decide(subject, operation, resource);
         decision.is_none_or(|decision| {
+            if self.lacks_acls() {
+                return self.authorize_super_user(context);
+            }
             if decision.is_allowed() {
                 log_grant(context, &decision);
             }
             decision.is_allowed()
         })
+    }
+
+    /// Whether the client is a super user, or there is no authorizer.
+    pub(crate) fn authorize_super_user(&self, context: &RequestContext<'_>) -> bool {
+        self.authorizer.is_super_user(context.connection.subject())
+    }
+
+    /// A controller has to answer before it has the metadata. As in Apache Kafka, it serves only super users until then.
+    fn lacks_acls(&self) -> bool {
+        (self.controller_server()).is_some_and(|server| server.cluster_id().is_none())
     }
 
     /// Whether the client may perform `operation` on at least one resource of this type.

@@ -26,6 +26,7 @@ mod hand_over;
 mod healthcheck;
 mod json;
 mod load;
+mod local_cluster;
 mod log;
 mod metadata;
 mod password;
@@ -33,6 +34,7 @@ mod place;
 mod printable;
 mod produce;
 mod progress;
+mod quorum;
 mod quota;
 mod record_json;
 mod restore;
@@ -105,6 +107,9 @@ enum Command {
     /// Show the health of a cluster, change the configs of its brokers, and move replicas between them
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    /// Show and change the voters of a cluster, and recover from the loss of their majority
+    #[command(subcommand)]
+    Quorum(quorum::QuorumCommand),
     /// List, set and remove quotas of users, client ids and IP addresses
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
@@ -165,10 +170,11 @@ enum MetadataCommand {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Make a stopped single node the first broker of a cluster: write the data directories of its controllers, which are
-    /// Apache Kafka's
+    /// Hand the metadata of a stopped single node or quorum over to Apache Kafka's controllers: write their data directories
     Export(hand_over::ExportArgs),
-    /// Make a stopped broker a single node again, if it has all partitions of its cluster for itself
+    /// Take the metadata over from Apache Kafka's stopped controllers: this stopped node founds a quorum with it
+    Import(hand_over::ImportArgs),
+    /// Make a stopped broker or voter a single node again, if it has all partitions of its cluster for itself
     Standalone(ConfigArgs),
 }
 
@@ -180,6 +186,9 @@ struct ServeArgs {
     /// with the addresses when ready. Only a file that --config names is read
     #[arg(long)]
     ephemeral: bool,
+    /// With --ephemeral: run a cluster of this many processes on loopback, in which topics have three replicas
+    #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(3..=9))]
+    nodes: Option<u8>,
     /// Stop when standard input is closed, so that the broker does not outlive the program that started it
     #[arg(long)]
     stop_with_stdin: bool,
@@ -204,7 +213,10 @@ struct ConfigArgs {
 pub fn run() -> ExitCode {
     let cli = Cli::parse();
     let exit = match cli.command.unwrap_or(Command::Serve(cli.serve)) {
-        Command::Serve(args) => serve::run(&args),
+        Command::Serve(args) => match args.nodes {
+            Some(nodes) => local_cluster::run(&args, nodes),
+            None => serve::run(&args),
+        },
         Command::Format {
             config,
             cluster_id,
@@ -224,6 +236,7 @@ pub fn run() -> ExitCode {
         Command::Config(ConfigCommand::Docs) => config::docs(),
         Command::Metadata(MetadataCommand::Dump { files }) => metadata::dump(&files),
         Command::Metadata(MetadataCommand::Export(args)) => hand_over::export(&args),
+        Command::Metadata(MetadataCommand::Import(args)) => hand_over::import(&args),
         Command::Metadata(MetadataCommand::Standalone(args)) => hand_over::standalone(&args),
         Command::Log(command) => log::run(command),
         Command::Produce(args) => produce::run(&args),
@@ -232,6 +245,7 @@ pub fn run() -> ExitCode {
         Command::Group(command) => group::run(command),
         Command::Transaction(command) => transaction::run(&command),
         Command::Cluster(command) => cluster::run(&command),
+        Command::Quorum(command) => quorum::run(&command),
         Command::Quota(command) => quota::run(&command),
         Command::Acl(command) => acl::run(command),
         Command::User(command) => user::run(command),

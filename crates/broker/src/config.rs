@@ -224,6 +224,7 @@ pub struct BrokerConfig {
     sasl_listeners: BTreeMap<String, Arc<SaslListener>>,
     settings: BTreeMap<String, Setting>,
     supplements: Supplements,
+    is_voter: bool,
 }
 
 impl Default for BrokerConfig {
@@ -273,6 +274,7 @@ impl BrokerConfig {
             sasl_listeners: BTreeMap::new(),
             settings: BTreeMap::new(),
             supplements,
+            is_voter: false,
         };
         for (name, setting) in &settings {
             config.assign(name, &setting.value);
@@ -288,6 +290,7 @@ impl BrokerConfig {
             config.node.node_id = *id;
         }
         config.settings = settings;
+        config.is_voter = config.is_set_up_as_voter();
         let mut errors = config.invalid_combinations();
         let listeners = match config.is_broker() {
             true => Listeners::parse(&config.network, &config.quorum),
@@ -429,16 +432,8 @@ impl BrokerConfig {
         );
         let is_alone = !self.joins_cluster();
         check(
-            !is_alone
-                || (self.quorum.controller_quorum_voters.iter())
-                    .all(|voter| voter.split('@').next() == Some(id.to_string().as_str())),
-            format!(
-                "controller.quorum.voters lists nodes other than this one ({id}): set process.roles=broker to join their cluster"
-            ),
-        );
-        check(
-            !is_alone || self.quorum.controller_quorum_bootstrap_servers.len() <= 1,
-            "controller.quorum.bootstrap.servers lists several nodes: set process.roles=broker to join their cluster".into(),
+            !is_alone || self.lists_other_voters() || self.quorum.controller_quorum_bootstrap_servers.len() <= 1,
+            "controller.quorum.bootstrap.servers lists several nodes: set process.roles=broker to join their cluster, or list them with this node in controller.quorum.voters".into(),
         );
         check(
             !self.log_dirs().is_empty(),
@@ -459,6 +454,8 @@ impl BrokerConfig {
         errors.extend(self.http_fault());
         if !is_alone {
             errors.extend(self.faults_of_member());
+        } else if self.is_voter {
+            errors.extend(self.faults_of_voter());
         }
         errors
     }

@@ -15,8 +15,8 @@ use ottla_protocol::messages::{ApiKey, GetTelemetrySubscriptionsRequest, PushTel
 
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
+use crate::request::RequestContext;
 use crate::request::response::{Reply, RequestError};
-use crate::request::{ConnectionContext, RequestContext};
 use crate::telemetry::ErrorTally;
 
 pub mod acls;
@@ -254,21 +254,20 @@ pub static APIS: &[Api] = &[
     api::<share_group_offsets::DeleteShareGroupOffsets>(),
 ];
 
-/// The APIs of the listener that has accepted `connection`.
-fn apis_of(broker: &Broker, connection: &ConnectionContext) -> &'static [Api] {
-    match broker.is_to_controller(connection) {
-        true => CONTROLLER_APIS,
-        false => APIS,
+/// The APIs of the listeners that `broker` serves.
+fn apis_of(broker: &Broker) -> &'static [Api] {
+    match broker.controller_server() {
+        Some(_) => CONTROLLER_APIS,
+        None => APIS,
     }
 }
 
-/// As [`find`], among the APIs of the listener that has accepted `connection`.
-pub fn find_for(
+/// As [`find`], among the APIs of the listeners that `broker` serves.
+pub(crate) fn find_for(
     broker: &Broker,
-    connection: &ConnectionContext,
     prefix: RequestPrefix,
 ) -> Result<&'static Api, RequestError> {
-    find_in(apis_of(broker, connection), prefix)
+    find_in(apis_of(broker), prefix)
 }
 
 /// Look up the API of a client's request and check that it supports the request's version.

@@ -95,9 +95,14 @@ pub fn start(broker: &Arc<Broker>) {
         PartitionManager::expire_producers,
     );
     delegation_tokens::start(broker);
-    controller_tasks::start(broker);
     moves::start(broker, assignments_manager::start(broker));
     returning_topics::start(broker);
+}
+
+/// Starts the jobs of the controller of a voter, whose listeners share `controller`.
+pub(crate) fn start_controller(controller: &Arc<Broker>) {
+    delegation_tokens::start(controller);
+    controller_tasks::start(controller);
 }
 
 /// The interval of the flush job. By default Apache Kafka never checks, so that `flush.ms` of a topic has no effect

@@ -2,7 +2,7 @@
 //! time and its throttle time.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use crate::telemetry::request::FetchedBy;
 use repeats_by_peer::RepeatsByPeer;
 use thread_time::ThreadTime;
 
+pub(crate) mod forwarded;
 pub(crate) mod repeats_by_peer;
 pub mod response;
 pub mod thread_time;
@@ -45,9 +46,6 @@ pub struct ConnectionContext {
     pub refusals: &'static Repeats,
     /// The number of the connection among those with share sessions, which end with it.
     pub share_sessions: OnceLock<u64>,
-    /// Present if the client is that of another broker, which has sent its request in an envelope. It is set if the
-    /// controller does not answer.
-    pub forwarded: Option<Arc<AtomicBool>>,
 }
 
 impl ConnectionContext {
@@ -63,7 +61,6 @@ impl ConnectionContext {
             software: OnceLock::new(),
             refusals: REFUSALS.of(peer_addr.ip()),
             share_sessions: OnceLock::new(),
-            forwarded: None,
         }
     }
 

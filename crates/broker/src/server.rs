@@ -21,17 +21,18 @@ use crate::metadata::service::MetadataService;
 use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
 use crate::telemetry::{BrokerState, Telemetry};
-use listeners::{bind_listeners, bound_addresses};
+use listeners::{BoundAddress, BoundListeners, bind_listeners, bound_addresses};
 use metadata_source::Opening;
 use startup::Recovered;
+use voter::RunningVoter;
 
 mod backup;
-mod controller_listener;
 mod data_dirs;
 mod directory_states;
 mod election_metrics;
 mod embedded_controller;
 mod exposure;
+mod formation;
 mod group_samples;
 mod hand_over;
 mod ignored_configs;
@@ -42,6 +43,7 @@ mod samples;
 mod scram_users;
 mod start_error;
 mod startup;
+mod voter;
 mod warnings;
 
 pub use data_dirs::{DataDirError, NewCluster, format_data_dirs};
@@ -49,6 +51,7 @@ pub use hand_over::{
     CONTROLLER_PROPERTIES, HandOverError, HandedOver, NewController, export_metadata,
     make_standalone,
 };
+pub(crate) use hand_over::{Survivor, import_metadata, leave_quorum, recover_quorum};
 pub use start_error::StartError;
 
 /// How long a start waits for the last logs to open before it accepts clients. Until a partition is open, its clients
@@ -57,19 +60,26 @@ const OPEN_LIMIT: Duration = Duration::from_millis(200);
 /// How long a stop waits for the metadata log to close.
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
-/// A running broker, with everything needed to stop it.
+/// A running node, with everything needed to stop it.
 pub struct RunningBroker {
+    /// On a node without a broker, that of the controller listeners.
     broker: Arc<Broker>,
+    metadata: MetadataService,
     certificates: Arc<SslContexts>,
-    addresses: Vec<(Arc<str>, SocketAddr, SecurityProtocol)>,
-    controller_addresses: Vec<(Arc<str>, SocketAddr, SecurityProtocol)>,
-    /// That of the broker on a node that controls a cluster.
-    own_membership: Option<Membership>,
+    addresses: Vec<BoundAddress>,
+    loaded: watch::Receiver<bool>,
+    /// `None` on a node without a broker.
+    tasks: Option<BrokerTasks>,
+    voter: Option<RunningVoter>,
+    shutdown: Shutdown,
+    is_new: bool,
+}
+
+/// What the stop of a broker waits for.
+struct BrokerTasks {
     /// Opens the logs.
     loading: JoinHandle<()>,
-    loaded: watch::Receiver<bool>,
-    controller: std::thread::JoinHandle<()>,
-    is_new: bool,
+    metadata: std::thread::JoinHandle<()>,
 }
 
 impl fmt::Debug for RunningBroker {
@@ -117,9 +127,11 @@ impl RunningBroker {
     ) -> Result<Self, StartError> {
         telemetry.set_state(BrokerState::Starting);
         let (listeners, controller_listeners) = bind_listeners(&config).await?;
-        let addresses = bound_addresses(&listeners)?;
-        let controller_addresses = bound_addresses(&controller_listeners)?;
-        let bound = addresses.iter().chain(&controller_addresses);
+        let bound = [
+            bound_addresses(&listeners)?,
+            bound_addresses(&controller_listeners)?,
+        ];
+        let bound = bound.iter().flatten();
         exposure::warn(
             &config,
             bound.map(|(name, address, protocol)| (&**name, *address, *protocol)),
@@ -130,55 +142,102 @@ impl RunningBroker {
             clock: &clock,
             telemetry: &telemetry,
             shutdown: &shutdown,
-            controller_addresses: &controller_addresses,
         };
-        let recovered = startup::recover(&opening, &addresses).await?;
+        if !config.controls_cluster() {
+            return Self::start_broker(&opening, listeners, None).await;
+        }
+        let voter = RunningVoter::start(&opening, controller_listeners).await?;
+        let started = match voter.joined().await {
+            Ok(_) if config.is_broker() => {
+                Self::start_broker(&opening, listeners, Some(&voter)).await
+            }
+            Ok(cluster_id) => Ok(Self::without_broker(&opening, &voter, cluster_id)),
+            Err(error) => Err(error),
+        };
+        match started {
+            Ok(mut node) => {
+                telemetry.add(Arc::clone(&voter.certificates) as _);
+                node.voter = Some(voter);
+                Ok(node)
+            }
+            Err(error) => {
+                let error = voter.failure().unwrap_or(error);
+                if let Err(error) = voter.stop().await {
+                    tracing::warn!(%error, "the metadata log was not closed cleanly");
+                }
+                Err(error)
+            }
+        }
+    }
+
+    fn without_broker(opening: &Opening<'_>, voter: &RunningVoter, cluster_id: Arc<str>) -> Self {
+        voter.start_monitoring();
+        opening.telemetry.set_state(BrokerState::Running);
+        Self {
+            broker: Arc::clone(&voter.handlers),
+            metadata: MetadataService {
+                cluster_id,
+                ..voter.handlers.metadata.clone()
+            },
+            certificates: Arc::clone(&voter.certificates),
+            addresses: Vec::new(),
+            loaded: watch::channel(true).1,
+            tasks: None,
+            voter: None,
+            shutdown: opening.shutdown.clone(),
+            is_new: voter.is_new(),
+        }
+    }
+
+    async fn start_broker(
+        opening: &Opening<'_>,
+        listeners: BoundListeners,
+        voter: Option<&RunningVoter>,
+    ) -> Result<Self, StartError> {
+        let addresses = bound_addresses(&listeners)?;
+        let recovered = startup::recover(opening, &addresses, voter).await?;
         let (client, calls) = ControllerClient::new();
-        let (broker, other_brokers) = startup::assemble(&opening, &recovered, client)?;
+        let (broker, other_brokers) = startup::assemble(opening, &recovered, client)?;
         let Recovered {
             source,
             metadata_log,
             certificates,
             signing_keys,
             is_new,
-            registration,
             ..
         } = recovered;
-        let network = startup::network_resources(&broker, signing_keys)?;
-        let own_membership = startup::join_own_controller(&broker, registration);
-        let membership = source.membership().or_else(|| own_membership.clone());
-        let own = own_membership.as_ref();
-        let controller =
-            startup::publish_metadata(&broker, source, calls, &network, &certificates, own)?;
+        let membership = source.membership();
+        let network = startup::network_resources(opening.config, opening.telemetry, signing_keys)?;
+        let metadata =
+            startup::publish_metadata(&broker, source, calls, &network, &certificates, voter)?;
         startup::start_monitoring(&broker, &network, &certificates, &addresses);
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
-        if let Some(server) = broker.controller_server() {
-            server.activate();
-            for (listener, address, _) in &controller_addresses {
-                tracing::info!(%listener, %address, "controlling a cluster as its only controller, without fail-over");
-            }
-            startup::accept(&broker, controller_listeners, &network, &certificates);
-        }
         housekeeping::start(&broker);
         if let Some(other_brokers) = other_brokers {
             startup::start_replication(&broker, other_brokers);
         }
         let (loading, mut loaded) = load(&broker, membership);
-        backup::serve(&broker, fs, metadata_log, loaded.clone());
+        let replica = voter.map(|voter| Arc::clone(&voter.server.replica));
+        backup::serve(
+            &broker,
+            Arc::clone(opening.fs),
+            (metadata_log, replica),
+            loaded.clone(),
+        );
         let all_open = loaded.wait_for(|loaded| *loaded);
         drop(tokio::time::timeout(OPEN_LIMIT, all_open).await);
         startup::accept(&broker, listeners, &network, &certificates);
         Ok(Self {
+            metadata: broker.metadata.clone(),
             broker,
             certificates,
-            loading,
-            loaded,
             addresses,
-            controller_addresses,
-            own_membership,
-            controller,
+            loaded,
+            tasks: Some(BrokerTasks { loading, metadata }),
+            voter: None,
+            shutdown: opening.shutdown.clone(),
             is_new,
         })
     }
@@ -188,14 +247,20 @@ impl RunningBroker {
         &self.addresses
     }
 
-    /// The same for the controller listeners, which are open only if this node controls a cluster.
+    /// The same for the controller listeners, which only a voter opens.
     pub fn controller_addresses(&self) -> &[(Arc<str>, SocketAddr, SecurityProtocol)] {
-        &self.controller_addresses
+        self.voter.as_ref().map_or(&[], |voter| &voter.addresses)
+    }
+
+    /// The certificates of the controller listeners, if this node has them beside those for clients.
+    pub(crate) fn controller_certificates(&self) -> Option<&Arc<SslContexts>> {
+        let voter = self.voter.as_ref().filter(|_| self.tasks.is_some());
+        voter.map(|voter| &voter.certificates)
     }
 
     /// Id of the cluster.
     pub fn cluster_id(&self) -> &str {
-        &self.broker.metadata.cluster_id
+        &self.metadata.cluster_id
     }
 
     /// Whether the data directories were formatted by this start.
@@ -215,7 +280,7 @@ impl RunningBroker {
 
     /// The cluster metadata, and the client for changing it.
     pub fn metadata(&self) -> &MetadataService {
-        self.broker.metadata()
+        &self.metadata
     }
 
     /// Returns when the logs of all partitions are open, or when the broker stops. Partitions are served earlier, each
@@ -224,7 +289,7 @@ impl RunningBroker {
         let mut loaded = self.loaded.clone();
         tokio::select! {
             _ = loaded.wait_for(|loaded| *loaded) => {}
-            () = self.broker.shutdown.requested() => {}
+            () = self.shutdown.requested() => {}
         }
     }
 
@@ -236,22 +301,30 @@ impl RunningBroker {
     pub async fn stop(self) -> io::Result<()> {
         let Self {
             broker,
-            loading,
-            controller,
-            own_membership,
+            metadata,
+            tasks,
+            voter,
+            shutdown,
             ..
         } = self;
+        drop(metadata);
         broker
             .telemetry
             .set_state(BrokerState::PendingControlledShutdown);
+        let Some(tasks) = tasks else {
+            shutdown.request();
+            return stop_voter(voter).await;
+        };
         let leaves_cluster = !broker.config.is_single_node();
-        if leaves_cluster {
-            // The clients find the new leaders while this broker still answers them.
-            if let Some(membership) = own_membership {
-                membership.shut_down().await;
-            }
-            leave(&broker).await;
-            controller_listener::wait_for_brokers(&broker).await;
+        // The clients find the new leaders while this broker still answers them.
+        match &voter {
+            // The last nodes of a cluster that is stopped have no controller to ask.
+            Some(voter) => tokio::select! {
+                () = leave(&broker) => {}
+                () = voter.leaderless() => tracing::warn!("the quorum has no leader, skipping controlled shutdown"),
+            },
+            None if leaves_cluster => leave(&broker).await,
+            None => {}
         }
         broker.shutdown.request();
         let limit = Duration::from_millis(
@@ -269,23 +342,31 @@ impl RunningBroker {
         if !leaves_cluster {
             leave(&broker).await;
         }
+        let voter_stopped = stop_voter(voter).await;
         let broker_epoch = broker.metadata.broker_epoch.get();
-        let partitions = Arc::clone(&broker.partitions);
+        let partitions = Arc::clone(&broker.parts().partitions);
         drop(broker);
         let closed = spawn::blocking(move || {
             partitions.checkpoint_high_watermarks();
             partitions.logs().close(broker_epoch)
         });
         let closed = closed.await.map_err(io::Error::other)?;
-        loading.await.map_err(io::Error::other)?;
+        tasks.loading.await.map_err(io::Error::other)?;
         // The controller closes its log once its last client is dropped.
-        let ended = spawn::blocking(move || controller.join());
+        let ended = spawn::blocking(move || tasks.metadata.join());
         if tokio::time::timeout(CLOSE_LIMIT, ended).await.is_err() {
             tracing::warn!(
                 "the metadata log was not closed cleanly and will be recovered at the next start"
             );
         }
-        closed
+        closed.and(voter_stopped)
+    }
+}
+
+async fn stop_voter(voter: Option<RunningVoter>) -> io::Result<()> {
+    match voter {
+        Some(voter) => voter.stop().await,
+        None => Ok(()),
     }
 }
 
@@ -307,7 +388,7 @@ fn load(
     let (done, loaded) = watch::channel(false);
     let broker = Arc::clone(broker);
     let loading = spawn::task(async move {
-        let partitions = Arc::clone(&broker.partitions);
+        let partitions = Arc::clone(&broker.parts().partitions);
         let load = spawn::blocking(move || partitions.load());
         if let Err(error) = load.await {
             tracing::error!(%error, "not all logs were opened, stopping the broker");

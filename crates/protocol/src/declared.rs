@@ -17,6 +17,7 @@ pub mod describe_share_group_offsets;
 pub mod initialize_share_group_state;
 pub mod offset_commit;
 pub mod offset_fetch;
+pub mod ottla_raft;
 pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
 pub mod share_acknowledge;
@@ -76,6 +77,9 @@ pub static ALL: &[DeclaredApi] = &[
     api::<delete_share_group_offsets::DeleteShareGroupOffsetsRequest>(),
 ];
 
+/// The API that only Ottla has. It is not in [`ALL`], because Kafka has no file to compare it with.
+static OWN: [DeclaredApi; 1] = [api::<ottla_raft::OttlaRaftRequest>().large()];
+
 impl DeclaredApi {
     /// The API key.
     pub const fn key(&self) -> i16 {
@@ -90,12 +94,12 @@ impl DeclaredApi {
 
 /// The table of an API.
 pub(crate) fn of(api_key: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().find(|api| api.key() == api_key)
+    ALL.iter().chain(&OWN).find(|api| api.key() == api_key)
 }
 
 /// The API whose requests of this version have a table.
 pub(crate) fn find(api_key: i16, version: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().find(|api| {
+    ALL.iter().chain(&OWN).find(|api| {
         let request = &api.request;
         api.key() == api_key && request.low <= version && version <= request.high
     })

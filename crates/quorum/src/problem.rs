@@ -68,12 +68,12 @@ pub enum Problem {
     },
     /// Two nodes are in different groups of one cluster.
     #[error(
-        "nodes {0} and {1} belong to different quorums of this cluster, as after `ottla quorum recover`. Stop the one that was not recovered, and delete its directory `raft`"
+        "nodes {0} and {1} belong to different quorums of this cluster, as after `ottla quorum recover`. Stop the one that was not recovered, and run `ottla quorum leave` there"
     )]
     TwoGroups(BrokerId, BrokerId),
     /// More than one node could be the founder.
     #[error(
-        "cannot found the cluster: nodes {} each have metadata of their own. Keep it on the one whose metadata is to be used, and move it away on the others",
+        "cannot found the cluster: nodes {} each have metadata of their own. Keep it on the one whose metadata is to be used, and run `ottla quorum leave` on the others",
         joined(.0)
     )]
     SeveralFounders(Vec<BrokerId>),
@@ -90,7 +90,7 @@ pub enum Problem {
     Replacing(BrokerId),
     /// This node was removed from the voters, or never added.
     #[error(
-        "node {0} is not a voter: it was removed or replaced, or has not been added yet. It becomes one only on request (AddRaftVoter)"
+        "node {0} is not a voter: it was removed or replaced, or has not been added yet. It becomes one only by `ottla quorum add`"
     )]
     NotAVoter(BrokerId),
     /// The voter has stopped for lack of space, and tries to start again.

@@ -130,9 +130,9 @@ impl Broker {
         partition: &Partition,
         id: ProducerId,
     ) -> Result<(), LimitReached> {
-        let limit = &self.producer_limit;
+        let limit = &self.parts().producer_limit;
         let now = || self.clock.monotonic();
-        let count = || computation::run_long(|| count_producers(&self.partitions));
+        let count = || computation::run_long(|| count_producers(self.partitions()));
         let address = std::ptr::from_ref(partition).addr();
         let is_known = || limit.is_known(address, id, || partition.has_producer(id));
         match id.0 < 0 || limit.admits(now, is_known, count) {

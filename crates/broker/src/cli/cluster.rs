@@ -19,6 +19,7 @@ mod status;
 mod throttle;
 
 pub(super) use layout::is_drained;
+pub(super) use status::{MAX_LAG_MS, describe_quorum};
 
 /// Subcommands of `ottla cluster`.
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,5 @@
-//! `ottla metadata export` and `ottla metadata standalone`: a stopped single node becomes a broker of Apache Kafka's
-//! controllers, and the other way round.
+//! `ottla metadata export`, `import` and `standalone`: the metadata of a stopped node goes to Apache Kafka's controllers, and
+//! comes back to a quorum of Ottla or to a single node.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -16,7 +16,8 @@ use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::format::METADATA_DIR;
 use crate::server::{
-    CONTROLLER_PROPERTIES, HandOverError, NewController, export_metadata, make_standalone,
+    CONTROLLER_PROPERTIES, HandOverError, NewController, export_metadata, import_metadata,
+    make_standalone,
 };
 
 /// Arguments of `ottla metadata export`.
@@ -34,6 +35,31 @@ pub(super) struct ExportArgs {
     config: ConfigArgs,
 }
 
+/// Arguments of `ottla metadata import`.
+#[derive(Args, Clone, Debug)]
+pub(super) struct ImportArgs {
+    /// The data directories of the stopped controllers, or copies of them: of all, or at least of a majority
+    #[arg(required = true, value_name = "DIR")]
+    dirs: Vec<PathBuf>,
+    #[command(flatten)]
+    config: ConfigArgs,
+}
+
+/// Imports the metadata and prints what to do next.
+pub(super) fn import(args: &ImportArgs) -> Exit {
+    run(&args.config, |fs, config| {
+        let (done, from) = import_metadata(fs, config, &args.dirs, SystemClock.now())?;
+        Ok(format!(
+            "imported cluster {} from controller {from}: topics {}\n\n\
+             1. Keep Apache Kafka's controllers stopped: they must not run again.\n\
+             2. Run `ottla quorum leave` on the other brokers that are to be voters.\n\
+             3. Give all voters the role controller and the same controller.quorum.voters, and start them.\n\
+             4. Restart the remaining brokers with the addresses of the voters.\n",
+            done.cluster_id, done.topics
+        ))
+    })
+}
+
 /// Exports the metadata and prints what to do next.
 pub(super) fn export(args: &ExportArgs) -> Exit {
     let controllers = match controllers(&args.voters) {
@@ -49,7 +75,7 @@ pub(super) fn export(args: &ExportArgs) -> Exit {
             done.topics,
             controllers.len()
         );
-        Ok(head + &next_steps(&controllers, dir, &done.delayed))
+        Ok(head + &next_steps(&controllers, dir, &done.delayed, config.controls_cluster()))
     })
 }
 
@@ -67,7 +93,8 @@ pub(super) fn standalone(args: &ConfigArgs) -> Exit {
     })
 }
 
-fn run(
+/// Loads the configuration of a stopped node, changes its files, and prints the result.
+pub(super) fn run(
     args: &ConfigArgs,
     change: impl FnOnce(&Arc<dyn Fs>, &BrokerConfig) -> Result<String, HandOverError>,
 ) -> Exit {
@@ -121,7 +148,8 @@ fn controllers(text: &str) -> Result<Vec<NewController>, String> {
     Ok(controllers)
 }
 
-fn controller(text: &str) -> Result<NewController, String> {
+/// Parses `id@host:port`.
+pub(super) fn controller(text: &str) -> Result<NewController, String> {
     let wrong = || format!("{text:?} is not like 101@controller-1:9093, id@host:port");
     let (id, address) = text.split_once('@').ok_or_else(wrong)?;
     let id = id.parse().ok().filter(|id| *id >= 0).ok_or_else(wrong)?;
@@ -135,7 +163,12 @@ fn controller(text: &str) -> Result<NewController, String> {
     })
 }
 
-fn next_steps(controllers: &[NewController], dir: &Path, delayed: &[String]) -> String {
+fn next_steps(
+    controllers: &[NewController],
+    dir: &Path,
+    delayed: &[String],
+    was_voter: bool,
+) -> String {
     let mut text = String::from(
         "\n1. Copy each directory to the machine of its controller, enter its path as log.dirs in the file, and start Apache Kafka \
          there:\n",
@@ -150,11 +183,21 @@ fn next_steps(controllers: &[NewController], dir: &Path, delayed: &[String]) -> 
         );
     }
     let addresses = controllers.iter().map(|one| one.endpoint.to_string());
-    let _ = write!(
-        text,
-        "2. Change the settings of this node, and start it:\n   \
+    let addresses = addresses.collect::<Vec<_>>().join(",");
+    let _ = match was_voter {
+        true => write!(
+            text,
+            "2. Run `ottla quorum leave` on the other voters that are brokers. Those without a broker must not run again.\n\
+             3. On all brokers remove controller.quorum.voters and the controller listener, set these, and start them:\n   \
+             process.roles=broker\n   \
+             controller.quorum.bootstrap.servers={addresses}\n\
+             The way back: ottla metadata import\n"
+        ),
+        false => write!(
+            text,
+            "2. Change the settings of this node, and start it:\n   \
          process.roles=broker\n   \
-         controller.quorum.bootstrap.servers={}\n   \
+         controller.quorum.bootstrap.servers={addresses}\n   \
          controller.listener.names=CONTROLLER\n   \
          Before three brokers run, clients that use groups or transactions for the first time need these as well:\n   \
          offsets.topic.replication.factor=1\n   \
@@ -163,9 +206,9 @@ fn next_steps(controllers: &[NewController], dir: &Path, delayed: &[String]) -> 
          3. When the topics have three replicas, let acks=all wait for two of them. The value in the metadata outranks settings \
          files:\n   \
          ottla cluster config -b HOST:PORT --set min.insync.replicas=2\n\
-         To take it back before step 1: ottla metadata standalone\n",
-        addresses.collect::<Vec<_>>().join(",")
-    );
+         To take it back before step 1: ottla metadata standalone\n"
+        ),
+    };
     if !delayed.is_empty() {
         let _ = writeln!(
             text,

@@ -328,8 +328,13 @@ async fn run_broker(
 
 /// SIGHUP also reads the certificates of TLS listeners again.
 fn reload_certificates_on_hangup(broker: &RunningBroker) {
-    let certificates = Arc::clone(broker.certificates());
-    on_hangup(move || certificates.reload());
+    for certificates in [broker.certificates()]
+        .into_iter()
+        .chain(broker.controller_certificates())
+    {
+        let certificates = Arc::clone(certificates);
+        on_hangup(move || certificates.reload());
+    }
 }
 
 /// Reports that the broker is ready: on the terminal, in the log, and to the supervisor.
@@ -340,7 +345,10 @@ fn announce(
     took: Duration,
     ephemeral: bool,
 ) {
-    let listeners = broker.addresses().iter();
+    let listeners = match broker.addresses() {
+        [] => broker.controller_addresses().iter(),
+        for_clients => for_clients.iter(),
+    };
     let started = Started {
         node_id: config.node.node_id,
         cluster_id: broker.cluster_id().to_owned(),

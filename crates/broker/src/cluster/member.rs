@@ -24,8 +24,10 @@ use tokio::time::sleep;
 
 use super::controller_channel::ControllerChannel;
 use super::fetch::Reader;
-use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories, Route};
+use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories};
+use super::local_reader::LocalReader;
 use super::observer::{self, Observer};
+use super::reader::MetadataReader;
 use super::registration_tracker::RegistrationTracker;
 use super::remote_controller::RemoteController;
 use super::status::MemberStatus;
@@ -41,9 +43,8 @@ use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::publisher::{MetadataError, MetadataPublisher};
 use crate::metadata::quorum::Identity;
-use crate::metadata::raft_log::{LogReplay, MetadataLogConfig, MetadataLogError};
+use crate::metadata::raft_log::{FollowedLog, LogReplay, MetadataLogConfig, MetadataLogError};
 use crate::metadata::record::MetadataRecord;
-use crate::metadata::service::MetadataService;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Health;
 
@@ -98,6 +99,14 @@ impl Joining<'_> {
         LogReplay::open(fs, &self.dir, identity, self.limits, self.clock.now())
     }
 
+    fn follow_log(&self) -> Result<FollowedLog, JoinError> {
+        let log = self.open_log().and_then(LogReplay::follow);
+        log.map_err(|error| match error {
+            error @ MetadataLogError::OwnQuorum(_) => JoinError::OwnQuorum(error),
+            error => JoinError::Log(error, self.dir.clone()),
+        })
+    }
+
     /// The dynamic configs of this broker in its own copy of the metadata, if the controllers use TLS: these may no longer accept
     /// the certificates of the static configuration. Errors of the log are left to the observer, which reads it next.
     fn saved_configs(&self) -> BTreeMap<String, String> {
@@ -127,7 +136,7 @@ impl Joining<'_> {
 
 /// A broker that has caught up with the metadata of its cluster, and whose parts can start.
 pub struct ClusterMember {
-    observer: Observer,
+    reader: Box<dyn MetadataReader>,
     client: Arc<ClientConfig>,
     membership: Membership,
     forwarding: ControllerChannel,
@@ -147,7 +156,7 @@ pub struct Membership {
 impl fmt::Debug for ClusterMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClusterMember")
-            .field("observer", &self.observer)
+            .field("membership", &self.membership)
             .finish_non_exhaustive()
     }
 }
@@ -167,43 +176,64 @@ impl ClusterMember {
     /// # Errors
     /// See [`JoinError`].
     pub async fn join(joining: Joining<'_>) -> Result<Self, JoinError> {
+        Self::join_beside(joining, None).await
+    }
+
+    /// As [`Self::join`]. If this node has a `voter`, that has joined its quorum, and the broker gets the metadata from it.
+    pub(crate) async fn join_beside(
+        joining: Joining<'_>,
+        voter: Option<&ControllerServer>,
+    ) -> Result<Self, JoinError> {
         let Joining { config, clock, .. } = joining;
-        let client = ClientConfig::for_controllers_with(config, &joining.saved_configs());
+        let saved = match voter {
+            Some(voter) => voter
+                .replica
+                .cache
+                .load()
+                .configs
+                .broker(config.node_id())
+                .clone(),
+            None => joining.saved_configs(),
+        };
+        let client = ClientConfig::for_controllers_with(config, &saved);
         let client = Arc::new(client.map_err(|error| JoinError::Config(error.to_string()))?);
-        let status = reported_status(joining.health);
-        let log = joining
-            .open_log()
-            .and_then(LogReplay::follow)
-            .map_err(|error| match error {
-                error @ MetadataLogError::OwnQuorum(_) => JoinError::OwnQuorum(error),
-                error => JoinError::Log(error, joining.dir),
-            })?;
+        let status = Arc::new(MemberStatus::default());
+        let [verdict, warning] = [&status, &status].map(Arc::clone);
+        joining.health.add("cluster", move || verdict.verdict());
+        (joining.health).add_warning("controllers", move || warning.warning());
         let (leader, current_leader) = watch::channel(None);
         let (applied, reported) = watch::channel(Offset(-1));
         let stop = Shutdown::new();
         let quorum = &config.quorum;
-        let observer = Observer::new(observer::Dependencies {
-            log,
-            config: Arc::clone(config),
-            client: Arc::clone(&client),
-            reader: Reader {
-                cluster_id: joining.registration.cluster_id.clone(),
-                node_id: config.node_id(),
-                directory_id: joining.identity.directory_id,
-                max_fetch_bytes: quorum.controller_quorum_fetch_max_bytes,
-                max_snapshot_bytes: quorum.controller_quorum_fetch_snapshot_max_bytes,
-            },
-            clock: Arc::clone(clock),
-            status: Arc::clone(&status),
-            leader,
-            applied,
-            stop: stop.clone(),
-        });
+        let reader: Box<dyn MetadataReader> = match voter {
+            Some(voter) => {
+                let (status, senders) = (Arc::clone(&status), (leader, applied));
+                let reader = LocalReader::new(voter, config, status, senders, stop.clone());
+                Box::new(reader.ok_or(JoinError::Stopped)?)
+            }
+            None => Box::new(Observer::new(observer::Dependencies {
+                log: joining.follow_log()?,
+                config: Arc::clone(config),
+                client: Arc::clone(&client),
+                reader: Reader {
+                    cluster_id: joining.registration.cluster_id.clone(),
+                    node_id: config.node_id(),
+                    directory_id: joining.identity.directory_id,
+                    max_fetch_bytes: quorum.controller_quorum_fetch_max_bytes,
+                    max_snapshot_bytes: quorum.controller_quorum_fetch_snapshot_max_bytes,
+                },
+                clock: Arc::clone(clock),
+                status: Arc::clone(&status),
+                leader,
+                applied,
+                stop: stop.clone(),
+            })),
+        };
         let channel = || ControllerChannel::new(Arc::clone(&client), current_leader.clone());
         let epoch = BrokerEpoch::default();
-
+        let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let lifecycle = LifecycleManager::start(manager::Dependencies {
-            route: Route::Remote(Box::new(channel())),
+            channel: channel(),
             registration: joining.registration,
             epoch: epoch.clone(),
             applied: reported,
@@ -211,10 +241,9 @@ impl ClusterMember {
             clock: Arc::clone(clock),
             interval: ms(quorum.broker_heartbeat_interval_ms),
             session: ms(quorum.broker_session_timeout_ms),
-            stop: stop.clone(),
         });
         let member = Self {
-            observer,
+            reader,
             client: Arc::clone(&client),
             membership: Membership { lifecycle, epoch },
             forwarding: channel(),
@@ -231,7 +260,7 @@ impl ClusterMember {
         let (until, stop) = (done.clone(), self.stop.clone());
         let lifecycle = self.membership.lifecycle.clone();
         let reading = spawn::blocking(move || {
-            let read = self.observer.catch_up(&until);
+            let read = self.reader.catch_up(&until);
             read.map(|()| self)
         });
         tokio::pin!(reading);
@@ -252,17 +281,17 @@ impl ClusterMember {
 
     /// The latest image.
     pub fn image(&self) -> &MetadataImage {
-        self.observer.image()
+        self.reader.image()
     }
 
     /// Holds the latest published image; empty before [`Self::run`].
     pub fn cache(&self) -> Arc<MetadataCache> {
-        Arc::clone(self.observer.cache())
+        Arc::clone(self.reader.cache())
     }
 
     /// The files of the metadata log, for a backup.
     pub fn files(&self) -> MetadataLogFiles {
-        self.observer.files()
+        self.reader.files()
     }
 
     /// The settings of the connections to the controllers.
@@ -288,25 +317,27 @@ impl ClusterMember {
         on_fatal: impl FnOnce(MetadataError) + Send + 'static,
     ) -> Result<JoinHandle<()>, MetadataError> {
         let Self {
-            mut observer, stop, ..
+            mut reader, stop, ..
         } = self;
-        publishers.push(self.membership.registration_tracker(self.node_id));
         let controller = RemoteController {
             forwarding: self.forwarding,
             own: self.own,
             lifecycle: self.membership.lifecycle,
-            cache: Arc::clone(observer.cache()),
+            cache: Arc::clone(reader.cache()),
             clock: self.clock,
         };
-
-        observer.publish_first(publishers);
+        publishers.push(Arc::new(RegistrationTracker {
+            node_id: self.node_id,
+            lifecycle: controller.lifecycle.clone(),
+        }));
+        reader.publish_first(publishers);
         spawn::task(async move {
             controller.serve(calls).await;
             stop.request();
         });
         let observe = move || {
             // After a panic in the middle of a change the state is inconsistent, so it is handled like any other failure.
-            let result = panic::catch_unwind(AssertUnwindSafe(|| observer.run()));
+            let result = panic::catch_unwind(AssertUnwindSafe(|| reader.run()));
             if let Err(error) = result.unwrap_or(Err(MetadataError::Panicked)) {
                 on_fatal(error);
             }
@@ -316,56 +347,7 @@ impl ClusterMember {
     }
 }
 
-/// A status that `health` reports.
-fn reported_status(health: &Health) -> Arc<MemberStatus> {
-    let status = Arc::new(MemberStatus::default());
-    let [verdict, warning] = [&status, &status].map(Arc::clone);
-    health.add("cluster", move || verdict.verdict());
-    health.add_warning("controllers", move || warning.warning());
-    status
-}
-
-fn ms(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
-}
-
 impl Membership {
-    /// Start the heartbeats of the broker on the node of `server`, which has registered with `registration` already. They end
-    /// with `shutdown`.
-    pub fn of_controller(
-        server: Arc<ControllerServer>,
-        registration: BrokerRegistrationRequest,
-        metadata: &MetadataService,
-        clock: Arc<dyn Clock>,
-        health: &Health,
-        shutdown: Shutdown,
-    ) -> Self {
-        let (quorum, epoch) = (&metadata.config.quorum, metadata.broker_epoch.clone());
-        let lifecycle = LifecycleManager::start(manager::Dependencies {
-            route: Route::Local(server),
-            registration,
-            epoch: epoch.clone(),
-            applied: metadata.cache.subscribe(),
-            status: reported_status(health),
-            clock,
-            interval: ms(quorum.broker_heartbeat_interval_ms),
-            session: ms(quorum.broker_session_timeout_ms),
-            stop: shutdown,
-        });
-        Self { lifecycle, epoch }
-    }
-
-    /// A publisher that registers this broker again when `metadata.version` requires that.
-    pub fn registration_tracker(&self, node_id: BrokerId) -> Arc<dyn MetadataPublisher> {
-        let lifecycle = self.lifecycle.clone();
-        Arc::new(RegistrationTracker { node_id, lifecycle })
-    }
-
-    /// Have the leaderships moved away from this broker. Resolves when the controller allows it to end, or does not answer.
-    pub async fn shut_down(&self) {
-        self.lifecycle.shut_down().await;
-    }
-
     /// The epoch of the registration.
     pub fn epoch(&self) -> BrokerEpoch {
         self.epoch.clone()
@@ -374,7 +356,6 @@ impl Membership {
     /// Everything works: ask to be unfenced, so that the broker gets leaderships and clients. Resolves when it is, or when it
     /// leaves the cluster.
     pub async fn unfence(&self, directories: ReadDirectories) {
-        self.lifecycle.caught_up().await;
         self.lifecycle.unfence(directories).await;
     }
 

@@ -1,9 +1,7 @@
 //! Observes the metadata log of the quorum: fetches it, keeps a copy on disk, and publishes what is committed.
 //!
 //! It runs on a thread of its own, because publishers open and delete logs. On this thread everything happens in turn: ask
-//! the leader for records, append them, apply those that are committed, publish the new image. A broker that starts calls
-//! [`Observer::catch_up`] first, which only builds the image; once its parts exist, they get it by
-//! [`Observer::publish_first`], and later changes by [`Observer::run`].
+//! the leader for records, append them, apply those that are committed, publish the new image.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +21,7 @@ use super::fetch::{
     FETCH, FETCH_SNAPSHOT, Fetched, Piece, Position, Reader, read_fetch, read_snapshot,
 };
 use super::leader::{Leader, LeaderFinder, Named, Verdict};
+use super::reader::MetadataReader;
 use super::status::MemberStatus;
 use crate::client::{ClientConfig, ClientError, Connection};
 use crate::clock::Clock;
@@ -72,7 +71,7 @@ pub(super) struct Observer {
     connect_limit: Duration,
     /// The snapshot that is being copied.
     download: Option<SnapshotDownload>,
-    /// Ends [`Self::catch_up`], and the request that it waits for.
+    /// Ends [`MetadataReader::catch_up`], and the request that it waits for.
     until: Option<Shutdown>,
     publishers: Vec<Arc<dyn MetadataPublisher>>,
     /// Number of voters in the configuration.
@@ -120,27 +119,22 @@ impl Observer {
             with,
         }
     }
+}
 
-    /// The image of all committed records that were read.
-    pub(super) fn image(&self) -> &MetadataImage {
+impl MetadataReader for Observer {
+    fn image(&self) -> &MetadataImage {
         self.loader.latest()
     }
 
-    /// Holds the latest published image; empty before [`Self::run`].
-    pub(super) fn cache(&self) -> &Arc<MetadataCache> {
+    fn cache(&self) -> &Arc<MetadataCache> {
         &self.cache
     }
 
-    /// The files of the metadata log, for a backup.
-    pub(super) fn files(&self) -> MetadataLogFiles {
+    fn files(&self) -> MetadataLogFiles {
         self.with.log.files()
     }
 
-    /// Read the metadata until `done` is requested, or until the observer is stopped.
-    ///
-    /// # Errors
-    /// The metadata cannot be applied or stored.
-    pub(super) fn catch_up(&mut self, done: &Shutdown) -> Result<(), MetadataError> {
+    fn catch_up(&mut self, done: &Shutdown) -> Result<(), MetadataError> {
         self.until = Some(done.clone());
         // Parts of the broker that start now must not see half of a metadata transaction.
         let is_complete = |loader: &MetadataLoader| loader.open_transaction().is_none();
@@ -156,25 +150,22 @@ impl Observer {
         Ok(())
     }
 
-    /// Publish every change until the observer is stopped, and close the log.
-    ///
-    /// # Errors
-    /// The metadata cannot be applied or stored.
-    pub(super) fn run(mut self) -> Result<(), MetadataError> {
+    fn run(mut self: Box<Self>) -> Result<(), MetadataError> {
         while !self.with.stop.is_requested() {
             self.step()?;
         }
         self.with.log.close().map_err(log_error)
     }
 
-    /// Publish the current image to `publishers`, and all later changes.
-    pub(super) fn publish_first(&mut self, publishers: Vec<Arc<dyn MetadataPublisher>>) {
+    fn publish_first(&mut self, publishers: Vec<Arc<dyn MetadataPublisher>>) {
         self.publishers = publishers;
         // Only publishers that start parts of the broker read it before that.
         self.cache.store(Arc::new(self.image().clone()));
         self.publish();
     }
+}
 
+impl Observer {
     /// Ask a controller once, and apply what has been committed.
     fn step(&mut self) -> Result<(), MetadataError> {
         let asked = match self.download {

@@ -255,18 +255,9 @@ impl RequestSender {
             Q::RemoveRaftVoter(request) => {
                 A::RemoveRaftVoter(Some(self.forward(&request, NEWEST).await?))
             }
-            Q::ShutDownBroker(_)
-            | Q::RemoveExpiredDelegationTokens()
-            | Q::UndeleteTopic(..)
-            | Q::BrokerRegistration(..)
-            | Q::BrokerHeartbeat(..)
-            | Q::ControllerRegistration(_)
-            | Q::FenceStaleBroker(..)
-            | Q::ElectPreferredLeaders()
-            | Q::ElectUncleanLeaders()
-            | Q::WriteNoOp() => {
+            Q::ShutDownBroker(_) | Q::RemoveExpiredDelegationTokens() | Q::UndeleteTopic(..) => {
                 return Err(ClientError::Invalid(
-                    "only an embedded controller takes this call".to_owned(),
+                    "the controllers have no such request".to_owned(),
                 ));
             }
         })

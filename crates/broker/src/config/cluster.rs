@@ -1,6 +1,9 @@
 //! The other nodes of the cluster: where the controllers are, and on which listeners nodes reach each other.
 
+use std::time::Duration;
+
 use ottla_protocol::ids::BrokerId;
+use ottla_quorum::limits::{MAX_MESSAGE_LEN, MAX_VOTERS};
 
 use super::{BrokerConfig, Endpoint, Listener, Listeners, SecurityProtocol};
 
@@ -22,14 +25,48 @@ impl BrokerConfig {
 
     /// Whether this node is the controller and the only broker of its cluster.
     pub fn is_single_node(&self) -> bool {
-        self.is_broker()
-            && self.has_role("controller")
-            && !self.quorum.ottla_controller_listener_enable
+        !self.joins_cluster() && !self.is_voter
     }
 
-    /// Whether this node controls other brokers, through its controller listeners.
+    /// Whether this node is a voter of a quorum, which controls brokers through its controller listeners.
     pub fn controls_cluster(&self) -> bool {
-        !self.joins_cluster() && !self.is_single_node()
+        self.is_voter
+    }
+
+    pub(super) fn is_set_up_as_voter(&self) -> bool {
+        let is_enabled = self.is_true("ottla.controller.listener.enable");
+        !self.joins_cluster() && (is_enabled || !self.is_broker() || self.lists_other_voters())
+    }
+
+    pub(super) fn lists_other_voters(&self) -> bool {
+        let id = self.node.node_id.to_string();
+        let mut voters = self.quorum.controller_quorum_voters.iter();
+        voters.any(|voter| voter.split('@').next() != Some(&*id))
+    }
+
+    /// `controller.quorum.fetch.timeout.ms`.
+    pub fn quorum_fetch_timeout(&self) -> Duration {
+        Duration::from_millis(self.count("controller.quorum.fetch.timeout.ms"))
+    }
+
+    /// `metadata.max.idle.interval.ms`; `None` if no no-op records are written.
+    pub fn metadata_max_idle_interval(&self) -> Option<Duration> {
+        let ms = self.count("metadata.max.idle.interval.ms");
+        (ms > 0).then(|| Duration::from_millis(ms))
+    }
+
+    /// `leader.imbalance.check.interval.seconds`; `None` without `auto.leader.rebalance.enable`.
+    pub fn leader_imbalance_check_interval(&self) -> Option<Duration> {
+        let seconds = self.count("leader.imbalance.check.interval.seconds");
+        (self.is_true("auto.leader.rebalance.enable")).then(|| Duration::from_secs(seconds))
+    }
+
+    fn is_true(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|value| value == "true")
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        (self.get(name).and_then(|value| value.parse().ok())).unwrap_or(0)
     }
 
     /// Whether this node is a broker, and not only a controller.
@@ -150,6 +187,53 @@ impl BrokerConfig {
         self.inter_broker_listener_fault()
     }
 
+    /// What is wrong with the configuration of a voter, one line each.
+    pub(super) fn faults_of_voter(&self) -> Vec<String> {
+        const KEY: &str = "controller.quorum.voters";
+        let mut faults = Vec::new();
+        let (voters, id) = (self.static_voters(), self.node_id());
+        let is_repeated = |(at, (id, address)): (usize, &(BrokerId, Endpoint))| {
+            (voters[..at].iter()).any(|(other, known)| other == id || known == address)
+        };
+        let is_invalid =
+            |(id, at): &(BrokerId, Endpoint)| id.0 < 0 || at.is_wildcard() || at.port == 0;
+        if voters.len() != self.quorum.controller_quorum_voters.len()
+            || self.lists_other_voters() && voters.iter().any(is_invalid)
+        {
+            faults.push(format!(
+                "{KEY} must be like 1@a:9093,2@b:9093,3@c:9093, with the addresses at which the voters reach each other"
+            ));
+        } else if self.lists_other_voters() && voters.iter().all(|(other, _)| *other != id) {
+            faults.push(format!(
+                "{KEY} lists nodes other than this one ({id}): correct node.id, add this node to the list, or set \
+                 process.roles=broker to join their cluster"
+            ));
+        } else if voters.iter().enumerate().any(is_repeated) {
+            faults.push(format!("{KEY} has an id or an address twice"));
+        } else if voters.len() > MAX_VOTERS {
+            faults.push(format!("{KEY} has more than {MAX_VOTERS} voters"));
+        }
+        if usize::try_from(self.network.socket_request_max_bytes)
+            .is_ok_and(|it| it < MAX_MESSAGE_LEN)
+        {
+            faults.push(format!(
+                "voters send each other up to {MAX_MESSAGE_LEN} bytes: raise socket.request.max.bytes to that"
+            ));
+        }
+        let uses_sasl = self
+            .controller_listener()
+            .is_ok_and(|it| it.protocol.uses_sasl());
+        let mechanism = self.get("sasl.mechanism.controller.protocol");
+        if uses_sasl && mechanism.is_some_and(|name| name.starts_with("SCRAM")) {
+            faults.push(
+                "voters cannot log in with SCRAM, because its users are part of the metadata that they do not have yet: set \
+                 sasl.mechanism.controller.protocol=PLAIN, or use SSL with client certificates"
+                    .to_owned(),
+            );
+        }
+        faults
+    }
+
     /// What is wrong with the listeners of a node that controls a cluster, one line each.
     pub(super) fn listener_faults_of_controller(&self) -> Vec<String> {
         let mut faults = Vec::new();
@@ -161,6 +245,27 @@ impl BrokerConfig {
             )),
             Ok(_) => {}
             Err(error) => faults.push(error),
+        }
+        // Apache Kafka would join that node. Here a second cluster would begin.
+        let is_own = |at: &Endpoint| {
+            let mut own = all
+                .iter()
+                .flat_map(|one| one.advertised.iter().chain([&one.endpoint]));
+            own.any(|own| {
+                own == at || own.port == at.port && ["localhost", "127.0.0.1"].contains(&&*at.host)
+            })
+        };
+        if self.quorum.controller_quorum_voters.is_empty()
+            && let Some(other) = self
+                .controllers()
+                .into_iter()
+                .flatten()
+                .find(|at| !is_own(at))
+        {
+            faults.push(format!(
+                "controller.quorum.bootstrap.servers has {other}, but a voter finds the others only by \
+                 controller.quorum.voters: list them there, with this node"
+            ));
         }
         // Whoever reaches it in plain text can read and change all metadata.
         let is_secured = all
@@ -279,7 +384,11 @@ mod tests {
             |more| config(more).map(|it| (it.controls_cluster(), it.open_listeners().count()));
         const ENABLED: (&str, &str) = ("ottla.controller.listener.enable", "true");
         const ALONE: (&str, &str) = ("process.roles", "controller");
+        const VOTERS: &str = "controller.quorum.voters";
+        const THREE: (&str, &str) = (VOTERS, "1@a:9093,2@b:9093,3@c:9093");
         assert_eq!(open(&[]), Ok((false, 1)));
+        assert_eq!(open(&[(VOTERS, "1@a:9093")]), Ok((false, 1)));
+        assert_eq!(open(&[THREE]), Ok((true, 2)));
         assert_eq!(open(&[ENABLED]), Ok((true, 2)));
         assert_eq!(
             open(&[ALONE, ("listeners", "CONTROLLER://:9093")]),
@@ -302,8 +411,28 @@ mod tests {
                 "sasl.enabled.mechanisms",
             ),
             (
-                &[ENABLED, ("controller.quorum.voters", "1@a:9093,2@b:9093")],
+                &[(VOTERS, "2@a:9093,3@b:9093")],
                 "nodes other than this one",
+            ),
+            (&[(VOTERS, "1@a:9093,b:9093")], "must be like"),
+            (
+                &[ENABLED, ("controller.quorum.bootstrap.servers", "b:9093")],
+                "finds the others only by",
+            ),
+            (&[(VOTERS, "1@a:9093,2@0.0.0.0:9093")], "must be like"),
+            (&[(VOTERS, "1@a:9093,2@a:9093")], "twice"),
+            (
+                &[THREE, ("socket.request.max.bytes", "1000000")],
+                "raise socket.request.max.bytes",
+            ),
+            (
+                &[
+                    THREE,
+                    (MAP, "PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"),
+                    ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+                    ("sasl.mechanism.controller.protocol", "SCRAM-SHA-256"),
+                ],
+                "cannot log in with SCRAM",
             ),
         ] {
             let error = config(more).unwrap_err();

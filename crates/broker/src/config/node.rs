@@ -6,7 +6,7 @@ config_keys! {
     /// Roles and id of this node, defaults for new topics, and threads.
     pub struct NodeSettings, keys KEYS {
         /// Roles of this node: `broker,controller` for a cluster of its own, `broker` to join the cluster of other controllers,
-        /// `controller` to be the only controller of other brokers, without fail-over.
+        /// `controller` for a voter that serves no clients.
         process_roles: Vec<String>, "process.roles" = "broker,controller", ReadOnly, EachOf(&["broker", "controller"]), Applied;
         /// Id of this node, unique within the cluster.
         node_id: i32, "node.id" = 1, ReadOnly, AtLeast(0), Applied;

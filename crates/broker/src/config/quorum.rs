@@ -5,7 +5,8 @@ use super::key::config_keys;
 config_keys! {
     /// The metadata quorum and the metadata log.
     pub struct QuorumSettings, keys KEYS {
-        /// Comma-separated `id@host:port` of the controllers of a static quorum; empty means only this node.
+        /// Comma-separated `id@host:port` of the controllers. A node with the role controller founds a quorum with the others,
+        /// or joins theirs; empty means only this node.
         controller_quorum_voters: Vec<String>, "controller.quorum.voters" = "", ReadOnly, Any, Applied;
         /// Comma-separated `host:port` of controllers whose cluster this node joins with process.roles=broker; empty means only
         /// this node.
@@ -36,11 +37,6 @@ config_keys! {
         controller_quorum_fetch_max_bytes: i32, "controller.quorum.fetch.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
         /// Maximum size of a fetch from a metadata snapshot, bytes.
         controller_quorum_fetch_snapshot_max_bytes: i32, "controller.quorum.fetch.snapshot.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;
-        /// Interval at which the idle controller of a cluster writes no-op records, ms; 0 disables them.
-        metadata_max_idle_interval_ms: i32, "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
-        /// Whether a node with both roles opens its controller listeners and controls other brokers. It is the only
-        /// controller, so there is no fail-over: for tests.
-        ottla_controller_listener_enable: bool, "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
         /// Maximum memory for the topics, partitions, configs, quotas, ACLs, users and tokens of which this node is the
         /// controller, bytes. New topics and partitions are refused from three quarters of it on.
         ottla_metadata_memory_bytes: i64, "ottla.metadata.memory.bytes" = "4294967296", ReadOnly, AtLeast(1_048_576), Applied;
@@ -48,14 +44,20 @@ config_keys! {
     without_field {
         /// Timeout for an election, ms.
         Int "controller.quorum.election.timeout.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;
-        /// How long a voter goes without a successful fetch from the leader before it starts an election, ms.
-        Int "controller.quorum.fetch.timeout.ms" = 2000, ReadOnly, AtLeast(0), NoEffect;
+        /// How long a voter goes without hearing from the leader before it starts an election, ms. A leader resigns after 1.5
+        /// times this without a majority.
+        Int "controller.quorum.fetch.timeout.ms" = 2000, ReadOnly, AtLeast(0), Applied;
         /// Maximum backoff between two elections, ms.
         Int "controller.quorum.election.backoff.max.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;
         /// How long the leader batches metadata writes before it appends them, ms.
         Int "controller.quorum.append.linger.ms" = 25, ReadOnly, AtLeast(0), NoEffect;
         /// Backoff before a quorum request is retried, ms.
         Int "controller.quorum.retry.backoff.ms" = 20, ReadOnly, AtLeast(0), NoEffect;
+        /// Interval at which the idle controller of a cluster writes no-op records, ms; 0 disables them.
+        Int "metadata.max.idle.interval.ms" = 500, ReadOnly, AtLeast(0), Applied;
+        /// Whether a node with both roles is a voter although controller.quorum.voters has no other. It then opens its
+        /// controller listeners for other brokers, and is a quorum of one.
+        Boolean "ottla.controller.listener.enable" = false, ReadOnly, Any, Applied;
         /// Whether a controller joins a dynamic quorum automatically.
         Boolean "controller.quorum.auto.join.enable" = false, ReadOnly, Any, NoEffect;
     }

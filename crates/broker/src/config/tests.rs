@@ -130,7 +130,7 @@ fn invalid_combinations_are_reported_together() {
             .contains("set controller.quorum.bootstrap.servers")
     );
     assert!(
-        error_for(&[("controller.quorum.voters", "1@a:9093,2@b:9093")])
+        error_for(&[("controller.quorum.voters", "2@a:9093,3@b:9093")])
             .contains("set process.roles=broker to join their cluster")
     );
     assert!(error_for(&[("broker.id", "2"), ("node.id", "1")]).contains("You must set `node.id`"));
@@ -186,9 +186,14 @@ fn source_code() -> String {
             let is_table = path
                 .parent()
                 .is_some_and(|parent| parent.ends_with("config"))
-                && !["listener.rs", "connection_limits.rs", "ssl.rs"]
-                    .iter()
-                    .any(|name| path.ends_with(name));
+                && ![
+                    "cluster.rs",
+                    "listener.rs",
+                    "connection_limits.rs",
+                    "ssl.rs",
+                ]
+                .iter()
+                .any(|name| path.ends_with(name));
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "rs") && !is_table {

@@ -121,7 +121,7 @@ fn check_access(
 ) -> Result<(), ApiError> {
     if !broker.has_authorizer() {
         // The controllers of a cluster have authorizers of their own.
-        if operation == Operation::Alter && broker.config().joins_cluster() {
+        if operation == Operation::Alter && broker.forwards() {
             return Ok(());
         }
         let error = ResponseError::SecurityDisabled;

@@ -137,13 +137,13 @@ fn respond(
         (None, NO_NODE) => false,
         (None, _) | (Some(_), NO_NODE) => return error(ResponseError::InvalidRequest),
         (Some(cluster_id), node_id) => {
-            **cluster_id != *broker.metadata().cluster_id || node_id != broker.config().node_id().0
+            **cluster_id != *broker.cluster_id() || node_id != broker.config().node_id().0
         }
     };
     if is_other {
         return error(ResponseError::RebootstrapRequired);
     }
-    let apis = apis_of(broker, context.connection);
+    let apis = apis_of(broker);
     let enabled = apis.iter().filter(|api| api.is_enabled(broker.config()));
     let observed = broker.metadata().cache.observed();
     let controller = observed.map(|quorum| Arc::clone(&quorum.api_versions));

@@ -8,10 +8,9 @@ use ottla_protocol::ResponseError;
 use super::{
     Api, acls, alter_client_quotas, alter_configs, alter_partition_reassignments,
     alter_user_scram_credentials, api, api_versions, create_partitions, create_topics,
-    delegation_tokens, delete_topics, describe_configs, describe_quorum,
-    describe_user_scram_credentials, elect_leaders, incremental_alter_configs,
-    list_partition_reassignments, raft_voters, sasl, unregister_broker, unregister_controller,
-    update_features,
+    delegation_tokens, delete_topics, describe_configs, describe_user_scram_credentials,
+    elect_leaders, incremental_alter_configs, list_partition_reassignments, sasl,
+    unregister_broker, unregister_controller, update_features,
 };
 use crate::broker::Broker;
 use crate::metadata::controller_server::ControllerServer;
@@ -22,13 +21,17 @@ mod allocate_producer_ids;
 mod alter_partition;
 mod assign_replicas_to_dirs;
 mod broker_heartbeat;
+mod change_voters;
 mod describe_controllers;
+mod describe_voters;
 mod envelope;
 mod fetch_metadata;
+mod ottla_raft;
 mod registration;
 
 /// All APIs of the controller listeners.
 pub static CONTROLLER_APIS: &[Api] = &[
+    api::<ottla_raft::OttlaRaft>(),
     api::<fetch_metadata::Fetch>(),
     api::<broker_heartbeat::BrokerHeartbeat>(),
     api::<alter_partition::AlterPartition>(),
@@ -61,25 +64,36 @@ pub static CONTROLLER_APIS: &[Api] = &[
     api::<alter_client_quotas::AlterClientQuotas>(),
     api::<describe_user_scram_credentials::DescribeUserScramCredentials>(),
     api::<alter_user_scram_credentials::AlterUserScramCredentials>(),
-    api::<describe_quorum::DescribeQuorum>(),
+    api::<describe_voters::DescribeQuorum>(),
     api::<update_features::UpdateFeatures>(),
     api::<unregister_broker::UnregisterBroker>(),
     api::<unregister_controller::UnregisterController>(),
-    api::<raft_voters::AddRaftVoter>(),
-    api::<raft_voters::RemoveRaftVoter>(),
+    api::<change_voters::AddRaftVoter>(),
+    api::<change_voters::RemoveRaftVoter>(),
 ];
 
 /// The error code for a request that the controller has not answered.
 const NOT_CONTROLLER: i16 = ResponseError::NotController.code();
 
-/// The controller, for a request that only the nodes of the cluster may send; else the error code.
+/// The active controller, for a request that only the nodes of the cluster may send; else the error code.
 fn cluster_action<'a>(
     broker: &'a Broker,
     context: &RequestContext<'_>,
 ) -> Result<&'a ControllerServer, i16> {
-    if !broker.authorize(context, Operation::ClusterAction, Resource::Cluster) {
-        return Err(ResponseError::ClusterAuthorizationFailed.code());
-    }
+    let server = any_cluster_action(broker, context)?;
+    server.is_active().then_some(server).ok_or(NOT_CONTROLLER)
+}
+
+/// The same for any controller that has joined its cluster, and so knows the ACLs.
+fn any_cluster_action<'a>(
+    broker: &'a Broker,
+    context: &RequestContext<'_>,
+) -> Result<&'a ControllerServer, i16> {
     let server = broker.controller_server();
-    server.map(|server| &**server).ok_or(NOT_CONTROLLER)
+    let server = server.filter(|server| server.cluster_id().is_some());
+    let server = server.ok_or(NOT_CONTROLLER)?;
+    match broker.authorize(context, Operation::ClusterAction, Resource::Cluster) {
+        true => Ok(server),
+        false => Err(ResponseError::ClusterAuthorizationFailed.code()),
+    }
 }

@@ -23,7 +23,7 @@ use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::config::SecurityProtocol;
 use crate::metadata::image::delegation_tokens::DelegationToken;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, forwarded};
 use crate::response_budget::ResponseBudget;
 use crate::security::{Operation, Principal, Resource};
 
@@ -39,7 +39,7 @@ fn check_allowed(broker: &Broker, context: &RequestContext<'_>) -> Result<(), Re
     let listener = listeners.find(|listener| *listener.name == *connection.listener);
     let is_authenticated = listener.is_some_and(|listener| match listener.protocol {
         // The broker that has passed the request on knows how its client has logged in.
-        SecurityProtocol::Plaintext => connection.forwarded.is_some(),
+        SecurityProtocol::Plaintext => forwarded::current().is_some(),
         SecurityProtocol::Ssl => connection.principal != Principal::anonymous(),
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
     });

@@ -1,13 +1,13 @@
 //! DescribeQuorum: the leader of the metadata log, and the progress of its voters.
 //!
-//! Versions 0-2. The active controller answers. An embedded one is the only voter, whose offsets equal the end of the log;
-//! its observers are the brokers that fetch from it. v1: the time of each replica's last fetch, which for the leader is the
-//! current time, as in Kafka. v2: the directory ids, and the endpoints of the voters.
+//! Versions 0-2. In a cluster, the active controller answers. A single node is the only voter, and there are no observers,
+//! so all offsets equal the end of the log. v1: the time of each voter's last fetch, which for the leader is the current time, as in Kafka. v2: the voters' directory
+//! ids and the endpoints of their controllers.
 
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::Timestamp;
+use ottla_protocol::ids::{self, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
@@ -17,7 +17,7 @@ use ottla_protocol::messages::{BrokerId, DescribeQuorumRequest, DescribeQuorumRe
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::controller::error_text;
-use crate::metadata::controller_server::Observer;
+use crate::metadata::record::control::VoterEndpoint;
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
 use crate::request::RequestContext;
@@ -41,47 +41,65 @@ impl Handler for DescribeQuorum {
         version: i16,
         request: DescribeQuorumRequest,
     ) -> DescribeQuorumResponse {
-        if !broker.authorize(context, Operation::Describe, Resource::Cluster) {
-            let error = ResponseError::ClusterAuthorizationFailed;
-            return DescribeQuorumResponse::default()
-                .with_error_code(error.code())
-                .with_error_message((version >= 2).then(|| error_text(error).into()));
+        if let Some(denial) = denial(broker, context, version) {
+            return denial;
         }
         let controller = broker.controller(context);
         match controller.describe_quorum(request.clone(), version).await {
             Ok(Some(description)) => return description,
-            Err(_) if broker.config().joins_cluster() => {
+            Err(_) if broker.forwards() => {
                 let error = ResponseError::NotController;
                 return DescribeQuorumResponse::default().with_error_code(error.code());
             }
             _ => {}
         }
-        let is_valid = matches!(&request.topics[..], [topic] if topic.topic_name.as_str() == topic_name::CLUSTER_METADATA
-            && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
-        if !is_valid {
-            return refused(version, &request);
+        if !is_of_metadata(&request) {
+            return refused(version, &request, ResponseError::UnknownTopicOrPartition);
         }
         let metadata = broker.metadata();
-        let observers = broker.controller_server().map(|server| server.observers());
-        let observers = observers.iter().flatten().map(|one| observer(one, version));
-        let partition =
-            partition(metadata, version, broker.now()).with_observers(observers.collect());
-        let topics = request.topics.iter();
-        let topics = topics.map(|topic| {
-            TopicData::default()
-                .with_topic_name(topic.topic_name.clone())
-                .with_partitions(vec![partition.clone()])
-        });
-        let nodes = if version >= 2 {
-            nodes(metadata)
-        } else {
-            Vec::new()
-        };
-        DescribeQuorumResponse::default()
-            .with_error_message(None)
-            .with_topics(topics.collect())
-            .with_nodes(nodes)
+        let partition = partition(metadata, version, broker.now());
+        let endpoints = metadata.cache.voter().map(|voter| &voter.endpoints[..]);
+        let own = node(metadata.node_id(), endpoints.unwrap_or_default());
+        described(version, &request, partition, vec![own])
     }
+}
+
+/// The response for a client that may not describe the cluster.
+pub(super) fn denial(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    version: i16,
+) -> Option<DescribeQuorumResponse> {
+    let error = ResponseError::ClusterAuthorizationFailed;
+    (!broker.authorize(context, Operation::Describe, Resource::Cluster)).then(|| {
+        DescribeQuorumResponse::default()
+            .with_error_code(error.code())
+            .with_error_message((version >= 2).then(|| error_text(error).into()))
+    })
+}
+
+/// Whether the request names the single partition of the metadata log, and nothing else.
+pub(super) fn is_of_metadata(request: &DescribeQuorumRequest) -> bool {
+    matches!(&request.topics[..], [topic] if topic.topic_name.as_str() == topic_name::CLUSTER_METADATA
+        && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0))
+}
+
+/// The response with the state of the metadata log, and the voters as `nodes`.
+pub(super) fn described(
+    version: i16,
+    request: &DescribeQuorumRequest,
+    partition: PartitionData,
+    nodes: Vec<Node>,
+) -> DescribeQuorumResponse {
+    let topics = request.topics.iter().map(|topic| {
+        TopicData::default()
+            .with_topic_name(topic.topic_name.clone())
+            .with_partitions(vec![partition.clone().with_error_message(None)])
+    });
+    DescribeQuorumResponse::default()
+        .with_error_message(None)
+        .with_topics(topics.collect())
+        .with_nodes(if version >= 2 { nodes } else { Vec::new() })
 }
 
 fn partition(metadata: &MetadataService, version: i16, now: Timestamp) -> PartitionData {
@@ -100,49 +118,30 @@ fn partition(metadata: &MetadataService, version: i16, now: Timestamp) -> Partit
         voter = voter.with_replica_directory_id(named.voter_directory_id);
     }
     PartitionData::default()
-        .with_error_message(None)
         .with_leader_id(leader)
         .with_leader_epoch(provenance.last_contained_epoch.0)
         .with_high_watermark(end)
         .with_current_voters(vec![voter])
 }
 
-fn observer(observer: &Observer, version: i16) -> ReplicaState {
-    let mut state = ReplicaState::default()
-        .with_replica_id(BrokerId(observer.id.0))
-        .with_log_end_offset(observer.end_offset.0);
-    if version >= 1 {
-        state.last_fetch_timestamp = observer.fetched_at.0;
-        state.last_caught_up_timestamp = observer.caught_up_at.0;
-    }
-    if version >= 2 {
-        state.replica_directory_id = observer.directory_id;
-    }
-    state
-}
-
-fn nodes(metadata: &MetadataService) -> Vec<Node> {
-    let endpoints = metadata
-        .cache
-        .voter()
-        .map(|voter| voter.endpoints.as_slice())
-        .unwrap_or_default();
+pub(super) fn node(id: ids::BrokerId, endpoints: &[VoterEndpoint]) -> Node {
     let listeners = endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(StrBytes::from_string(endpoint.name.clone()))
             .with_host(StrBytes::from_string(endpoint.host.clone()))
             .with_port(endpoint.port)
     });
-    vec![
-        Node::default()
-            .with_node_id(BrokerId(metadata.node_id().0))
-            .with_listeners(listeners.collect()),
-    ]
+    Node::default()
+        .with_node_id(BrokerId(id.0))
+        .with_listeners(listeners.collect())
 }
 
-/// The error for every partition other than the single one of the metadata log.
-fn refused(version: i16, request: &DescribeQuorumRequest) -> DescribeQuorumResponse {
-    let error = ResponseError::UnknownTopicOrPartition;
+/// The response with this error for every partition.
+pub(super) fn refused(
+    version: i16,
+    request: &DescribeQuorumRequest,
+    error: ResponseError,
+) -> DescribeQuorumResponse {
     let message = (version >= 2).then(|| StrBytes::from_string(error_text(error)));
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {

@@ -44,11 +44,17 @@ impl Handler for ListPartitionReassignments {
             return refused(&request, ResponseError::ClusterAuthorizationFailed);
         }
         // This broker's metadata may not have a reassignment yet that the client has just started.
-        if broker.config().joins_cluster() {
+        if !broker.config().is_single_node() {
             let controller = broker.controller(context);
-            let listed = controller.list_partition_reassignments(request.clone());
-            let listed = listed.await.ok().flatten();
-            return listed.unwrap_or_else(|| refused(&request, ResponseError::NotController));
+            match controller
+                .list_partition_reassignments(request.clone())
+                .await
+            {
+                Ok(Some(listed)) => return listed,
+                // This is the active controller.
+                Ok(None) => {}
+                Err(_) => return refused(&request, ResponseError::NotController),
+            }
         }
         let image = broker.metadata().image();
         let topics: Vec<_> = match &request.topics {

@@ -22,7 +22,7 @@ use crate::metadata::service::MetadataService;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
-type VoterError = (ResponseError, String);
+pub(super) type VoterError = (ResponseError, String);
 
 /// AddRaftVoter.
 #[derive(Debug)]
@@ -123,12 +123,12 @@ async fn ask<T>(
 ) -> Option<Result<T, ResponseError>> {
     match asked.await {
         Ok(answer) => answer.map(Ok),
-        Err(_) if broker.config().joins_cluster() => Some(Err(ResponseError::NotController)),
+        Err(_) if broker.forwards() => Some(Err(ResponseError::NotController)),
         Err(_) => None,
     }
 }
 
-fn may_alter(broker: &Broker, context: &RequestContext<'_>) -> Result<(), VoterError> {
+pub(super) fn may_alter(broker: &Broker, context: &RequestContext<'_>) -> Result<(), VoterError> {
     let error = ResponseError::ClusterAuthorizationFailed;
     let is_allowed = broker.authorize(context, Operation::Alter, Resource::Cluster);
     is_allowed
@@ -137,10 +137,10 @@ fn may_alter(broker: &Broker, context: &RequestContext<'_>) -> Result<(), VoterE
 }
 
 /// The voter specified in a request.
-struct RequestedVoter {
-    cluster_id: Option<StrBytes>,
-    id: i32,
-    directory: Uuid,
+pub(super) struct RequestedVoter {
+    pub(super) cluster_id: Option<StrBytes>,
+    pub(super) id: i32,
+    pub(super) directory: Uuid,
 }
 
 impl RequestedVoter {
@@ -176,14 +176,8 @@ impl RequestedVoter {
         (ResponseError::VoterNotFound, message)
     }
 
-    /// Validate the request and return the only voter.
-    fn only_voter<'a>(
-        &self,
-        metadata: &'a MetadataService,
-        what: &str,
-        doing: &str,
-    ) -> Result<&'a Voter, VoterError> {
-        let cluster_id = &*metadata.cluster_id;
+    /// Validate the request, which begins with the word `what`.
+    pub(super) fn check(&self, cluster_id: &str, what: &str) -> Result<(), VoterError> {
         if let Some(other) = self.cluster_id.as_deref().filter(|id| *id != cluster_id) {
             let message =
                 format!("The given id \"{other}\" doesn't match the cluster id \"{cluster_id}\"");
@@ -193,6 +187,17 @@ impl RequestedVoter {
             let message = format!("{what} voter request didn't include a valid voter");
             return Err((ResponseError::InvalidRequest, message));
         }
+        Ok(())
+    }
+
+    /// Validate the request and return the only voter.
+    fn only_voter<'a>(
+        &self,
+        metadata: &'a MetadataService,
+        what: &str,
+        doing: &str,
+    ) -> Result<&'a Voter, VoterError> {
+        self.check(&metadata.cluster_id, what)?;
         metadata.cache.voter().ok_or_else(|| {
             let message = format!(
                 "Cluster doesn't support {doing} voter because the kraft.version feature is 0"
@@ -201,7 +206,7 @@ impl RequestedVoter {
         })
     }
 
-    fn key(&self) -> String {
+    pub(super) fn key(&self) -> String {
         key(self.id, self.directory)
     }
 }
@@ -212,6 +217,6 @@ fn only_voter_error(consequence: &str) -> VoterError {
 }
 
 /// The format of `ReplicaKey.toString`.
-fn key(id: i32, directory: Uuid) -> String {
+pub(super) fn key(id: i32, directory: Uuid) -> String {
     format!("ReplicaKey(id={id}, directoryId={})", TopicId(directory))
 }

@@ -70,7 +70,10 @@ impl Handler for ShareGroupHeartbeat {
             Err(error) => return refused(error),
         };
         if let Some(initialize) = initialize {
-            let (groups, shares) = (Arc::clone(&broker.groups), Arc::clone(&broker.shares));
+            let (groups, shares) = (
+                Arc::clone(&broker.parts().groups),
+                Arc::clone(&broker.parts().shares),
+            );
             spawn::task(async move {
                 share_progress::initialize(&groups, &shares, &initialize).await;
             });

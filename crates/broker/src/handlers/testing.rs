@@ -11,8 +11,8 @@ use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::log_dir::LogDir;
 
 use super::{Handler, Response};
-use crate::broker::Broker;
 use crate::broker::producer_limit::ProducerLimit;
+use crate::broker::{Broker, BrokerParts, Role};
 use crate::clock::{Clock, ManualClock};
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share;
@@ -117,20 +117,21 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
     ));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
-        producer_limit: ProducerLimit::new(&config.transactions),
-        fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
+        role: Role::Broker(BrokerParts {
+            producer_limit: ProducerLimit::new(&config.transactions),
+            fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
+            partitions,
+            groups,
+            shares,
+            share_partitions,
+            transactions,
+        }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(&clock))),
         config,
         clock,
         telemetry,
         shutdown,
         metadata,
-        controller_server: None,
-        partitions,
-        groups,
-        shares,
-        share_partitions,
-        transactions,
         authorizer: Arc::new(authorizer),
     }
 }

@@ -142,6 +142,12 @@ async fn undelete(
     wanted: &str,
     validate_only: bool,
 ) -> Undeleted {
+    if broker.controller_server().is_some() {
+        return Err(ApiError {
+            error: ResponseError::InvalidRequest,
+            message: Some("Deleted topics cannot be brought back in a cluster.".to_owned()),
+        });
+    }
     if broker.partitions().topic(name).is_some()
         && let Some(error) = name_in_use(broker, context, name)
     {
@@ -151,7 +157,7 @@ async fn undelete(
         return Err(unknown(broker, context, name, wanted));
     };
     let partitions = Arc::clone(broker.partitions());
-    let (groups, busy) = (Arc::clone(&broker.groups), broker.shutdown().busy());
+    let (groups, busy) = (Arc::clone(&broker.parts().groups), broker.shutdown().busy());
     // A task of its own, because the client may disconnect in the middle.
     let work = async move {
         let (id, reader) = (trashed.id, Arc::clone(&partitions));

@@ -1,4 +1,4 @@
-//! What the active controller of a cluster does from time to time (`PeriodicTaskControlManager`).
+//! What a controller does from time to time (`PeriodicTaskControlManager`). All but snapshots are for the active one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,6 @@ use tokio::time::sleep;
 
 use crate::broker::Broker;
 use crate::computation::spawn;
-use crate::metadata::controller_client::ControllerClient;
 use crate::metadata::controller_server::ControllerServer;
 
 /// Interval between checks for partitions that need an unclean election, as in Apache Kafka.
@@ -22,37 +21,36 @@ enum Task {
     ElectUnclean,
     /// Brokers measure their lag by the age of the last record.
     WriteNoOp,
+    Snapshot,
 }
 
-/// Starts the tasks if this node controls a cluster. They end when the shutdown is requested.
+/// Starts the tasks of a voter. They end when its shutdown is requested.
 pub(super) fn start(broker: &Broker) {
     let Some(server) = broker.controller_server() else {
         return;
     };
-    let (replication, quorum) = (&broker.config().replication, &broker.config().quorum);
-    let seconds = replication
-        .leader_imbalance_check_interval_seconds
-        .unsigned_abs();
-    let idle = Duration::from_millis(quorum.metadata_max_idle_interval_ms.unsigned_abs().into());
+    let config = broker.config();
+    let snapshot_ms = config.quorum.metadata_log_max_snapshot_interval_ms;
+    let snapshots = (snapshot_ms > 0).then(|| Duration::from_millis(snapshot_ms.unsigned_abs()));
     let check = (server.session_timeout() / CHECKS_PER_SESSION).max(Duration::from_millis(1));
     let tasks = [
-        (Task::FenceStaleBrokers, check, true),
+        (Task::FenceStaleBrokers, Some(check)),
         (
             Task::ElectPreferred,
-            Duration::from_secs(seconds),
-            replication.auto_leader_rebalance_enable,
+            config.leader_imbalance_check_interval(),
         ),
-        (Task::ElectUnclean, UNCLEAN_PERIOD, true),
-        (Task::WriteNoOp, idle, !idle.is_zero()),
+        (Task::ElectUnclean, Some(UNCLEAN_PERIOD)),
+        (Task::WriteNoOp, config.metadata_max_idle_interval()),
+        (Task::Snapshot, snapshots),
     ];
-    for (task, period, _) in tasks.into_iter().filter(|(.., is_enabled)| *is_enabled) {
-        let (server, controller) = (Arc::clone(server), broker.metadata().controller.clone());
-        let shutdown = broker.shutdown().clone();
+    for (task, period) in tasks {
+        let Some(period) = period else { continue };
+        let (server, shutdown) = (Arc::clone(server), broker.shutdown().clone());
         spawn::task(async move {
             tokio::select! {
                 biased;
                 () = shutdown.requested() => {}
-                () = task.repeat(period, &server, &controller) => {}
+                () = task.repeat(period, &server) => {}
             }
         });
     }
@@ -60,19 +58,18 @@ pub(super) fn start(broker: &Broker) {
 
 impl Task {
     /// A round that is not committed is made up for by the next one.
-    async fn repeat(
-        self,
-        period: Duration,
-        server: &ControllerServer,
-        controller: &ControllerClient,
-    ) {
+    async fn repeat(self, period: Duration, server: &ControllerServer) {
+        let end = || server.replica.applied().map(|applied| applied.end);
         loop {
-            let before = server.log.high_watermark();
+            let before = end();
             sleep(period).await;
             match self {
+                Self::Snapshot => server.quorum.request_snapshot(),
+                _ if !server.is_active() => {}
                 Self::FenceStaleBrokers => server.fence_stale_brokers().await,
                 Self::ElectPreferred => {
-                    if let Ok(partitions @ 1..) = controller.elect_preferred_leaders().await {
+                    let elected = server.decide(|it| it.elect_preferred_leaders());
+                    if let Ok(partitions @ 1..) = elected.await {
                         tracing::info!(
                             partitions,
                             "gave leaderships back to the preferred replicas"
@@ -80,15 +77,16 @@ impl Task {
                     }
                 }
                 Self::ElectUnclean => {
-                    if let Ok(partitions @ 1..) = controller.elect_unclean_leaders().await {
+                    let elected = server.decide(|it| it.elect_unclean_leaders());
+                    if let Ok(partitions @ 1..) = elected.await {
                         tracing::warn!(
                             partitions,
                             "elected leaders that may lack records (unclean.leader.election.enable)"
                         );
                     }
                 }
-                Self::WriteNoOp if server.log.high_watermark() == before => {
-                    let _ = controller.write_no_op().await;
+                Self::WriteNoOp if end() == before => {
+                    let _ = server.decide(|it| it.write_no_op()).await;
                 }
                 Self::WriteNoOp => {}
             }

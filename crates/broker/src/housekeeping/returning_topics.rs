@@ -14,7 +14,10 @@ const PERIOD: Duration = Duration::from_secs(5);
 
 /// Try to complete the returns periodically until the shutdown is requested.
 pub(super) fn start(broker: &Arc<Broker>) {
-    let (partitions, groups) = (Arc::clone(&broker.partitions), Arc::clone(&broker.groups));
+    let (partitions, groups) = (
+        Arc::clone(&broker.parts().partitions),
+        Arc::clone(&broker.parts().groups),
+    );
     let shutdown = broker.shutdown().clone();
     spawn::task(async move {
         let mut ticks = interval_at(Instant::now() + PERIOD, PERIOD);

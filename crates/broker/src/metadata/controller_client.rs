@@ -9,10 +9,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
-use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::declared::unregister_controller::{
     UnregisterControllerRequest, UnregisterControllerResponse,
 };
@@ -23,12 +21,11 @@ use ottla_protocol::messages::{
     AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, AlterPartitionRequest,
     AlterPartitionResponse, AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationRequest,
-    ControllerRegistrationRequest, CreateAclsRequest, CreateAclsResponse,
-    CreateDelegationTokenRequest, CreateDelegationTokenResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest,
-    DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse, DescribeQuorumRequest,
-    DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
+    AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, CreateAclsRequest,
+    CreateAclsResponse, CreateDelegationTokenRequest, CreateDelegationTokenResponse,
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
     ExpireDelegationTokenRequest, ExpireDelegationTokenResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
@@ -38,7 +35,7 @@ use ottla_protocol::messages::{
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
-use super::controller::{ApiError, BrokerHeartbeatManager, Controller, Decision, Undeleted};
+use super::controller::{Controller, Decision, Undeleted};
 use super::deleted_topic::DeletedTopic;
 
 /// Calls queued for the controller; further callers wait for a free slot.
@@ -126,7 +123,7 @@ impl ControllerClient {
     }
 
     /// A client that sets `is_unanswered` if a call gets no response.
-    pub fn reporting_to(self, is_unanswered: Option<Arc<AtomicBool>>) -> Self {
+    pub(crate) fn reporting_to(self, is_unanswered: Option<Arc<AtomicBool>>) -> Self {
         Self {
             is_unanswered,
             ..self
@@ -269,23 +266,6 @@ controller_requests! {
     AddRaftVoter(request: AddRaftVoterRequest) -> Option<AddRaftVoterResponse> = add_raft_voter(&request);
     /// Remove a voter from the quorum.
     RemoveRaftVoter(request: RemoveRaftVoterRequest) -> Option<RemoveRaftVoterResponse> = remove_raft_voter(&request);
-    /// Register a broker of the cluster with this id, at this time of the monotonic clock. The response is its epoch.
-    BrokerRegistration(request: BrokerRegistrationRequest, cluster_id: Arc<str>, heartbeats: Arc<BrokerHeartbeatManager>, now: Duration)
-        -> Result<i64, ApiError> = admit_broker(&request, &cluster_id, &heartbeats, now);
-    /// Handle a heartbeat that has arrived at this time of the monotonic clock.
-    BrokerHeartbeat(request: BrokerHeartbeatRequest, heartbeats: Arc<BrokerHeartbeatManager>, arrived: Duration)
-        -> BrokerHeartbeatResponse = broker_heartbeat(&request, &heartbeats, arrived);
-    /// Register a controller.
-    ControllerRegistration(request: ControllerRegistrationRequest) -> Result<(), ApiError> = register_controller(&request);
-    /// Fence a broker whose session had expired at this time of the monotonic clock, if there is one.
-    FenceStaleBroker(heartbeats: Arc<BrokerHeartbeatManager>, now: Duration) -> Option<BrokerId> =
-        fence_stale_broker(&heartbeats, now);
-    /// Give the leaderships back to the preferred replicas that are in sync.
-    ElectPreferredLeaders() -> usize = elect_preferred_leaders();
-    /// Hold the unclean elections that topics allow.
-    ElectUncleanLeaders() -> usize = elect_unclean_leaders();
-    /// Write a record without effect.
-    WriteNoOp() -> () = write_no_op();
     /// Controlled shutdown: move all leaderships away from the broker and fence it. This is its last call.
     ShutDownBroker(broker: BrokerId) -> () = shut_down_broker(broker);
 }

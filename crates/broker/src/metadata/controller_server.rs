@@ -1,23 +1,30 @@
-//! What the embedded controller needs to control other brokers (`ControllerServer`): their sessions, the committed log that
-//! they fetch, and how far each has fetched it.
+//! The controller of a voter as brokers and the rest of the node see it (`ControllerServer`): who leads, the sessions of
+//! the brokers, and how far each has fetched the metadata.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::fmt;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use ottla_quorum::Quorum;
+use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
-use super::controller::{ApiError, BrokerHeartbeatManager};
-use super::image::ClusterImage;
-use super::raft_log::CommittedLog;
-use super::record::control::VoterEndpoint;
-use super::service::MetadataService;
+use super::cache::ObservedQuorum;
+use super::controller::{ApiError, BrokerHeartbeatManager, Controller, Decision};
+use super::controller_client::{ControllerCall, ControllerStopped};
+use super::round::{Event, Reply};
+use super::voter::active_controller::ActiveController;
+use super::voter::applied::Applied;
+use super::voter::leadership::{Leadership, Tenure};
+use super::voter::replica::Replica;
 use crate::clock::Clock;
 use crate::computation::sort::ColdSort;
+use crate::config::BrokerConfig;
 use crate::lock::lock;
 use crate::telemetry::log::Repeats;
 
@@ -25,90 +32,181 @@ use crate::telemetry::log::Repeats;
 const OBSERVER_TIMEOUT_MS: i64 = 300_000;
 /// Maximum number of observers that are listed. Further ones are served all the same.
 const MAX_OBSERVERS: usize = 10_000;
+/// Events that wait for the controller; further ones wait for a free slot.
+const MAX_EVENTS: usize = 1024;
 
 /// Rate-limits the log line, because brokers retry.
 static REFUSALS: Repeats = Repeats::new(10_000);
 
 /// A node that fetches the metadata log and does not vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Observer {
-    /// Its node id.
-    pub id: BrokerId,
+pub(crate) struct Observer {
+    pub(crate) id: BrokerId,
     /// `directory.id` of its copy.
-    pub directory_id: Uuid,
+    pub(crate) directory_id: Uuid,
     /// End offset of its copy.
-    pub end_offset: Offset,
-    /// When it last fetched.
-    pub fetched_at: Timestamp,
+    pub(crate) end_offset: Offset,
+    pub(crate) fetched_at: Timestamp,
     /// The latest time at which it had all committed records.
-    pub caught_up_at: Timestamp,
+    pub(crate) caught_up_at: Timestamp,
     /// The high watermark at its last fetch.
     high_watermark: Offset,
 }
 
-/// The embedded controller as the active controller of a cluster.
-#[derive(Debug)]
-pub struct ControllerServer {
-    /// The committed records and snapshots.
-    pub log: CommittedLog,
-    /// The advertised addresses of the controller listeners.
-    pub endpoints: Vec<VoterEndpoint>,
-    metadata: MetadataService,
+/// The controller of a voter, whether it is active or not.
+pub(crate) struct ControllerServer {
+    pub(crate) quorum: Arc<dyn Quorum>,
+    pub(crate) replica: Arc<Replica>,
+    node_id: BrokerId,
     clock: Arc<dyn Clock>,
+    /// Set when the node has first caught up with a leader.
+    cluster_id: OnceLock<Arc<str>>,
+    tenure: watch::Receiver<Option<Tenure>>,
+    leadership: watch::Sender<Leadership>,
+    events: mpsc::Sender<Event>,
     heartbeats: Arc<BrokerHeartbeatManager>,
     observers: Mutex<HashMap<BrokerId, Observer>>,
 }
 
+impl fmt::Debug for ControllerServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ControllerServer")
+            .field("leadership", &*self.leadership.borrow())
+            .finish_non_exhaustive()
+    }
+}
+
 impl ControllerServer {
-    /// For the embedded controller behind `metadata`. Call [`Self::activate`] before brokers can reach it.
-    pub fn new(
-        metadata: MetadataService,
-        log: CommittedLog,
-        endpoints: Vec<VoterEndpoint>,
+    /// The server, and the work of its controller, which decides on `calls` and needs a thread of its own.
+    /// [`Self::follow_leadership`] has to run as well.
+    pub(crate) fn new(
+        quorum: Arc<dyn Quorum>,
+        replica: Arc<Replica>,
+        config: Arc<BrokerConfig>,
         clock: Arc<dyn Clock>,
-    ) -> Self {
-        let session_ms = u64::try_from(metadata.config.quorum.broker_session_timeout_ms);
+        calls: mpsc::Receiver<ControllerCall>,
+    ) -> (Arc<Self>, impl Future<Output = ()> + Send) {
+        let session_ms = u64::try_from(config.quorum.broker_session_timeout_ms);
         let session = Duration::from_millis(session_ms.unwrap_or(0));
-        Self {
-            log,
-            endpoints,
-            metadata,
-            clock,
-            heartbeats: Arc::new(BrokerHeartbeatManager::new(session)),
+        let heartbeats = Arc::new(BrokerHeartbeatManager::new(session));
+        let (events, waiting) = mpsc::channel(MAX_EVENTS);
+        let tenure = watch::Sender::new(None);
+        let server = Self {
+            quorum: Arc::clone(&quorum),
+            replica: Arc::clone(&replica),
+            node_id: config.node_id(),
+            clock: Arc::clone(&clock),
+            cluster_id: OnceLock::new(),
+            tenure: tenure.subscribe(),
+            leadership: watch::Sender::new(Leadership::UNKNOWN),
+            events,
+            heartbeats: Arc::clone(&heartbeats),
             observers: Mutex::default(),
+        };
+        let controller = ActiveController {
+            quorum,
+            replica,
+            config,
+            clock,
+            heartbeats,
+            calls,
+            events: waiting,
+            tenure,
+        };
+        (Arc::new(server), controller.run())
+    }
+
+    /// Keep [`Self::leadership`] up to date, until the controller has ended.
+    pub(crate) async fn follow_leadership(&self) {
+        let (mut states, mut applied) = (self.quorum.watch(), self.replica.subscribe());
+        let mut tenure = self.tenure.clone();
+        loop {
+            let state = states.borrow_and_update().clone();
+            let (latest, own) = (
+                applied.borrow_and_update().clone(),
+                *tenure.borrow_and_update(),
+            );
+            if let Some(latest) = latest {
+                self.announce(Leadership::of(self.node_id, &state, &latest, own), &latest);
+            }
+            let changed = tokio::select! {
+                changed = states.changed() => changed,
+                changed = applied.changed() => changed,
+                changed = tenure.changed() => changed,
+            };
+            if changed.is_err() {
+                return;
+            }
         }
     }
 
-    /// Give every running broker a full session from now on.
-    pub fn activate(&self) {
-        let image = self.metadata.image();
-        (self.heartbeats).activate(&image.cluster, self.clock.monotonic());
+    fn announce(&self, new: Leadership, applied: &Applied) {
+        self.replica.cache.observe(observed(&new, applied));
+        if new.leader.is_some()
+            && self.cluster_id.get().is_none()
+            && let Some(group) = self.quorum.status().group
+        {
+            self.cluster_id.get_or_init(|| group.cluster_id.into());
+        }
+        if !new.is_active {
+            lock(&self.observers).clear();
+        }
+        self.leadership.send_if_modified(|known| {
+            let is_changed = *known != new;
+            *known = new;
+            is_changed
+        });
+    }
+
+    /// The id of the cluster, once this node has caught up with a leader. Until then it knows neither ACLs nor users.
+    pub(crate) fn cluster_id(&self) -> Option<&Arc<str>> {
+        self.cluster_id.get()
+    }
+
+    /// Follow the active controller.
+    pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.subscribe()
+    }
+
+    /// Whether this node is the active controller.
+    pub(crate) fn is_active(&self) -> bool {
+        self.leadership.borrow().is_active
     }
 
     /// How long a session lasts without a heartbeat.
-    pub fn session_timeout(&self) -> Duration {
+    pub(crate) fn session_timeout(&self) -> Duration {
         self.heartbeats.session_timeout()
     }
 
-    /// The advertised address of a controller listener.
-    pub fn endpoint(&self, listener: &str) -> Option<&VoterEndpoint> {
-        self.endpoints.iter().find(|one| one.name == listener)
+    /// Have the active controller decide. The response arrives when its records are committed and applied here.
+    pub(crate) async fn decide<R: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Controller<'_>) -> Decision<R> + Send + 'static,
+    ) -> Result<R, ControllerStopped> {
+        let (reply, response) = oneshot::channel();
+        let send = |response| Box::new(|| drop(reply.send(response))) as Reply;
+        self.submit(Box::new(|controller| decide(controller).map(send)))
+            .await;
+        response.await.map_err(|_| ControllerStopped)
+    }
+
+    /// An event that cannot be sent is dropped, and with it the sender of its response.
+    async fn submit(&self, event: Event) {
+        drop(self.events.send(event).await);
     }
 
     /// Register a broker. The response has no room for the reason of a refusal, so that is logged here.
-    pub async fn register_broker(
+    pub(crate) async fn register_broker(
         &self,
         request: BrokerRegistrationRequest,
     ) -> BrokerRegistrationResponse {
         let broker = request.broker_id.0;
-        let cluster_id = Arc::clone(&self.metadata.cluster_id);
+        let cluster_id = self.cluster_id().cloned().unwrap_or_default();
         let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
-        let controller = &self.metadata.controller;
+        let admitted =
+            self.decide(move |it| it.admit_broker(&request, &cluster_id, &heartbeats, now));
         let response = BrokerRegistrationResponse::default();
-        match controller
-            .admit_broker(request, cluster_id, heartbeats, now)
-            .await
-        {
+        match admitted.await {
             Ok(Ok(epoch)) => {
                 tracing::info!(broker, epoch, "registered a broker");
                 response.with_broker_epoch(epoch)
@@ -125,12 +223,15 @@ impl ControllerServer {
     }
 
     /// Handle a heartbeat. It counts from now, however long it waits for the controller.
-    pub async fn heartbeat(&self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+    pub(crate) async fn heartbeat(
+        &self,
+        request: BrokerHeartbeatRequest,
+    ) -> BrokerHeartbeatResponse {
         let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
         let broker = request.broker_id;
         heartbeats.arrived(BrokerId(broker), request.broker_epoch, now);
-        let controller = &self.metadata.controller;
-        let response = controller.broker_heartbeat(request, heartbeats, now).await;
+        let response = self.decide(move |it| it.broker_heartbeat(&request, &heartbeats, now));
+        let response = response.await;
         if response.as_ref().is_ok_and(|it| it.should_shut_down) {
             tracing::info!(broker, "a broker has completed its controlled shutdown");
         }
@@ -141,17 +242,25 @@ impl ControllerServer {
     }
 
     /// Fence the brokers whose sessions have expired.
-    pub async fn fence_stale_brokers(&self) {
-        let (controller, now) = (&self.metadata.controller, self.clock.monotonic());
-        let fence = || controller.fence_stale_broker(Arc::clone(&self.heartbeats), now);
+    pub(crate) async fn fence_stale_brokers(&self) {
+        let now = self.clock.monotonic();
+        let fence = || {
+            let heartbeats = Arc::clone(&self.heartbeats);
+            self.decide(move |controller| controller.fence_stale_broker(&heartbeats, now))
+        };
         while let Ok(Some(broker)) = fence().await {
             tracing::warn!(%broker, "fenced a broker that has sent no heartbeat for broker.session.timeout.ms");
         }
     }
 
     /// Note that a node fetches from `end_offset` on (`LeaderState.updateReplicaState`).
-    pub fn fetched(&self, id: BrokerId, directory_id: Uuid, end_offset: Offset) {
-        let (now, high_watermark) = (self.clock.now(), self.log.high_watermark());
+    pub(crate) fn fetched(
+        &self,
+        (id, directory_id): (BrokerId, Uuid),
+        end_offset: Offset,
+        high_watermark: Offset,
+    ) {
+        let now = self.clock.now();
         let mut observers = lock(&self.observers);
         let known = observers.get(&id).copied();
         if known.is_none() {
@@ -178,7 +287,7 @@ impl ControllerServer {
     }
 
     /// The nodes that have fetched lately, by id.
-    pub fn observers(&self) -> Vec<Observer> {
+    pub(crate) fn observers(&self) -> Vec<Observer> {
         let mut observers: Vec<_> = lock(&self.observers).values().copied().collect();
         let now = self.clock.now();
         observers.retain(|observer| is_recent(observer, now));
@@ -186,15 +295,29 @@ impl ControllerServer {
         observers
     }
 
-    /// Whether the running brokers of `cluster` have fetched all records below `end`.
-    pub fn have_all_fetched(&self, cluster: &ClusterImage, end: Offset) -> bool {
+    /// Whether the running brokers that are no voters have fetched all of `applied`.
+    pub(crate) fn have_all_fetched(&self, applied: &Applied) -> bool {
         let observers = lock(&self.observers);
-        let mut running = cluster.brokers().filter(|broker| broker.is_active());
+        let mut running = applied.image.cluster.brokers().filter(|it| it.is_active());
         running.all(|broker| {
-            observers
-                .get(&broker.id())
-                .is_some_and(|one| one.end_offset >= end)
+            let observer = observers.get(&broker.id());
+            applied.voter(broker.id()).is_some()
+                || observer.is_some_and(|it| it.end_offset >= applied.end.offset)
         })
+    }
+}
+
+/// The quorum for metrics and ApiVersions.
+pub(crate) fn observed(leadership: &Leadership, applied: &Applied) -> ObservedQuorum {
+    ObservedQuorum {
+        leader: leadership.leader,
+        is_answering: leadership.leader.is_some(),
+        epoch: leadership.epoch,
+        high_watermark: applied.end.offset,
+        log_end_offset: applied.end.offset,
+        voters: applied.voters.len(),
+        kraft_version: applied.kraft_version,
+        api_versions: Arc::default(),
     }
 }
 

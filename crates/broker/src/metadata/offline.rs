@@ -16,6 +16,7 @@ use super::image::MetadataImage;
 use super::publisher::new_id;
 use super::quorum::Identity;
 use super::topic_name::CLUSTER_METADATA;
+use super::voter::voter_state::VoterState;
 use log::OfflineLog;
 
 mod log;
@@ -59,6 +60,10 @@ pub fn check_metadata(
         report.add(error(&metadata_dir, what.to_owned(), None));
     } else if let Some(image) = found.image() {
         check_topics(fs, dir, image, report)?;
+    }
+    // The log of a voter names the others, too, and says nothing about whose directory this is.
+    if matches!(VoterState::read(fs, &metadata_dir), Ok(Some(_))) {
+        return Ok(None);
     }
     Ok(check_identity(fs, dir, &found, report))
 }

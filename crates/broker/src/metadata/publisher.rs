@@ -5,13 +5,9 @@
 //!
 //! 1. decides on each call, based on the image that results from the previous ones,
 //! 2. lets the publishers prepare for the changes,
-//! 3. commits: appends all records and syncs them with a single fsync, or without records confirms that it still leads,
+//! 3. appends all records and syncs them with a single fsync,
 //! 4. lets the publishers apply the changes, and then publishes the new image to readers,
 //! 5. sends the responses.
-//!
-//! Only one round is in flight. Its records are replayed before they are appended, so the log gets no invalid one, and they
-//! contain every time and id that was chosen, so applying them decides nothing. The [`RecordLog`] alone says whether a
-//! round is committed; until then nothing of it is published or answered.
 //!
 //! After a failed append the content of the log is unknown: the responses are dropped, and the broker stops. If the log
 //! reports instead that the disk is full and that nothing was written, only the round is discarded: its clients receive
@@ -27,32 +23,22 @@ use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use thiserror::Error;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::cache::MetadataCache;
 use super::controller::{ApiError, Controller, Decision};
-use super::controller_client::{ControllerCall, ControllerResponse};
+use super::controller_client::ControllerCall;
 use super::delta::MetadataDelta;
-use super::image::{MetadataImage, MetadataProvenance, ReplayError};
+use super::image::{MetadataImage, ReplayError};
 use super::loader::MetadataLoader;
 use super::record::control::Voter;
 use super::record::{AbortTransactionRecord, MetadataRecord};
+use super::round::{self, Basis, Round};
 use super::size_limit::SizeLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::telemetry::log::Repeats;
 
-mod invariants;
-
-/// Maximum number of calls in a round.
-const MAX_CALLS_PER_ROUND: usize = 256;
-
-/// Number of records after which a round accepts no further calls, so that they fit into one batch.
-const MAX_RECORDS_PER_ROUND: usize = 10_000;
-
-/// Rate-limits the log line, because brokers and clients retry.
-static REJECTIONS: Repeats = Repeats::new(10_000);
+pub(super) mod invariants;
 
 /// The metadata log as the controller uses it.
 pub trait RecordLog: Send + 'static {
@@ -73,12 +59,6 @@ pub trait RecordLog: Send + 'static {
     /// # Errors
     /// It is unknown whether the records were written.
     fn append(&mut self, records: &[MetadataRecord], now: Timestamp) -> Result<(), Self::Error>;
-
-    /// Whether this node is still the leader, so that what it has decided without records is still true. The only voter
-    /// always is.
-    fn confirm_leadership(&mut self) -> bool {
-        true
-    }
 
     /// Whether the log can still be used after a failed append, because the disk was full and nothing was written.
     fn is_usable(&self) -> bool;
@@ -139,12 +119,6 @@ pub enum MetadataError {
     Thread(#[source] std::io::Error),
 }
 
-/// What the controller has decided, and not yet committed.
-struct Round {
-    records: Vec<MetadataRecord>,
-    responses: Vec<(oneshot::Sender<ControllerResponse>, ControllerResponse)>,
-}
-
 /// The controller of this node. It is set up on the thread that starts the broker: [`Self::new`], [`Self::append`] for
 /// the first records of a new cluster, [`Self::register`], and then [`Self::run`].
 pub struct EmbeddedController<L> {
@@ -199,6 +173,11 @@ impl<L: RecordLog> EmbeddedController<L> {
         &self.log
     }
 
+    /// The metadata log and the latest image, for a node that does not go on alone.
+    pub(crate) fn into_parts(self) -> (L, MetadataImage) {
+        (self.log, self.loader.latest().clone())
+    }
+
     /// The latest image, including all appended records.
     pub fn image(&self) -> &MetadataImage {
         self.loader.latest()
@@ -217,18 +196,6 @@ impl<L: RecordLog> EmbeddedController<L> {
         let now = self.clock.now();
         self.replay(records, self.log.end_offset(), now)?;
         self.write(records, now)
-    }
-
-    /// Append the records of a registration of this node, which `decide` makes.
-    ///
-    /// # Errors
-    /// The registration is refused, or the log cannot be written.
-    pub fn append_registration(
-        &mut self,
-        decide: &dyn Fn(&Controller<'_>) -> Result<Vec<MetadataRecord>, ApiError>,
-    ) -> Result<(), MetadataError> {
-        let records = self.decide(self.log.end_offset(), decide);
-        self.append(&records.map_err(MetadataError::Registration)?)
     }
 
     /// Register and unfence this broker in a single append, and return its epoch. Nothing is published before
@@ -311,89 +278,47 @@ impl<L: RecordLog> EmbeddedController<L> {
         first: ControllerCall,
         calls: &mut Receiver<ControllerCall>,
     ) -> Result<(), MetadataError> {
-        let now = self.clock.now();
-        let Round { records, responses } = self.decide_round(first, calls, now)?;
-        if !self.commit(&records, now)? {
-            return Ok(());
-        }
-        self.publish();
-        for (reply, response) in responses {
-            // The caller may no longer wait for it.
-            let _ = reply.send(response);
-        }
-        self.snapshot_if_due(now);
-        Ok(())
-    }
-
-    /// Decide on one call after the other, on an image that nobody else sees.
-    fn decide_round(
-        &mut self,
-        first: ControllerCall,
-        calls: &mut Receiver<ControllerCall>,
-        now: Timestamp,
-    ) -> Result<Round, MetadataError> {
-        let start = self.log.end_offset();
-        let mut records = Vec::new();
-        let mut responses = Vec::new();
+        let mut round = Round::new(Basis {
+            loader: &mut self.loader,
+            config: &self.config,
+            clock: &*self.clock,
+            epoch: self.log.epoch(),
+            end_offset: self.log.end_offset(),
+            kraft_version: self.cache.kraft_version(),
+        });
         let mut next = Some(first);
         while let Some(call) = next {
-            let offset = start.plus(len(&records));
-            let ControllerCall {
-                request,
-                quota,
-                reply,
-                requester: _,
-            } = call;
-            let is_allowed = |count| quota.as_ref().is_none_or(|quota| quota(count));
-            let decision = self.decide(offset, |controller| {
-                let controller = Controller {
-                    partition_change_allowed: &is_allowed,
-                    ..*controller
-                };
-                controller.decide(request)
-            });
-            let decision = self.size_limit.admit(self.loader.latest(), decision);
-            self.replay(&decision.records, offset, now)?;
-            records.extend(decision.records);
-            responses.push((reply, decision.response));
-            let accepts_more =
-                responses.len() < MAX_CALLS_PER_ROUND && records.len() < MAX_RECORDS_PER_ROUND;
-            next = if accepts_more {
-                calls.try_recv().ok()
-            } else {
-                None
-            };
+            round.add_call(call, &mut self.size_limit)?;
+            next = round.has_room().then(|| calls.try_recv().ok()).flatten();
         }
-        Ok(Round { records, responses })
-    }
-
-    /// Commit a round. False if it is discarded instead: its callers then get no response.
-    fn commit(
-        &mut self,
-        records: &[MetadataRecord],
-        now: Timestamp,
-    ) -> Result<bool, MetadataError> {
-        if records.is_empty() {
-            return Ok(self.log.confirm_leadership());
+        let Round {
+            now,
+            records,
+            replies,
+            ..
+        } = round;
+        if !records.is_empty() {
+            let delta = self.loader.pending();
+            (self.publishers.iter()).for_each(|publisher| publisher.prepare(delta));
+            let started = self.clock.monotonic();
+            let appended = self.log.append(&records, now);
+            let elapsed = self.clock.monotonic().saturating_sub(started);
+            self.cache.commit_times.record_time(elapsed);
+            if let Err(error) = appended {
+                if !self.log.is_usable() || self.loader.open_transaction().is_some() {
+                    return Err(log_error(error));
+                }
+                let delta = self.loader.pending();
+                (self.publishers.iter()).for_each(|publisher| publisher.withdraw(delta));
+                self.loader.discard();
+                tracing::warn!(%error, "metadata change rejected: disk full");
+                return Ok(());
+            }
+            self.publish();
         }
-        let delta = self.loader.pending();
-        (self.publishers.iter()).for_each(|publisher| publisher.prepare(delta));
-        let started = self.clock.monotonic();
-        let appended = self.log.append(records, now);
-        let elapsed = self.clock.monotonic().saturating_sub(started);
-        self.cache.commit_times.record_time(elapsed);
-        let Err(error) = appended else {
-            return Ok(true);
-        };
-        if !self.log.is_usable() || self.loader.open_transaction().is_some() {
-            return Err(log_error(error));
-        }
-        (self.publishers.iter()).for_each(|publisher| publisher.withdraw(delta));
-        self.loader.discard();
-        if let Some(suppressed) = REJECTIONS.pass(now) {
-            tracing::warn!(%error, suppressed, "metadata change rejected: disk full");
-        }
-        Ok(false)
+        replies.into_iter().for_each(|reply| reply());
+        self.snapshot_if_due(now);
+        Ok(())
     }
 
     fn decide<R>(&self, next_offset: Offset, decide: impl FnOnce(&Controller<'_>) -> R) -> R {
@@ -414,19 +339,7 @@ impl<L: RecordLog> EmbeddedController<L> {
         start: Offset,
         now: Timestamp,
     ) -> Result<(), MetadataError> {
-        for (index, record) in (0..).zip(records) {
-            let offset = start.plus(index);
-            let at = MetadataProvenance {
-                last_contained_offset: offset,
-                last_contained_epoch: self.log.epoch(),
-                last_contained_log_time: now,
-            };
-            invariants::assert_follows(self.loader.latest(), record);
-            self.loader
-                .replay(record, at)
-                .map_err(|reason| MetadataError::Replay { offset, reason })?;
-        }
-        Ok(())
+        round::replay(&mut self.loader, records, (start, self.log.epoch()), now)
     }
 
     fn write(&mut self, records: &[MetadataRecord], now: Timestamp) -> Result<(), MetadataError> {

@@ -13,8 +13,10 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// Maximum size of the file, in bytes.
-const MAX_LEN: usize = 64 * 1024;
+pub(super) const MAX_LEN: usize = 64 * 1024;
 const NAME: &str = "quorum-state";
+/// The `data_version` of our voters, which Apache Kafka refuses. Such a file has no election state.
+pub(super) const OF_VOTER: i32 = 1000;
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +62,7 @@ impl QuorumStateError {
 
 impl QuorumState {
     /// The file in the directory `dir` of the metadata log.
-    pub(super) fn path(dir: &Path) -> PathBuf {
+    pub(crate) fn path(dir: &Path) -> PathBuf {
         dir.join(NAME)
     }
 
@@ -106,6 +108,13 @@ impl QuorumState {
                 _ => return Err("currentVoters is missing or not a list".into()),
             },
             1 => None,
+            OF_VOTER => {
+                return Ok(Self {
+                    leader: None,
+                    epoch: LeaderEpoch(0),
+                    voters: None,
+                });
+            }
             version => return Err(format!("unknown data_version {version}")),
         };
         let leader = number(&json, "leaderId")?;

@@ -16,6 +16,7 @@ mod committed;
 mod follower;
 mod hand_over;
 mod replay;
+pub(crate) mod voter_log;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -35,8 +35,6 @@ pub(crate) struct Disk {
     pub(crate) fails: bool,
     /// Whether the log can still be used after a failed append.
     pub(crate) usable: bool,
-    /// Whether another node has become the leader.
-    pub(crate) is_deposed: bool,
 }
 
 /// An in-memory metadata log.
@@ -79,10 +77,6 @@ impl RecordLog for MemoryLog {
         disk.records.extend_from_slice(records);
         disk.appends += 1;
         Ok(())
-    }
-
-    fn confirm_leadership(&mut self) -> bool {
-        !self.disk.lock().unwrap().is_deposed
     }
 
     fn is_usable(&self) -> bool {

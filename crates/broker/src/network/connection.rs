@@ -343,7 +343,7 @@ impl Connection {
         let received = Instant::now();
         self.handle.used(received);
         let prefix = RequestPrefix::read(&frame.bytes).ok_or(RequestError::NoHeader)?;
-        let api = handlers::find_for(&self.broker, &self.context, prefix).inspect_err(|_| {
+        let api = handlers::find_for(&self.broker, prefix).inspect_err(|_| {
             self.refused_client = api::client_id(&frame.bytes).map(str::to_owned);
         })?;
         if api.key != ApiKey::Produce as i16 {

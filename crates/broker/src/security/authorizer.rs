@@ -62,6 +62,12 @@ impl Authorizer {
         self.0.is_some()
     }
 
+    /// Whether `subject` may do everything, whatever the ACLs say.
+    pub(crate) fn is_super_user(&self, subject: Subject<'_>) -> bool {
+        let authorizer = self.0.as_ref();
+        authorizer.is_none_or(|it| it.super_users.contains(subject.principal.name()))
+    }
+
     /// Decisions about resources of this type stay valid until the version changes; `None` if they always do.
     pub fn version(&self, resource_type: ResourceType) -> Option<AclsVersion> {
         let authorizer = self.0.as_ref()?;

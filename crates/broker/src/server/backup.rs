@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::broker::Broker;
 use crate::computation::spawn;
+use crate::metadata::voter::replica::Replica;
 
 /// How long a backup waits for another one to end.
 const TURN_LIMIT: Duration = Duration::from_secs(1);
@@ -28,6 +29,8 @@ struct Backups {
     broker: Arc<Broker>,
     fs: Arc<dyn Fs>,
     metadata_log: MetadataLogFiles,
+    /// A voter opens its log again for each snapshot that it loads.
+    voter: Option<Arc<Replica>>,
     loaded: watch::Receiver<bool>,
     /// Held during a backup.
     running: Mutex<()>,
@@ -38,7 +41,7 @@ struct Backups {
 pub(super) fn serve(
     broker: &Arc<Broker>,
     fs: Arc<dyn Fs>,
-    metadata_log: MetadataLogFiles,
+    (metadata_log, voter): (MetadataLogFiles, Option<Arc<Replica>>),
     loaded: watch::Receiver<bool>,
 ) {
     let (listener, path) = match listen(&broker.config().log_dirs()[0]) {
@@ -52,6 +55,7 @@ pub(super) fn serve(
         broker: Arc::clone(broker),
         fs,
         metadata_log,
+        voter,
         loaded,
         running: Mutex::new(()),
     });
@@ -132,7 +136,10 @@ impl Backups {
         let backups = Arc::clone(self);
         let taken = spawn::blocking(move || {
             let (broker, clock) = (&backups.broker, backups.broker.clock());
-            let (logs, metadata) = (broker.partitions().logs(), &backups.metadata_log);
+            let of_voter = backups.voter.as_ref().and_then(|voter| voter.applied());
+            let of_voter = of_voter.map(|applied| applied.log.files());
+            let metadata = of_voter.as_ref().unwrap_or(&backups.metadata_log);
+            let logs = broker.partitions().logs();
             Staging::take(&backups.fs, logs, metadata, broker.now(), &|| {
                 clock.monotonic()
             })

@@ -176,6 +176,15 @@ impl DataDirs {
         cluster_id: Option<String>,
         now: Timestamp,
     ) -> Result<Self, DataDirError> {
+        let mut dirs = Self::lock(fs, config)?;
+        // The members of a cluster get the metadata from its controllers.
+        let new_cluster = (!config.joins_cluster()).then_some(new_cluster);
+        dirs.format(fs, config, new_cluster, cluster_id, now)?;
+        Ok(dirs)
+    }
+
+    /// Locks all of `log.dirs`, and checks that they belong together. If all are new, there is no cluster id yet.
+    pub(super) fn lock(fs: &Arc<dyn Fs>, config: &BrokerConfig) -> Result<Self, DataDirError> {
         let metadata_dir = config.metadata_log_dir();
         let mut dirs = Vec::new();
         let mut failed = Vec::new();
@@ -206,42 +215,62 @@ impl DataDirs {
             // The failed directory may belong to an existing cluster, so no new one is created.
             return Err(failed.swap_remove(0).1.into());
         }
-        let cluster_id = match known.or(cluster_id) {
-            Some(known) => known,
-            None => new_cluster_id(config)?,
-        };
-        // The members of a cluster get the metadata from its controllers.
-        let is_member = config.joins_cluster();
         // The metadata directory comes first, so that a crash never leaves a cluster id without metadata.
         dirs.cold_sort_by_key(|dir| dir.path() != metadata_dir);
-        for dir in &mut dirs {
-            let holds_metadata = dir.path() == metadata_dir;
+        for dir in &dirs {
             if dir.meta().is_none() && has_segments(&**fs, &dir.path().join(METADATA_DIR))? {
                 return Err(DataDirError::NoMetaProperties(dir.path().to_owned()));
             }
-            if holds_metadata && !is_new && !is_member && dir.meta().is_none() {
+        }
+        let directory_id = dirs.first().and_then(|dir| dir.meta()?.directory_id);
+        Ok(Self {
+            identity: identity(config, directory_id.unwrap_or_else(new_directory_id)),
+            dirs,
+            failed: failed.into_iter().map(|(path, _)| path).collect(),
+            cluster_id: known.unwrap_or_default(),
+            is_new,
+        })
+    }
+
+    /// Formats the directories without `meta.properties`. With `new_cluster` this node has to have the metadata, which
+    /// begins with that if all directories are new.
+    pub(super) fn format(
+        &mut self,
+        fs: &Arc<dyn Fs>,
+        config: &BrokerConfig,
+        new_cluster: Option<&NewCluster>,
+        cluster_id: Option<String>,
+        now: Timestamp,
+    ) -> Result<(), DataDirError> {
+        let metadata_dir = config.metadata_log_dir();
+        if self.cluster_id.is_empty() {
+            self.cluster_id = cluster_id.map_or_else(|| new_cluster_id(config), Ok)?;
+        }
+        for (index, dir) in self.dirs.iter_mut().enumerate() {
+            let new_cluster = new_cluster.filter(|_| dir.path() == metadata_dir);
+            if new_cluster.is_some() && !self.is_new && dir.meta().is_none() {
                 return Err(DataDirError::NoMetadata {
                     dir: metadata_dir,
-                    cluster_id,
+                    cluster_id: self.cluster_id.clone(),
                 });
             }
             if dir.meta().is_none_or(|meta| meta.directory_id.is_none()) {
-                let is_first = holds_metadata && is_new && !is_member;
-                let new_cluster = is_first.then_some(new_cluster);
-                format_dir(fs, dir, config, &cluster_id, new_cluster, now)?;
+                let directory_id = match index {
+                    0 => self.identity.directory_id,
+                    _ => new_directory_id(),
+                };
+                let ids = (&*self.cluster_id, directory_id);
+                format_dir(
+                    fs,
+                    dir,
+                    config,
+                    ids,
+                    new_cluster.filter(|_| self.is_new),
+                    now,
+                )?;
             }
         }
-        let directory_id = dirs
-            .first()
-            .and_then(|dir| dir.meta()?.directory_id)
-            .unwrap_or_default();
-        Ok(Self {
-            identity: identity(config, directory_id),
-            dirs,
-            failed: failed.into_iter().map(|(path, _)| path).collect(),
-            cluster_id,
-            is_new,
-        })
+        Ok(())
     }
 
     /// Whether any of them contains partition logs.
@@ -384,7 +413,7 @@ fn format_dir(
     fs: &Arc<dyn Fs>,
     dir: &mut LogDir,
     config: &BrokerConfig,
-    cluster_id: &str,
+    (cluster_id, directory_id): (&str, Uuid),
     new_cluster: Option<&NewCluster>,
     now: Timestamp,
 ) -> Result<(), DataDirError> {
@@ -393,7 +422,6 @@ fn format_dir(
         dir: path.clone(),
         reason,
     };
-    let directory_id = new_directory_id();
     if let Some(new_cluster) = new_cluster {
         let identity = identity(config, directory_id);
         let mut new_cluster = new_cluster.clone();

@@ -15,7 +15,7 @@ pub(super) fn of(broker: &Broker) -> ReadDirectories {
         Arc::clone(&broker.metadata.cache),
     );
     // Weak, because the heartbeats end after the partitions.
-    let partitions = Arc::downgrade(&broker.partitions);
+    let partitions = Arc::downgrade(&broker.parts().partitions);
     Arc::new(move || {
         let Some(partitions) = partitions.upgrade() else {
             return DirectoryStates::default();

@@ -133,11 +133,12 @@ pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -
         .open_listeners()
         .find(|listener| listener.name == name);
     let configured = configured.and_then(|listener| listener.advertised.clone());
-    // `controller.quorum.voters` has no other node, and the address of the first controller listener.
+    // `controller.quorum.voters` has the address of the first controller listener.
     let is_of_voters = config
         .controller_listener()
         .is_ok_and(|first| first.name == name);
-    let of_voter = config.static_voters().pop().filter(|_| is_of_voters);
+    let mut voters = config.static_voters().into_iter();
+    let of_voter = voters.find(|(id, _)| is_of_voters && *id == config.node_id());
     let mut endpoint = match configured.or(of_voter.map(|(_, endpoint)| endpoint)) {
         Some(endpoint) => endpoint,
         None if bound.ip().is_unspecified() => Endpoint {

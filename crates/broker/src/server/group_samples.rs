@@ -31,8 +31,8 @@ impl GroupSamples {
     pub(super) fn new(broker: &Broker) -> Self {
         Self {
             runtime: Handle::current(),
-            groups: Arc::downgrade(&broker.groups),
-            partitions: Arc::downgrade(&broker.partitions),
+            groups: Arc::downgrade(&broker.parts().groups),
+            partitions: Arc::downgrade(&broker.parts().partitions),
             counts: LastCounts::default(),
         }
     }

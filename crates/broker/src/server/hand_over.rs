@@ -1,6 +1,6 @@
-//! A stopped single node becomes a broker of Apache Kafka's controllers, and the other way round.
+//! A stopped single node or voter becomes a broker of Apache Kafka's controllers, and the other way round.
 //!
-//! Both change who continues the metadata log (`HandOver`). Everything else in the data directories stays as it is.
+//! All of it changes who continues the metadata log (`HandOver`). Everything else in the data directories stays as it is.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,6 +16,7 @@ use ottla_storage::meta_properties::{self, MetaProperties};
 use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster, has_segments, new_directory_id};
 use super::embedded_controller::{failed, limits, replay};
+use crate::cluster::JoinError;
 use crate::config::{BrokerConfig, Endpoint};
 use crate::metadata::deleted_topic::{DeletedTopic, TOPIC_FILE};
 use crate::metadata::format::METADATA_DIR;
@@ -23,8 +24,14 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::raft_log::LogReplay;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::record::control::{KRaftVersionFeature, Voter, VoterEndpoint, VotersRecord};
+use crate::metadata::voter::voter_state::VoterState;
 
 mod controller_properties;
+mod import;
+mod voter;
+
+pub(crate) use import::import_metadata;
+pub(crate) use voter::{Survivor, leave_quorum, recover_quorum};
 
 /// File with the settings of an exported controller, in its data directory.
 pub const CONTROLLER_PROPERTIES: &str = "controller.properties";
@@ -127,23 +134,12 @@ pub fn export_metadata(
     now: Timestamp,
 ) -> Result<HandedOver, HandOverError> {
     let node = StoppedNode::open(fs, config, now)?;
-    if !node.log.is_sole_voter().map_err(failed)? {
-        let voters = node.log.voters().iter();
-        let ids: Vec<_> = voters.map(|voter| voter.voter_id.to_string()).collect();
-        return Err(HandOverError::HasControllers(ids.join(", ")));
-    }
-    // The last changes may be missing, and the controllers would never learn of them.
-    if node.dirs.previous_broker_epoch() < 0 {
-        return Err(HandOverError::NotCleanlyStopped);
-    }
+    node.check_has_all_metadata(config.node_id())?;
     let is_broker = |id| id == config.node_id() || node.image.cluster.broker(id).is_some();
     if let Some(controller) = controllers.iter().find(|one| is_broker(one.id)) {
         return Err(HandOverError::IsBroker(controller.id));
     }
-    let io = |path: &Path, source| HandOverError::Io {
-        path: path.to_owned(),
-        source,
-    };
+    let io = io_failed;
     let is_used = match fs.stat(target).map_err(|error| io(target, error))? {
         Some(_) => !(fs.list(target).map_err(|error| io(target, error))?).is_empty(),
         None => false,
@@ -151,7 +147,7 @@ pub fn export_metadata(
     if is_used {
         return Err(HandOverError::NotEmpty(target.to_owned()));
     }
-    let in_trash = node.in_trash(&**fs, config);
+    let in_trash = in_trash(&**fs, config, &node.image);
     if !empty_trash && !in_trash.is_empty() {
         return Err(HandOverError::InTrash(in_trash));
     }
@@ -185,6 +181,7 @@ pub fn export_metadata(
         }
     }
     log.complete(now).map_err(failed)?;
+    voter::remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
     Ok(handed_over)
 }
 
@@ -199,7 +196,7 @@ pub fn make_standalone(
     now: Timestamp,
 ) -> Result<HandedOver, HandOverError> {
     let node = StoppedNode::open(fs, config, now)?;
-    if node.log.is_sole_voter().map_err(failed)? {
+    if node.voter.is_none() && node.log.is_sole_voter().map_err(failed)? {
         return Err(HandOverError::IsStandalone);
     }
     let mut shared = node.shared_partitions(config.node_id());
@@ -215,6 +212,7 @@ pub fn make_standalone(
     });
     let log = (node.log).hand_over(node.dirs.identity().voters(), records);
     log.complete(now).map_err(failed)?;
+    voter::remove_raft_files(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
     Ok(handed_over)
 }
 
@@ -223,6 +221,8 @@ struct StoppedNode {
     dirs: DataDirs,
     log: LogReplay,
     image: MetadataImage,
+    /// Set if it is a voter of a quorum of Ottla.
+    voter: Option<VoterState>,
 }
 
 impl StoppedNode {
@@ -238,10 +238,9 @@ impl StoppedNode {
             return Err(HandOverError::NoMetadata(dir));
         }
         let dirs = DataDirs::open(fs, config, &NewCluster::default(), None, now);
-        let dirs = dirs.map_err(|error| match error {
-            DataDirError::Dir(LogDirError::Locked { .. }) => HandOverError::Running(error),
-            error => StartError::from(error).into(),
-        })?;
+        let dirs = dirs.map_err(unusable)?;
+        let voter = VoterState::read(&**fs, &metadata_dir);
+        let voter = voter.map_err(|error| io_failed(&metadata_dir, error))?;
         let identity = dirs.identity().clone();
         let log = LogReplay::open(Arc::clone(fs), &metadata_dir, identity, limits(config), now);
         let mut log = log.map_err(failed)?;
@@ -250,44 +249,40 @@ impl StoppedNode {
             return Err(HandOverError::NotCleanlyStopped);
         }
         let image = loader.latest().clone();
-        Ok(Self { dirs, log, image })
+        Ok(Self {
+            dirs,
+            log,
+            image,
+            voter,
+        })
+    }
+
+    /// Check that no change of the metadata can be missing here, of which other controllers would never learn.
+    fn check_has_all_metadata(&self, own: BrokerId) -> Result<(), HandOverError> {
+        match self.voter.map(|state| state.last_leader) {
+            Some(Some(leader)) if leader == own => Ok(()),
+            Some(Some(leader)) => Err(refused(&format!(
+                "node {leader} has led the quorum after this one, and may have more of the metadata: run this command there"
+            ))),
+            Some(None) => Err(refused(
+                "this voter was not stopped cleanly, or without a quorum: start all voters, and stop them with SIGTERM",
+            )),
+            None if !self.log.is_sole_voter().map_err(failed)? => {
+                let voters = self.log.voters().iter();
+                let ids: Vec<_> = voters.map(|voter| voter.voter_id.to_string()).collect();
+                Err(HandOverError::HasControllers(ids.join(", ")))
+            }
+            None if self.dirs.previous_broker_epoch() < 0 => Err(HandOverError::NotCleanlyStopped),
+            None => Ok(()),
+        }
     }
 
     fn summary(&self) -> HandedOver {
-        let names = self.image.topics.iter().map(|topic| topic.name());
-        let delayed = names.filter(|name| {
-            let configs = self.image.configs.topic(name);
-            configs.contains_key("ottla.delivery.delay.ms")
-        });
-        HandedOver {
-            cluster_id: self.dirs.cluster_id().to_owned(),
-            topics: self.image.topics.len(),
-            delayed: delayed.map(ToString::to_string).collect(),
-        }
+        summary(self.dirs.cluster_id(), &self.image)
     }
 
-    /// Names of the deleted topics that can still be brought back.
-    fn in_trash(&self, fs: &dyn Fs, config: &BrokerConfig) -> Vec<String> {
-        let mut names = BTreeSet::new();
-        for dir in config.log_dirs() {
-            let entries = fs.list(&dir).unwrap_or_default().into_iter();
-            for entry in entries.filter(|entry| DirName::parse(&entry.name) == DirName::Deleted) {
-                // Only the directory that describes the topic has this file.
-                let file = dir.join(entry.name).join(TOPIC_FILE);
-                let deleted = DeletedTopic::read(fs, &file).ok();
-                let topic = deleted.as_ref().and_then(DeletedTopic::topic);
-                let topic = topic.filter(|topic| self.image.topics.get(topic.id()).is_none());
-                names.extend(topic.map(|topic| topic.name().to_string()));
-            }
-        }
-        names.into_iter().collect()
-    }
-
-    /// The metadata without the registrations of the previous controllers. The new ones register when they start.
     fn records(&self) -> Vec<MetadataRecord> {
-        let mut records = self.image.to_records();
-        records.retain(|record| !matches!(record, MetadataRecord::RegisterController(_)));
-        records
+        records_of(&self.image)
     }
 
     /// The partitions that have a replica on another broker than `node`.
@@ -301,6 +296,65 @@ impl StoppedNode {
             })
         })
     }
+}
+
+fn summary(cluster_id: &str, image: &MetadataImage) -> HandedOver {
+    let names = image.topics.iter().map(|topic| topic.name());
+    let delayed = names.filter(|name| {
+        let configs = image.configs.topic(name);
+        configs.contains_key("ottla.delivery.delay.ms")
+    });
+    HandedOver {
+        cluster_id: cluster_id.to_owned(),
+        topics: image.topics.len(),
+        delayed: delayed.map(ToString::to_string).collect(),
+    }
+}
+
+/// The metadata without the registrations of the previous controllers. The new ones register when they start.
+fn records_of(image: &MetadataImage) -> Vec<MetadataRecord> {
+    let mut records = image.to_records();
+    records.retain(|record| !matches!(record, MetadataRecord::RegisterController(_)));
+    records
+}
+
+/// Lock the data directories, and leave new ones as they are.
+fn lock_dirs(fs: &Arc<dyn Fs>, config: &BrokerConfig) -> Result<DataDirs, HandOverError> {
+    DataDirs::lock(fs, config).map_err(unusable)
+}
+
+fn unusable(error: DataDirError) -> HandOverError {
+    match error {
+        DataDirError::Dir(LogDirError::Locked { .. }) => HandOverError::Running(error),
+        error => StartError::from(error).into(),
+    }
+}
+
+/// The command does not fit this node.
+fn refused(reason: &str) -> HandOverError {
+    StartError::from(JoinError::Config(reason.to_owned())).into()
+}
+
+fn io_failed(path: &Path, source: io::Error) -> HandOverError {
+    let path = path.to_owned();
+    HandOverError::Io { path, source }
+}
+
+/// Names of the deleted topics that can still be brought back.
+pub(super) fn in_trash(fs: &dyn Fs, config: &BrokerConfig, image: &MetadataImage) -> Vec<String> {
+    let mut names = BTreeSet::new();
+    for dir in config.log_dirs() {
+        let entries = fs.list(&dir).unwrap_or_default().into_iter();
+        for entry in entries.filter(|entry| DirName::parse(&entry.name) == DirName::Deleted) {
+            // Only the directory that describes the topic has this file.
+            let file = dir.join(entry.name).join(TOPIC_FILE);
+            let deleted = DeletedTopic::read(fs, &file).ok();
+            let topic = deleted.as_ref().and_then(DeletedTopic::topic);
+            let topic = topic.filter(|topic| image.topics.get(topic.id()).is_none());
+            names.extend(topic.map(|topic| topic.name().to_string()));
+        }
+    }
+    names.into_iter().collect()
 }
 
 fn voter(controller: &NewController, listener: &str) -> Voter {

@@ -8,10 +8,9 @@ use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::fs::Fs;
 use tokio::sync::mpsc::Receiver;
 
+use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::embedded_controller::{self, limits};
-use super::listeners::BoundAddress;
-use super::{StartError, controller_listener};
 use crate::client::{Brokers, ClientConfig};
 use crate::clock::Clock;
 use crate::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
@@ -20,10 +19,12 @@ use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
 use crate::metadata::controller_client::ControllerCall;
+use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::format::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::publisher::{EmbeddedController, MetadataError, MetadataPublisher};
-use crate::metadata::raft_log::{CommittedLog, MetadataLog};
+use crate::metadata::raft_log::MetadataLog;
+use crate::metadata::voter::voter_state::VoterState;
 use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
@@ -31,7 +32,7 @@ use crate::telemetry::Telemetry;
 /// The source of the cluster metadata. Both kinds offer the same: an image to start the parts of the broker with, then
 /// changes for them, and a mailbox for what the controller decides.
 pub(super) enum MetadataSource {
-    /// The node is its own controller, and perhaps that of other brokers.
+    /// A single node is its own controller.
     Own(Box<EmbeddedController<MetadataLog>>),
     /// The broker has joined a cluster.
     Cluster(Box<ClusterMember>),
@@ -44,13 +45,19 @@ pub(super) struct Opening<'a> {
     pub(super) clock: &'a Arc<dyn Clock>,
     pub(super) telemetry: &'a Arc<Telemetry>,
     pub(super) shutdown: &'a Shutdown,
-    /// The controller listeners, if this node controls a cluster.
-    pub(super) controller_addresses: &'a [BoundAddress],
 }
 
 impl Opening<'_> {
     /// Open the data directories. A new broker of a cluster asks the controllers for the cluster id.
     pub(super) async fn data_dirs(&self) -> Result<DataDirs, StartError> {
+        let dir = self.config.metadata_log_dir().join(METADATA_DIR);
+        if matches!(VoterState::read(&**self.fs, &dir), Ok(Some(_))) {
+            return Err(StartError::Cluster(JoinError::Config(format!(
+                "{} belongs to a voter of a quorum: set process.roles and controller.quorum.voters as they were, or see \
+                 `ottla quorum leave --help` for a broker and `ottla metadata standalone --help` for a single node",
+                dir.display()
+            ))));
+        }
         let new_cluster = NewCluster::default();
         let open = |id| DataDirs::open(self.fs, self.config, &new_cluster, id, self.clock.now());
         match open(None) {
@@ -69,16 +76,13 @@ impl Opening<'_> {
         &self,
         dirs: &DataDirs,
         registration: &BrokerRegistrationRequest,
+        voter: Option<&ControllerServer>,
     ) -> Result<MetadataSource, StartError> {
         let Self {
             fs, config, clock, ..
         } = *self;
-        if !config.joins_cluster() {
-            let mut identity = dirs.identity().clone();
-            if config.controls_cluster() {
-                identity.endpoints =
-                    controller_listener::endpoints(config, self.controller_addresses);
-            }
+        if config.is_single_node() {
+            let identity = dirs.identity().clone();
             let controller = embedded_controller::open(fs, config, clock, dirs, identity)?;
             return Ok(MetadataSource::Own(Box::new(controller)));
         }
@@ -93,28 +97,26 @@ impl Opening<'_> {
             registration: registration.clone(),
             shutdown: self.shutdown,
         };
-        let member = ClusterMember::join(joining).await?;
+        let member = ClusterMember::join_beside(joining, voter).await?;
         Ok(MetadataSource::Cluster(Box::new(member)))
     }
 
-    /// The other brokers of the cluster in `metadata`; `None` for a single node and a controller alone. From now on
-    /// `certificates` renews those of the connections to them and to the controllers.
+    /// The other brokers of the cluster in `metadata`; `None` for a single node. From now on `certificates` renews those
+    /// of the connections to them and to the controllers.
     pub(super) fn other_brokers(
         &self,
         metadata: &Arc<MetadataCache>,
         source: &MetadataSource,
         certificates: &SslContexts,
     ) -> Result<Option<OtherBrokers>, StartError> {
-        if self.config.is_single_node() || !self.config.is_broker() {
+        let MetadataSource::Cluster(member) = source else {
             return Ok(None);
-        }
-        let overrides = source.image().configs.broker(self.config.node_id());
+        };
+        let overrides = member.image().configs.broker(self.config.node_id());
         let client = ClientConfig::for_brokers_with(self.config, overrides);
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
         client.renew_with(certificates);
-        if let MetadataSource::Cluster(member) = source {
-            member.client().renew_with(certificates);
-        }
+        member.client().renew_with(certificates);
         let listener = self.config.inter_broker_listener();
         let listener = listener.map_err(JoinError::Config)?.name;
         Ok(Some(OtherBrokers {
@@ -126,28 +128,15 @@ impl Opening<'_> {
 }
 
 impl MetadataSource {
-    /// Register this node, unless it has joined a cluster, which includes that. Returns the epoch of its broker.
+    /// Register this broker, unless it has joined a cluster, which includes that. Returns its epoch.
     pub(super) fn register(
         &mut self,
-        opening: &Opening<'_>,
-        dirs: &DataDirs,
         registration: &BrokerRegistrationRequest,
-    ) -> Result<BrokerEpoch, StartError> {
-        let (config, bound) = (opening.config, opening.controller_addresses);
-        Ok(match self {
-            Self::Own(controller) if config.controls_cluster() => {
-                controller_listener::register(controller, config, dirs, bound, registration)?.into()
-            }
-            Self::Own(controller) => controller.register(registration, dirs.cluster_id())?.into(),
-            Self::Cluster(member) => member.membership().epoch(),
-        })
-    }
-
-    /// The log that other brokers fetch, if this node writes it.
-    pub(super) fn committed(&self) -> Option<CommittedLog> {
+        cluster_id: &str,
+    ) -> Result<BrokerEpoch, MetadataError> {
         match self {
-            Self::Own(controller) => Some(controller.log().committed()),
-            Self::Cluster(_) => None,
+            Self::Own(controller) => Ok(controller.register(registration, cluster_id)?.into()),
+            Self::Cluster(member) => Ok(member.membership().epoch()),
         }
     }
 
@@ -175,7 +164,7 @@ impl MetadataSource {
         }
     }
 
-    /// The connection to the controllers; `None` if this node is its own.
+    /// The connection to the controllers; `None` for a single node.
     pub(super) fn membership(&self) -> Option<Membership> {
         match self {
             Self::Own(_) => None,

@@ -41,12 +41,6 @@ impl<'a> Restore<'a> {
     pub(super) fn recognize(opening: &'a Opening<'a>, dirs: &DataDirs) -> io::Result<Self> {
         let dirs = dirs.log_dirs();
         let dirs = match restored::recognize(&**opening.fs, dirs)? {
-            true if opening.config.controls_cluster() => {
-                return Err(io::Error::other(
-                    "the data directories are a backup, and other brokers may have newer metadata than it: start it as a single \
-                     node, with process.roles=broker,controller and without ottla.controller.listener.enable",
-                ));
-            }
             true => dirs.iter().map(|dir| dir.path().to_owned()).collect(),
             false => Vec::new(),
         };

@@ -3,10 +3,12 @@
 use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::BrokerId;
+use ottla_quorum::Phase;
 
 use super::election_metrics::UncleanElections;
-use crate::broker::Broker;
+use crate::broker::{Broker, Role};
 use crate::metadata::cache::MetadataCache;
+use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
@@ -28,6 +30,7 @@ pub(super) struct BrokerSamples {
     elections: Arc<UncleanElections>,
     /// Weak, because the partitions own the telemetry that owns this.
     partitions: Weak<PartitionManager>,
+    voter: Weak<ControllerServer>,
 }
 
 impl BrokerSamples {
@@ -36,12 +39,22 @@ impl BrokerSamples {
         let metadata = &broker.metadata;
         Self {
             node_id: metadata.node_id(),
-            cluster_id: Arc::clone(&metadata.cluster_id),
+            cluster_id: broker.cluster_id().into(),
             metadata: Arc::clone(&metadata.cache),
             appended: Rates::new([end_offset(&metadata.image())]),
             elections,
-            partitions: Arc::downgrade(&broker.partitions),
+            partitions: match &broker.role {
+                Role::Broker(parts) => Arc::downgrade(&parts.partitions),
+                Role::Controller(_) => Weak::new(),
+            },
+            voter: Weak::new(),
         }
+    }
+
+    /// The same on a node that may be a voter.
+    pub(super) fn with_voter(self, voter: Option<&Arc<ControllerServer>>) -> Self {
+        let voter = voter.map(Arc::downgrade).unwrap_or_default();
+        Self { voter, ..self }
     }
 
     fn partition<'a>(
@@ -118,7 +131,7 @@ impl BrokerSamples {
                 None => 0,
             },
         };
-        match observed {
+        let sample = match observed {
             Some(quorum) => QuorumSample {
                 leader: quorum.leader.map_or(-1, |leader| leader.0),
                 vote: -1,
@@ -130,6 +143,28 @@ impl BrokerSamples {
                 ..own
             },
             None => own,
+        };
+        let Some(voter) = self.voter.upgrade() else {
+            return sample;
+        };
+        let (is_active, phase) = (voter.is_active(), voter.quorum.watch().borrow().phase);
+        QuorumSample {
+            // In Kafka's sense a voter has voted for the leader whose claim it has taken.
+            vote: if phase == Phase::Voter {
+                sample.leader
+            } else {
+                -1
+            },
+            append_rate: if is_active { rate } else { 0.0 },
+            fetch_rate: if is_active { 0.0 } else { rate },
+            commit_latency: (voter.replica.cache.commit_times).recent(page.monotonic, 0.001),
+            state: match phase {
+                _ if is_active => "leader",
+                Phase::Voter if sample.leader >= 0 => "follower",
+                Phase::Voter | Phase::Failed => "unattached",
+                _ => "observer",
+            },
+            ..sample
         }
     }
 }
@@ -162,12 +197,13 @@ impl Collect for BrokerSamples {
         let mut totals = PartitionTotals::default();
         let mut controller = self.controller(&image);
         let observed = self.metadata.observed();
-        let is_controller = observed.is_none();
+        let is_single = observed.is_none();
+        let is_controller = is_single || self.voter.upgrade().is_some_and(|it| it.is_active());
         if let Some(partitions) = self.partitions.upgrade() {
             let mut offline = 0;
             for topic in partitions.topics() {
                 offline += topic.offline_count() as u64;
-                if is_controller {
+                if is_single {
                     // In the metadata, this broker is still the leader of partitions that it cannot serve.
                     controller.offline_partitions += topic.unavailable_count() as u64;
                 }

@@ -5,24 +5,25 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_storage::backup::MetadataLogFiles;
 use tokio::sync::mpsc::Receiver;
 
 use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
-use super::listeners::{BoundAddress, BoundListeners};
+use super::listeners::BoundAddress;
 use super::metadata_source::{MetadataSource, Opening};
 use super::restore::Restore;
 use super::samples::BrokerSamples;
-use super::{StartError, controller_listener, embedded_controller, scram_users};
+use super::voter::RunningVoter;
+use super::{StartError, embedded_controller, scram_users};
 use crate::banner::local_address;
-use crate::broker::Broker;
 use crate::broker::producer_limit::ProducerLimit;
+use crate::broker::{Broker, BrokerParts, Role};
 use crate::client::Brokers;
-use crate::cluster::Membership;
 use crate::computation::spawn;
+use crate::config::BrokerConfig;
+use crate::config::SecurityProtocol;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::share;
 use crate::coordinator::share::coordinator::ShareCoordinator;
@@ -32,13 +33,12 @@ use crate::coordinator::transaction::coordinator::{
 use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::controller_client::{ControllerCall, ControllerClient};
-use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
 use crate::network::cold_read::ColdReads;
 use crate::network::connection_slots::ConnectionSlots;
 use crate::network::handshakes::Handshakes;
-
+use crate::network::listener::Listener;
 use crate::network::{NetworkLimits, NetworkResources};
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::fetch_session::cache::FetchSessionCache;
@@ -50,7 +50,7 @@ use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
 use crate::share::share_partition_manager::{self, SharePartitionManager};
 use crate::status_page::Pages;
-use crate::telemetry::BrokerState;
+use crate::telemetry::{BrokerState, Telemetry};
 
 const LOG_TARGET: &str = "ottla_broker::server";
 
@@ -62,7 +62,6 @@ pub(super) struct Recovered {
     pub(super) signing_keys: SigningKeys,
     /// The data directories were formatted by this start.
     pub(super) is_new: bool,
-    pub(super) registration: BrokerRegistrationRequest,
     cluster_id: Arc<str>,
     broker_epoch: BrokerEpoch,
     partitions: Arc<PartitionManager>,
@@ -72,6 +71,7 @@ pub(super) struct Recovered {
 pub(super) async fn recover(
     opening: &Opening<'_>,
     addresses: &[BoundAddress],
+    voter: Option<&RunningVoter>,
 ) -> Result<Recovered, StartError> {
     let Opening {
         fs,
@@ -80,11 +80,15 @@ pub(super) async fn recover(
         telemetry,
         ..
     } = *opening;
-    let dirs = opening.data_dirs().await?;
+    let dirs = match voter.and_then(RunningVoter::take_dirs) {
+        Some(dirs) => dirs,
+        None => opening.data_dirs().await?,
+    };
     let restore = Restore::recognize(opening, &dirs)?;
     let (cluster_id, is_new) = (Arc::<str>::from(dirs.cluster_id()), dirs.is_new());
     let registration = embedded_controller::registration(config, &dirs, addresses);
-    let mut source = opening.metadata(&dirs, &registration).await?;
+    let server = voter.map(|voter| &*voter.server);
+    let mut source = opening.metadata(&dirs, &registration, server).await?;
     for warning in scram_users::warnings(config, source.image()) {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
@@ -92,7 +96,7 @@ pub(super) async fn recover(
         .map_err(|(name, error)| StartError::Ssl { name, error })?;
     let signing_keys = SigningKeys::open(config)
         .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
-    let broker_epoch = source.register(opening, &dirs, &registration)?;
+    let broker_epoch = source.register(&registration, &cluster_id)?;
     restore.continue_metadata(&mut source).await?;
     let metadata_log = source.files();
 
@@ -114,7 +118,6 @@ pub(super) async fn recover(
         certificates: Arc::new(certificates),
         signing_keys,
         is_new,
-        registration,
         cluster_id,
         broker_epoch,
         partitions,
@@ -153,32 +156,21 @@ pub(super) fn assemble(
     let transactions = transaction_coordinator(opening, &metadata, partitions, &groups, others);
     let (shares, share_partitions) = share_groups(opening, &metadata, partitions, brokers.clone());
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
-    let controller_server = source
-        .committed()
-        .filter(|_| config.controls_cluster())
-        .map(|log| {
-            let endpoints = controller_listener::endpoints(config, opening.controller_addresses);
-            Arc::new(ControllerServer::new(
-                metadata.clone(),
-                log,
-                endpoints,
-                Arc::clone(clock),
-            ))
-        });
     let broker = Broker {
-        producer_limit: ProducerLimit::new(&config.transactions),
-        fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
         config: Arc::clone(config),
         clock: Arc::clone(clock),
         telemetry: Arc::clone(opening.telemetry),
         shutdown: opening.shutdown.clone(),
         metadata,
-        controller_server,
-        partitions: Arc::clone(partitions),
-        groups,
-        shares,
-        share_partitions,
-        transactions,
+        role: Role::Broker(BrokerParts {
+            producer_limit: ProducerLimit::new(&config.transactions),
+            fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
+            partitions: Arc::clone(partitions),
+            groups,
+            shares,
+            share_partitions,
+            transactions,
+        }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock))),
         authorizer: Arc::new(authorizer),
     };
@@ -244,36 +236,18 @@ fn share_groups(
 
 /// Create what the connections of all listeners share.
 pub(super) fn network_resources(
-    broker: &Broker,
+    config: &Arc<BrokerConfig>,
+    telemetry: &Arc<Telemetry>,
     signing_keys: SigningKeys,
 ) -> io::Result<Arc<NetworkResources>> {
-    let config = &broker.config;
     let io_threads = usize::try_from(config.ottla.ottla_io_threads).unwrap_or(1);
     Ok(Arc::new(NetworkResources {
         limits: NetworkLimits::new(config),
-        cold_reads: ColdReads::new(io_threads, Arc::clone(&broker.telemetry))?,
+        cold_reads: ColdReads::new(io_threads, Arc::clone(telemetry))?,
         slots: Arc::new(ConnectionSlots::new(config)),
         handshakes: Handshakes::new(config),
         signing_keys,
     }))
-}
-
-/// Start the heartbeats of the broker on a node that controls a cluster; `None` on any other node.
-pub(super) fn join_own_controller(
-    broker: &Broker,
-    registration: BrokerRegistrationRequest,
-) -> Option<Membership> {
-    let server = broker
-        .controller_server()
-        .filter(|_| broker.config.is_broker())?;
-    Some(Membership::of_controller(
-        Arc::clone(server),
-        registration,
-        &broker.metadata,
-        Arc::clone(&broker.clock),
-        &broker.telemetry.health,
-        broker.shutdown.clone(),
-    ))
 }
 
 /// Give the parts of the broker the first image, and start the thread that publishes changes and serves `calls`. The
@@ -284,32 +258,31 @@ pub(super) fn publish_metadata(
     calls: Receiver<ControllerCall>,
     network: &NetworkResources,
     certificates: &Arc<SslContexts>,
-    own_membership: Option<&Membership>,
+    voter: Option<&RunningVoter>,
 ) -> Result<JoinHandle<()>, StartError> {
     let elections = Arc::new(UncleanElections::default());
     // The partitions change their roles first, then the coordinators follow.
-    let mut publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
-        broker.partitions.clone(),
-        broker.groups.clone(),
-        Arc::new(Arc::downgrade(&broker.transactions)),
-        Arc::new(Arc::downgrade(&broker.shares)),
+    let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
+        broker.parts().partitions.clone(),
+        broker.parts().groups.clone(),
+        Arc::new(Arc::downgrade(&broker.parts().transactions)),
+        Arc::new(Arc::downgrade(&broker.parts().shares)),
         broker.quotas.clone(),
         elections.clone(),
         network.slots.clone(),
         certificates.clone(),
         Arc::new(IgnoredConfigs(broker.config.node_id())),
     ];
-    publishers.extend(own_membership.map(|own| own.registration_tracker(broker.config.node_id())));
     let shutdown = broker.shutdown.clone();
     let thread = source.run(calls, publishers, move |error| {
         tracing::error!(target: LOG_TARGET, %error, "the metadata log has failed, stopping the broker");
         shutdown.request();
     })?;
-    if broker.config.is_broker() && !broker.config.is_single_node() {
+    if !broker.config.is_single_node() {
         // Clients may have found this coordinator at another broker.
-        broker.transactions.start();
+        broker.parts().transactions.start();
     }
-    let samples = BrokerSamples::new(broker, elections);
+    let samples = BrokerSamples::new(broker, elections).with_voter(voter.map(|it| &it.server));
     broker.telemetry.add(Arc::new(samples));
     Ok(thread)
 }
@@ -324,8 +297,8 @@ pub(super) fn start_monitoring(
     let telemetry = &broker.telemetry;
     telemetry.add(Arc::new(GroupSamples::new(broker)));
     telemetry.add(Arc::clone(&broker.quotas) as _);
-    telemetry.add(Arc::clone(&broker.fetch_sessions) as _);
-    telemetry.add(Arc::new(Arc::downgrade(&broker.share_partitions)));
+    telemetry.add(Arc::clone(&broker.parts().fetch_sessions) as _);
+    telemetry.add(Arc::new(Arc::downgrade(&broker.parts().share_partitions)));
     telemetry.add(Arc::clone(certificates) as _);
     let bound = addresses.iter();
     Pages::start(
@@ -339,7 +312,7 @@ pub(super) fn start_monitoring(
 /// Start to fetch the partitions that `brokers` lead, and to send changes of the ISR to the controller.
 pub(super) fn start_replication(broker: &Broker, brokers: Arc<Brokers>) {
     fetcher_manager::start(fetcher_manager::Dependencies {
-        partitions: Arc::clone(&broker.partitions),
+        partitions: Arc::clone(&broker.parts().partitions),
         metadata: broker.metadata.clone(),
         brokers,
         clock: Arc::clone(&broker.clock),
@@ -350,7 +323,7 @@ pub(super) fn start_replication(broker: &Broker, brokers: Arc<Brokers>) {
 /// Accept connections on `listeners` until the broker stops.
 pub(super) fn accept(
     broker: &Arc<Broker>,
-    listeners: BoundListeners,
+    listeners: Vec<(Listener, SecurityProtocol)>,
     network: &Arc<NetworkResources>,
     certificates: &SslContexts,
 ) {

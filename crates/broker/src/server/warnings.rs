@@ -9,14 +9,19 @@ pub(super) fn register(broker: &Broker) {
     let health = &broker.telemetry.health;
     health.add_warning(
         "partitions",
-        check(&broker.partitions, |partitions| {
+        check(&broker.parts().partitions, |partitions| {
             partitions.offline_summary()
         }),
     );
-    health.add_warning("groups", check(&broker.groups, |groups| groups.failure()));
-    let shares = check(&broker.shares, |shares| shares.failure());
+    health.add_warning(
+        "groups",
+        check(&broker.parts().groups, |groups| groups.failure()),
+    );
+    let shares = check(&broker.parts().shares, |shares| shares.failure());
     health.add_warning("share groups", shares);
-    let transactions = check(&broker.transactions, |transactions| transactions.failure());
+    let transactions = check(&broker.parts().transactions, |transactions| {
+        transactions.failure()
+    });
     health.add_warning("transactions", transactions);
 }
 

@@ -28,6 +28,16 @@ pub enum LogFormat {
     Json,
 }
 
+/// The filter for these levels. openraft logs every message that fails, and the quorum what an operator needs, so openraft is
+/// silent unless the levels name it.
+fn filter(levels: &str) -> EnvFilter {
+    let filter = EnvFilter::builder().parse_lossy(levels);
+    match "openraft=off".parse() {
+        Ok(silent) if !levels.contains("openraft") => filter.add_directive(silent),
+        _ => filter,
+    }
+}
+
 /// The log of this process.
 pub struct Log(());
 
@@ -36,7 +46,7 @@ impl Log {
     pub fn start(format: LogFormat, levels: &str) -> Self {
         let levels = from_environment().unwrap_or_else(|| levels.to_owned());
         let builder = tracing_subscriber::fmt()
-            .with_env_filter(EnvFilter::builder().parse_lossy(&levels))
+            .with_env_filter(filter(&levels))
             .with_writer(std::io::stderr)
             .with_ansi(std::io::stderr().is_terminal());
         let (started, set_filter): (_, SetFilter) = match format {

@@ -25,7 +25,7 @@ use crate::metadata::topic_name::CLUSTER_METADATA;
 /// How long the active controller may take to answer. Brokers hold the request while there is none.
 const QUORUM_LIMIT: Duration = Duration::from_secs(10);
 /// A controller that has not caught up for longer is behind or down. It fetches twice a second.
-const MAX_LAG_MS: i64 = 5000;
+pub(in crate::cli) const MAX_LAG_MS: i64 = 5000;
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 struct Status {
@@ -50,7 +50,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     };
     status.add_brokers(client, &metadata, &layout).await?;
     let mut moves = Vec::new();
-    let quorum = quorum(client, &metadata).await;
+    let quorum = describe_quorum(client, &metadata).await;
     let has_controller = match status.allowed(quorum, "the controllers") {
         Ok(Some(quorum)) => status.add_controllers(&quorum),
         Ok(None) => true,
@@ -79,7 +79,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
 }
 
 /// Asks on a connection of its own, because later requests would wait behind this one.
-async fn quorum(
+pub(in crate::cli) async fn describe_quorum(
     client: &Client,
     metadata: &MetadataResponse,
 ) -> Result<DescribeQuorumResponse, ClientError> {

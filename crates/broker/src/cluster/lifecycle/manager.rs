@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use ottla_protocol::ids::Offset;
-use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
+use ottla_protocol::messages::BrokerRegistrationRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -19,8 +19,6 @@ use crate::cluster::registration::explain;
 use crate::cluster::status::MemberStatus;
 use crate::computation::spawn;
 use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::controller_server::ControllerServer;
-use crate::shutdown::Shutdown;
 
 /// The newest version of BrokerRegistration, with features whose lowest level is 0.
 const REGISTRATION: i16 = 4;
@@ -55,63 +53,9 @@ pub(in crate::cluster) struct LifecycleManager {
     phase: watch::Receiver<Phase>,
 }
 
-/// The way to the active controller.
-pub(in crate::cluster) enum Route {
-    /// Over the network.
-    Remote(Box<ControllerChannel>),
-    /// It is in this process.
-    Local(Arc<ControllerServer>),
-}
-
-impl Route {
-    async fn register(
-        &mut self,
-        request: &BrokerRegistrationRequest,
-        limit: Duration,
-    ) -> Result<BrokerRegistrationResponse, ClientError> {
-        let channel = match self {
-            Self::Remote(channel) => channel,
-            Self::Local(server) => return Ok(server.register_broker(request.clone()).await),
-        };
-        let response = channel.call(
-            REGISTRATION,
-            limit,
-            |_| Ok(request.clone()),
-            |response| response.error_code == ResponseError::NotController.code(),
-        );
-        response.await
-    }
-
-    async fn heartbeat(
-        &mut self,
-        request: BrokerHeartbeatRequest,
-        limit: Duration,
-    ) -> Result<BrokerHeartbeatResponse, ClientError> {
-        let channel = match self {
-            Self::Remote(channel) => channel,
-            Self::Local(server) => return Ok(server.heartbeat(request).await),
-        };
-        let response = channel.call(
-            HEARTBEAT,
-            limit,
-            |connection| {
-                let mut request = request.clone();
-                if connection.version::<BrokerHeartbeatRequest>(HEARTBEAT)? < HEARTBEAT {
-                    request.cordoned_log_dirs = None;
-                }
-                Ok(request)
-            },
-            |response: &BrokerHeartbeatResponse| {
-                response.error_code == ResponseError::NotController.code()
-            },
-        );
-        response.await
-    }
-}
-
 /// What the manager needs.
 pub(in crate::cluster) struct Dependencies {
-    pub(in crate::cluster) route: Route,
+    pub(in crate::cluster) channel: ControllerChannel,
     pub(in crate::cluster) registration: BrokerRegistrationRequest,
     pub(in crate::cluster) epoch: BrokerEpoch,
     /// The last metadata offset that all parts of this broker have applied.
@@ -120,33 +64,21 @@ pub(in crate::cluster) struct Dependencies {
     pub(in crate::cluster) clock: Arc<dyn Clock>,
     pub(in crate::cluster) interval: Duration,
     pub(in crate::cluster) session: Duration,
-    /// Ends the manager.
-    pub(in crate::cluster) stop: Shutdown,
 }
 
 impl LifecycleManager {
-    /// Start to register, unless the broker has an epoch already. It ends when it is stopped, or the last clone is dropped.
+    /// Start to register. It ends when the last clone is dropped.
     pub(in crate::cluster) fn start(with: Dependencies) -> Self {
         let (commands, received) = mpsc::unbounded_channel();
         let (phase, reported) = watch::channel(Phase::Starting);
-        let mut lifecycle = Lifecycle::new(with.interval, with.session);
-        if with.epoch.get() >= 0 {
-            lifecycle.registered(Duration::ZERO);
-        }
-        let stop = with.stop.clone();
         let session = Session {
-            lifecycle,
+            lifecycle: Lifecycle::new(with.interval, with.session),
             phase,
             directories: None,
             is_silence_logged: false,
             with,
         };
-        spawn::task(async move {
-            tokio::select! {
-                () = session.run(received) => {}
-                () = stop.requested() => {}
-            }
-        });
+        spawn::task(session.run(received));
         Self {
             commands,
             phase: reported,
@@ -238,7 +170,12 @@ impl Session {
     async fn register(&mut self) {
         let request = self.with.registration.clone();
         let limit = self.with.session / 2;
-        let response = self.with.route.register(&request, limit);
+        let response = self.with.channel.call(
+            REGISTRATION,
+            limit,
+            |_| Ok(request.clone()),
+            |response| response.error_code == ResponseError::NotController.code(),
+        );
         let response = match response.await {
             Ok(response) => response,
             Err(error) => return self.unanswered(&error),
@@ -273,7 +210,20 @@ impl Session {
         };
         // A heartbeat that takes longer than this is of no use, and a new one may reach the next controller.
         let limit = self.with.session / 2;
-        let response = self.with.route.heartbeat(request, limit);
+        let response = self.with.channel.call(
+            HEARTBEAT,
+            limit,
+            |connection| {
+                let mut request = request.clone();
+                if connection.version::<BrokerHeartbeatRequest>(HEARTBEAT)? < HEARTBEAT {
+                    request.cordoned_log_dirs = None;
+                }
+                Ok(request)
+            },
+            |response: &BrokerHeartbeatResponse| {
+                response.error_code == ResponseError::NotController.code()
+            },
+        );
         let response = match response.await {
             Ok(response) => response,
             Err(error) => return self.unanswered(&error),

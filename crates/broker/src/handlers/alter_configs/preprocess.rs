@@ -14,7 +14,7 @@ use crate::config;
 use crate::handlers::denied;
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
-use crate::request::RequestContext;
+use crate::request::{RequestContext, forwarded};
 use crate::security::Operation;
 use crate::telemetry::log::loggers::{self, LoggerError};
 
@@ -92,13 +92,13 @@ impl<'a> Preprocess<'a> {
 
     fn check_broker(&self, name: &str, configs: &[RequestedConfig<'_>]) -> Option<ApiError> {
         // The broker that has passed the request on has checked it, with the keys that it knows.
-        if self.context.connection.forwarded.is_some() {
+        if forwarded::current().is_some() {
             return None;
         }
         let metadata = self.broker.metadata();
         let (image, own) = (metadata.image(), metadata.node_id());
         // A controller takes the configs of any node.
-        let own = match self.broker.is_to_controller(self.context.connection) {
+        let own = match self.broker.controller_server().is_some() {
             true => name.parse().map_or(own, BrokerId),
             false => own,
         };

@@ -33,6 +33,15 @@ impl Handler for DescribeCluster {
         version: i16,
         request: DescribeClusterRequest,
     ) -> DescribeClusterResponse {
+        let server = broker.controller_server();
+        let Some(server) = server.filter(|server| server.cluster_id().is_some()) else {
+            return DescribeClusterResponse::default()
+                .with_error_code(ResponseError::NotController.code())
+                .with_error_message(Some(
+                    "This controller has not joined its cluster yet.".into(),
+                ));
+        };
+        let leader = server.leadership().borrow().leader;
         if !broker.authorize(context, Operation::Alter, Resource::Cluster) {
             let error = ResponseError::ClusterAuthorizationFailed;
             return DescribeClusterResponse::default()
@@ -61,8 +70,8 @@ impl Handler for DescribeCluster {
         DescribeClusterResponse::default()
             .with_error_message(None)
             .with_endpoint_type(CONTROLLER)
-            .with_cluster_id(StrBytes::from_string(metadata.cluster_id.to_string()))
-            .with_controller_id(BrokerId(metadata.node_id().0))
+            .with_cluster_id(StrBytes::from_string(broker.cluster_id().to_owned()))
+            .with_controller_id(BrokerId(leader.map_or(-1, |leader| leader.0)))
             .with_brokers(controllers.collect())
             .with_cluster_authorized_operations(operations)
     }

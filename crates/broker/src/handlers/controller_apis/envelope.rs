@@ -6,7 +6,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -23,7 +22,7 @@ use crate::handlers::{Errors, Handler, ThrottleTime};
 use crate::quota::Throttle;
 use crate::request::response::{Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
-use crate::request::{ConnectionContext, RequestContext, Waited};
+use crate::request::{ConnectionContext, RequestContext, Waited, forwarded};
 use crate::security::Principal;
 
 /// Maximum size of a serialized principal, bytes. Its name has at most half of that.
@@ -80,11 +79,9 @@ async fn open(
     }
     let header = wire::decode_request_header(&mut body).map_err(|_| unreadable)?;
 
-    let is_unanswered = Arc::new(AtomicBool::new(false));
     let (listener, local) = (&outer.connection.listener, outer.connection.local_addr);
     let connection = ConnectionContext {
         principal,
-        forwarded: Some(Arc::clone(&is_unanswered)),
         ..ConnectionContext::new(Arc::clone(listener), local, SocketAddr::new(address, 0))
     };
     let context = RequestContext {
@@ -99,8 +96,8 @@ async fn open(
         throttle: Throttle::default(),
         fetched_by: OnceLock::new(),
     };
-    match (api.run)(broker, &context, prefix.api_version, body).await {
-        _ if is_unanswered.load(Ordering::Relaxed) => Err(ResponseError::NotController),
+    let reply = forwarded::handle((api.run)(broker, &context, prefix.api_version, body)).await;
+    match reply.ok_or(ResponseError::NotController)? {
         Ok(Reply::Bytes(frame)) => Ok(frame.slice(PREFIX_LEN..)),
         Err(RequestError::Undecodable(_)) => Err(unreadable),
         _ => Err(ResponseError::UnknownServerError),

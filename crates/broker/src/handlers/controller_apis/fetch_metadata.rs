@@ -4,6 +4,8 @@
 //! Only committed records are sent, so a broker never has to remove one that it got from here. It may have others from the
 //! controllers that it followed before; the response then says where the logs diverge.
 //!
+//! A voter that does not lead names the one that does. During an election it waits for the result, as for new records.
+//!
 //! Fetch has versions 13-18, which name the topic by its id. v15: replica state; v16: the address of the leader; v17:
 //! directory ids; v18: the high watermark that the broker knows (KIP-1166). FetchSnapshot has versions 0-1. v1: the address
 //! of the leader.
@@ -22,9 +24,10 @@ use ottla_protocol::messages::{
     FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_response,
     fetch_snapshot_request, fetch_snapshot_response,
 };
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
-use super::cluster_action;
+use super::any_cluster_action;
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::handlers::{Errors, Handler, ThrottleTime};
@@ -32,6 +35,7 @@ use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::raft_log::{CommittedLog, Continuation};
 use crate::metadata::snapshot::SnapshotId;
 use crate::metadata::topic_name::CLUSTER_METADATA;
+use crate::metadata::voter::leadership::Leadership;
 use crate::request::RequestContext;
 use crate::telemetry::log::Repeats;
 
@@ -93,20 +97,25 @@ impl Handler for Fetch {
             asked,
         )
         .await;
-        let leader = broker.config().node_id().0.into();
+        let known = server.leadership().borrow().clone();
+        // What was read in another epoch would be taken for an answer of the new leader.
+        let fetched = fetched
+            .and_then(|data| check_leader(&known, asked.current_leader_epoch).map(|()| data));
+        let leader = known.leader.map_or(-1, |leader| leader.0).into();
         let current = fetch_response::LeaderIdAndEpoch::default()
             .with_leader_id(leader)
-            .with_leader_epoch(server.log.epoch().0);
+            .with_leader_epoch(known.epoch.0);
+        let start = server.replica.applied().map(|it| it.log.start_offset());
         let partition = fetched
             .unwrap_or_else(|error| {
                 partition(Offset(-1), Bytes::new()).with_error_code(error.code())
             })
-            .with_log_start_offset(server.log.start_offset().0)
+            .with_log_start_offset(start.map_or(-1, |start| start.0))
             .with_current_leader(current);
         let topic = fetch_response::FetchableTopicResponse::default()
             .with_topic_id(TopicId::METADATA.0)
             .with_partitions(vec![partition]);
-        let endpoint = server
+        let endpoint = known
             .endpoint(&context.connection.listener)
             .map(|endpoint| {
                 fetch_response::NodeEndpoint::default()
@@ -133,11 +142,26 @@ async fn fetch(
     if end < Offset(0) || !(0..=asked.current_leader_epoch).contains(&last_epoch) {
         return Err(ResponseError::InvalidRequest);
     }
-    let log = &server.log;
-    check_epoch(log, asked.current_leader_epoch)?;
+    let (mut leadership, epoch) = (server.leadership(), asked.current_leader_epoch);
+    let (began, wait) = (
+        broker.clock().monotonic(),
+        Duration::from_millis(wait_ms).min(MAX_WAIT),
+    );
+    let deadline = Instant::now() + wait;
+    let known = leadership.borrow_and_update().clone();
+    let Ok(log) = &led_log(server, &known, epoch) else {
+        elected(broker, &mut leadership, deadline).await;
+        let known = leadership.borrow().clone();
+        // If it has just become the leader of that epoch, the next fetch gets the records.
+        return check_leader(&known, epoch).and(Err(ResponseError::NotLeaderOrFollower));
+    };
     let empty = partition(log.high_watermark(), Bytes::new());
     match log.continuation(end, LeaderEpoch(last_epoch)) {
-        Continuation::Records => server.fetched(replica, asked.replica_directory_id, end),
+        Continuation::Records => server.fetched(
+            (replica, asked.replica_directory_id),
+            end,
+            log.high_watermark(),
+        ),
         Continuation::Diverging(epoch, end) => {
             let diverging = fetch_response::EpochEndOffset::default()
                 .with_epoch(epoch.0)
@@ -152,11 +176,12 @@ async fn fetch(
         }
     }
     if asked.high_watermark >= log.high_watermark().0 {
-        let began = broker.clock().monotonic();
         tokio::select! {
-            _ = timeout(Duration::from_millis(wait_ms).min(MAX_WAIT), log.wait_for(end)) => {}
+            _ = timeout_at(deadline, log.wait_for(end)) => {}
+            _ = leadership.changed() => {}
             () = broker.shutdown().requested() => {}
         }
+        elected(broker, &mut leadership, deadline).await;
         context
             .waited
             .add(broker.clock().monotonic().saturating_sub(began));
@@ -212,14 +237,17 @@ impl Handler for FetchSnapshot {
         else {
             return refused(ResponseError::InvalidRequest.code());
         };
-        let piece = match topic.name.as_str() == CLUSTER_METADATA && asked.partition == 0 {
-            true => piece(broker, &server.log, asked, max_bytes(request.max_bytes)).await,
-            false => Err(ResponseError::UnknownTopicOrPartition),
+        let known = server.leadership().borrow().clone();
+        let is_metadata = topic.name.as_str() == CLUSTER_METADATA && asked.partition == 0;
+        let piece = match led_log(server, &known, asked.current_leader_epoch) {
+            _ if !is_metadata => Err(ResponseError::UnknownTopicOrPartition),
+            Ok(log) => piece(broker, &log, asked, max_bytes(request.max_bytes)).await,
+            Err(error) => Err(error),
         };
-        let leader = broker.config().node_id().0.into();
+        let leader = known.leader.map_or(-1, |leader| leader.0).into();
         let current = fetch_snapshot_response::LeaderIdAndEpoch::default()
             .with_leader_id(leader)
-            .with_leader_epoch(server.log.epoch().0);
+            .with_leader_epoch(known.epoch.0);
         let partition = piece
             .unwrap_or_else(|error| {
                 fetch_snapshot_response::PartitionSnapshot::default().with_error_code(error.code())
@@ -229,7 +257,7 @@ impl Handler for FetchSnapshot {
         let topic = fetch_snapshot_response::TopicSnapshot::default()
             .with_name(topic.name.clone())
             .with_partitions(vec![partition]);
-        let endpoint = server
+        let endpoint = known
             .endpoint(&context.connection.listener)
             .map(|endpoint| {
                 fetch_snapshot_response::NodeEndpoint::default()
@@ -249,7 +277,6 @@ async fn piece(
     asked: &fetch_snapshot_request::PartitionSnapshot,
     max_bytes: u32,
 ) -> Result<fetch_snapshot_response::PartitionSnapshot, ResponseError> {
-    check_epoch(log, asked.current_leader_epoch)?;
     let id = SnapshotId {
         epoch: LeaderEpoch(asked.snapshot_id.epoch),
         end_offset: Offset(asked.snapshot_id.end_offset),
@@ -281,19 +308,39 @@ fn of_cluster<'a>(
     context: &RequestContext<'_>,
     cluster_id: Option<&str>,
 ) -> Result<&'a ControllerServer, i16> {
-    let server = cluster_action(broker, context)?;
-    match cluster_id.is_none_or(|id| *id == *broker.metadata().cluster_id) {
+    let server = any_cluster_action(broker, context)?;
+    match cluster_id.is_none_or(|id| *id == *broker.cluster_id()) {
         true => Ok(server),
         false => Err(ResponseError::InconsistentClusterId.code()),
     }
 }
 
-/// Check that the sender knows the epoch of the leader. It learns it from the response.
-fn check_epoch(log: &CommittedLog, epoch: i32) -> Result<(), ResponseError> {
-    match epoch.cmp(&log.epoch().0) {
+/// Check that this node leads the epoch that the sender knows. It learns the right one from the response.
+fn check_leader(known: &Leadership, epoch: i32) -> Result<(), ResponseError> {
+    match epoch.cmp(&known.epoch.0) {
         Ordering::Less => Err(ResponseError::FencedLeaderEpoch),
-        Ordering::Equal => Ok(()),
+        Ordering::Equal if known.is_active => Ok(()),
+        Ordering::Equal => Err(ResponseError::NotLeaderOrFollower),
         Ordering::Greater => Err(ResponseError::UnknownLeaderEpoch),
+    }
+}
+
+/// The log, if this node leads that epoch.
+fn led_log(
+    server: &ControllerServer,
+    known: &Leadership,
+    epoch: i32,
+) -> Result<CommittedLog, ResponseError> {
+    check_leader(known, epoch)?;
+    let log = server.replica.applied().map(|applied| applied.log.clone());
+    log.ok_or(ResponseError::NotLeaderOrFollower)
+}
+
+/// Wait until there is a leader to name.
+async fn elected(broker: &Broker, leadership: &mut watch::Receiver<Leadership>, until: Instant) {
+    tokio::select! {
+        _ = timeout_at(until, leadership.wait_for(|known| known.leader.is_some())) => {}
+        () = broker.shutdown().requested() => {}
     }
 }
 

@@ -59,13 +59,12 @@ impl Handler for ControllerRegistration {
         request: ControllerRegistrationRequest,
     ) -> ControllerRegistrationResponse {
         let response = ControllerRegistrationResponse::default().with_error_message(None);
-        if let Err(code) = cluster_action(broker, context) {
-            return response.with_error_code(code);
-        }
-        match broker
-            .metadata()
-            .controller
-            .register_controller(request)
+        let server = match cluster_action(broker, context) {
+            Ok(server) => server,
+            Err(code) => return response.with_error_code(code),
+        };
+        match server
+            .decide(move |it| it.register_controller(&request))
             .await
         {
             Ok(Ok(())) => response,

@@ -26,15 +26,15 @@ impl Drop for KeptOffsets<'_> {
 
 /// Collect the offsets of all topics in the request, if deleted topics are kept. After a crash, their groups go on from
 /// these offsets; otherwise from those at the moment of the deletion, which the group coordinator adds.
-pub(super) async fn keep<'a>(broker: &'a Broker, request: &DeleteTopicsRequest) -> KeptOffsets<'a> {
-    let partitions: &PartitionManager = broker.partitions();
-    let topics = match partitions.keeps_deleted() {
-        true => requested(broker, request),
-        false => HashMap::new(),
-    };
+pub(super) async fn keep<'a>(
+    broker: &'a Broker,
+    request: &DeleteTopicsRequest,
+) -> Option<KeptOffsets<'a>> {
+    let partitions: &PartitionManager = broker.trash()?;
+    let topics = requested(broker, request);
     let kept = KeptOffsets { partitions, topics };
     if kept.topics.is_empty() {
-        return kept;
+        return None;
     }
     let names = kept.topics.keys().cloned().collect();
     let records = broker.groups().offsets_of_topics(names).await;
@@ -45,7 +45,7 @@ pub(super) async fn keep<'a>(broker: &'a Broker, request: &DeleteTopicsRequest) 
     for (id, offsets) in encode_by_topic(records, &kept.topics, broker.now()) {
         partitions.set_deleted_offsets(id, Some(offsets));
     }
-    kept
+    Some(kept)
 }
 
 fn requested(broker: &Broker, request: &DeleteTopicsRequest) -> HashMap<Arc<str>, TopicId> {

@@ -20,11 +20,10 @@ pub(super) fn list(
     broker: &Broker,
     context: &RequestContext<'_>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
-    let partitions = broker.partitions();
-    if !partitions.keeps_deleted() {
+    let Some(partitions) = broker.trash() else {
         let what = "they are not kept: that needs a single node with ottla.topic.trash.retention.ms above 0";
         return Err((ResponseError::InvalidConfig, Some(what.to_owned())));
-    }
+    };
     let (sizes, mut topics) = (partitions.logs().trash_sizes(), BTreeMap::new());
     for (topic, until) in partitions.trashed() {
         if broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name)) {

@@ -52,7 +52,7 @@ pub(super) async fn auto_create(
     let names: Vec<_> = missing.iter().map(|topic| topic.name.clone()).collect();
     let client = controller.client();
     let created = client.create_topics(CreateTopicsRequest::default().with_topics(missing));
-    let created = match metadata.config.joins_cluster() {
+    let created = match !metadata.config.is_single_node() {
         // The client asks again for topics without a leader, and wants to know about the others.
         true => timeout(CREATION_LIMIT, created).await,
         false => Ok(created.await),

@@ -1,5 +1,5 @@
-//! Requests about the quorum itself. With an embedded controller this node is its whole quorum, and the handlers of these
-//! requests know the answers; only the controllers of a cluster have to be asked.
+//! Requests about the quorum itself. On a node with a controller the handlers of these requests know the answers; only a
+//! broker has to ask another node.
 
 use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 use ottla_protocol::messages::{

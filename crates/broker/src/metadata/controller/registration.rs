@@ -79,8 +79,7 @@ impl Controller<'_> {
         let existing = self.image.cluster.broker(id);
         let is_new =
             existing.is_none_or(|known| known.record().incarnation_id != request.incarnation_id);
-        // The broker of this node has registered at its start.
-        let is_taken = id == self.config.node_id()
+        let is_taken = (id == self.config.node_id() && !self.config.is_broker())
             || existing.is_some_and(|known| heartbeats.has_valid_session(known, now));
         let registered = check_cluster_id(request, cluster_id)
             .and_then(|()| self.check_admission(request, is_new && is_taken))

@@ -1,5 +1,5 @@
 //! UnregisterController (`ClusterControlManager.unregisterController`): removes a controller that has left the quorum.
-//! This node is the only one, so these are controllers of a cluster that Apache Kafka ran with several.
+//! A node that is still a voter is registered again at once.
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::unregister_controller::{

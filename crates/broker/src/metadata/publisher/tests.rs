@@ -1,7 +1,6 @@
 mod reopen;
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -12,6 +11,7 @@ use ottla_protocol::messages::{AllocateProducerIdsRequest, CreateTopicsRequest};
 use super::*;
 use crate::clock::ManualClock;
 use crate::metadata::controller_client::ControllerStopped;
+use crate::metadata::image::MetadataProvenance;
 use crate::metadata::image::TopicImage;
 use crate::metadata::record::BeginTransactionRecord;
 use crate::metadata::testing::{CLUSTER_ID, Disk, MemoryLog, RunningController, registration};
@@ -127,26 +127,6 @@ async fn topic_is_created_and_visible_when_the_response_arrives() {
         image.provenance.last_contained_offset,
         Offset(len(&disk.records) - 1)
     );
-}
-
-#[tokio::test]
-async fn a_round_without_records_is_answered_only_by_the_leader() {
-    let disk: Arc<Mutex<Disk>> = Arc::default();
-    let started = start(&disk, 1, usize::MAX);
-    let is_unanswered = Arc::new(AtomicBool::new(false));
-    let client = started
-        .running
-        .client
-        .clone()
-        .reporting_to(Some(Arc::clone(&is_unanswered)));
-    for is_deposed in [false, true] {
-        disk.lock().unwrap().is_deposed = is_deposed;
-        let response = client
-            .create_topics(topic("t").with_validate_only(true))
-            .await;
-        assert_eq!(response.is_err(), is_deposed);
-        assert_eq!(is_unanswered.load(Ordering::Relaxed), is_deposed);
-    }
 }
 
 #[tokio::test]

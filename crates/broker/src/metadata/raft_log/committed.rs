@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_storage::backup::MetadataLogFiles;
 use ottla_storage::fs::{OpenMode, read_up_to};
 use ottla_storage::{Fs, LogReader, LogSlice};
 use tokio::sync::watch;
@@ -85,6 +86,14 @@ impl MetadataLog {
 }
 
 impl CommittedLog {
+    /// Its files, for a backup.
+    pub fn files(&self) -> MetadataLogFiles {
+        MetadataLogFiles {
+            dir: self.dir.clone(),
+            reader: Arc::clone(&self.reader),
+        }
+    }
+
     /// The epoch of the leader.
     pub fn epoch(&self) -> LeaderEpoch {
         self.committed.borrow().epoch

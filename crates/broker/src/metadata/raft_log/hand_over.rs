@@ -48,15 +48,20 @@ impl LogReplay {
             .is_ok())
     }
 
+    /// The epoch of the last record, and the log end offset.
+    pub(crate) fn end(&self) -> SnapshotId {
+        let of_log = self.reader.latest_epoch().unwrap_or(LeaderEpoch(0));
+        SnapshotId {
+            epoch: of_log.max(self.log.epoch),
+            end_offset: self.reader.log_end_offset(),
+        }
+    }
+
     /// Prepare to hand the log over to `voters`. All records must have been read, and `records` is the metadata that results
     /// from them, with the feature level of `metadata.version` first.
     pub fn hand_over(self, voters: VotersRecord, records: Vec<MetadataRecord>) -> HandOver {
-        let of_log = self.reader.latest_epoch().unwrap_or(LeaderEpoch(0));
         HandOver {
-            end: SnapshotId {
-                epoch: of_log.max(self.log.epoch),
-                end_offset: self.reader.log_end_offset(),
-            },
+            end: self.end(),
             log: self.log,
             voters,
             records,

@@ -12,7 +12,7 @@ use super::engine::SslError;
 use super::renewal::{self, Overrides, Reread};
 use crate::clock::Clock;
 use crate::computation::spawn;
-use crate::config::{BrokerConfig, SecurityProtocol};
+use crate::config::{BrokerConfig, Listener, SecurityProtocol};
 use crate::lock::lock;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, MetadataImage};
@@ -34,7 +34,7 @@ pub struct SslContexts {
 }
 
 impl SslContexts {
-    /// Read the certificates of all TLS listeners. `image` has the configs that were changed while a broker ran.
+    /// Read the certificates of the TLS listeners for clients. `image` has the configs that were changed while a broker ran.
     ///
     /// # Errors
     /// The name of the listener whose certificates cannot be used, and the reason.
@@ -43,9 +43,26 @@ impl SslContexts {
         image: &MetadataImage,
         clock: &Arc<dyn Clock>,
     ) -> Result<Self, (String, SslError)> {
-        let overrides = image.configs.broker(config.node_id());
+        Self::of_listeners(config, image.configs.broker(config.node_id()), false, clock)
+    }
+
+    /// The same for the controller listeners of a voter, which needs them before it has any metadata.
+    pub(crate) fn of_controllers(
+        config: &Arc<BrokerConfig>,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Self, (String, SslError)> {
+        Self::of_listeners(config, &Overrides::new(), true, clock)
+    }
+
+    fn of_listeners(
+        config: &Arc<BrokerConfig>,
+        overrides: &Overrides,
+        of_controllers: bool,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Self, (String, SslError)> {
         let mut contexts = Vec::new();
-        for (name, protocol) in tls_listeners(config) {
+        for listener in tls_listeners(config).filter(|it| it.is_controller == of_controllers) {
+            let (name, protocol) = (listener.name.as_str(), listener.protocol);
             let open = |overrides: &Overrides| SslContext::new(config, overrides, name, protocol);
             let context = renewal::open_or_static(name, overrides, open);
             let context = context.map_err(|error| (name.to_owned(), error))?;
@@ -93,8 +110,8 @@ impl SslContexts {
     /// # Errors
     /// Those of [`Self::open`].
     pub fn check(config: &BrokerConfig) -> Result<(), (String, SslError)> {
-        for (name, protocol) in tls_listeners(config) {
-            let context = SslContext::new(config, &Overrides::new(), name, protocol);
+        for Listener { name, protocol, .. } in tls_listeners(config) {
+            let context = SslContext::new(config, &Overrides::new(), name, *protocol);
             context.map_err(|error| (name.to_owned(), error))?;
         }
         Ok(())
@@ -164,13 +181,14 @@ impl MetadataPublisher for SslContexts {
     }
 }
 
-fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = (&str, SecurityProtocol)> {
+fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = &Listener> {
     let listeners = config.open_listeners();
-    listeners
-        .map(|listener| (listener.name.as_str(), listener.protocol))
-        .filter(|(_, protocol)| {
-            matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
-        })
+    listeners.filter(|it| {
+        matches!(
+            it.protocol,
+            SecurityProtocol::Ssl | SecurityProtocol::SaslSsl
+        )
+    })
 }
 
 fn is_about_tls(configs: &Overrides) -> bool {

@@ -85,7 +85,7 @@ pub(super) fn replace(directives: &str) -> Result<(), String> {
         return Err(NOT_STARTED.to_owned());
     };
     let mut loggers = lock(loggers);
-    set_filter(EnvFilter::builder().parse_lossy(directives))?;
+    set_filter(super::filter(directives))?;
     *loggers = Loggers::parse(directives);
     Ok(())
 }
@@ -113,7 +113,7 @@ pub(crate) fn alter(
         let levels = altered.directives();
         // Before the change, which may silence this line.
         tracing::warn!(%levels, "a client changes the log levels");
-        set_filter(EnvFilter::builder().parse_lossy(&levels)).map_err(LoggerError::NotChanged)?;
+        set_filter(super::filter(&levels)).map_err(LoggerError::NotChanged)?;
         *loggers = altered;
     }
     Ok(())

@@ -47,8 +47,13 @@ impl Controlled {
     fn new(elr: bool) -> Self {
         let mut cluster = Cluster::empty(elr);
         cluster.feature("metadata.version", MetadataVersion::MAXIMUM.0);
-        cluster.config.node.process_roles = vec!["controller".to_owned()];
-        cluster.config.node.node_id = 100;
+        cluster.config = BrokerConfig::with_overrides([
+            ("process.roles", "controller"),
+            ("node.id", "100"),
+            ("listeners", "CONTROLLER://localhost:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+        ])
+        .unwrap();
         let mut controlled = Self {
             cluster,
             heartbeats: BrokerHeartbeatManager::new(SESSION),

@@ -1,0 +1,135 @@
+//! The data directories of a voter while its cluster forms: they are locked from the start, and formatted once it is known
+//! whether this node founds the cluster or joins it.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use ottla_storage::backup::restored;
+use ottla_storage::fs::Fs;
+
+use super::data_dirs::{DataDirError, DataDirs, NewCluster};
+use super::hand_over::in_trash;
+use super::{StartError, embedded_controller};
+use crate::clock::Clock;
+use crate::config::BrokerConfig;
+use crate::lock::lock;
+use crate::metadata::format::METADATA_DIR;
+use crate::metadata::raft_log::MetadataLogError;
+use crate::metadata::raft_log::voter_log::{io_error, kind_of};
+use crate::metadata::record::control::VoterEndpoint;
+use crate::metadata::snapshot::SnapshotId;
+use crate::metadata::voter::replica::DataDirectories;
+use crate::metadata::voter::voter_state::VoterState;
+
+/// Holds the directories until the broker takes them, which it does only after the cluster has formed.
+pub(super) type SharedDirs = Arc<Mutex<Option<DataDirs>>>;
+
+/// Formats the directories as the quorum decides.
+pub(super) struct Formation {
+    pub(super) fs: Arc<dyn Fs>,
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) endpoints: Vec<VoterEndpoint>,
+    pub(super) dirs: SharedDirs,
+    pub(super) cluster_id: Option<String>,
+}
+
+impl DataDirectories for Formation {
+    fn cluster_id(&self) -> Option<String> {
+        self.cluster_id.clone()
+    }
+
+    /// The founder does what the start of a single node does, so growing and founding are the same.
+    fn found(&mut self) -> io::Result<(String, SnapshotId)> {
+        let Self {
+            fs, config, clock, ..
+        } = &*self;
+        let mut dirs = lock(&self.dirs);
+        let dirs = dirs.as_mut().ok_or_else(taken)?;
+        let state = VoterState::read(&**fs, &config.metadata_log_dir().join(METADATA_DIR))?;
+        if state.is_none_or(|it| !it.is_recovered) && restored::recognize(&**fs, dirs.log_dirs())? {
+            return Err(io::Error::other(
+                "the data directories are a backup, and there is no quorum to join: start that of a single node once as a \
+                 single node, and for that of a voter run `ottla quorum recover`",
+            ));
+        }
+        let formatted = dirs.format(fs, config, Some(&NewCluster::default()), None, clock.now());
+        formatted.map_err(io::Error::other)?;
+        let mut identity = dirs.identity().clone();
+        identity.endpoints.clone_from(&self.endpoints);
+        let controller = embedded_controller::open(fs, config, clock, dirs, identity);
+        let (mut log, image) = controller.map_err(explain)?.into_parts();
+        let deleted = in_trash(&**fs, config, &image);
+        if !deleted.is_empty() && config.ottla.ottla_topic_trash_retention_ms > 0 {
+            return Err(io::Error::other(format!(
+                "deleted topics are in the trash, which a cluster empties for good: bring back what you need as a single \
+                 node, or set ottla.topic.trash.retention.ms=0: {}",
+                deleted.join(", ")
+            )));
+        }
+        let snapshot = log.snapshot(image.to_records(), clock.now());
+        let snapshot = snapshot.map_err(io_error)?;
+        log.close().map_err(io_error)?;
+        self.cluster_id = Some(dirs.cluster_id().to_owned());
+        Ok((dirs.cluster_id().to_owned(), snapshot))
+    }
+
+    fn join(&mut self, cluster_id: &str) -> io::Result<()> {
+        let (config, configured) = (&self.config, &self.config.ottla.ottla_cluster_id);
+        if self.cluster_id.is_none() && !configured.is_empty() && configured != cluster_id {
+            return Err(io::Error::other(format!(
+                "the other voters belong to cluster {cluster_id}, but ottla.cluster.id (or CLUSTER_ID) is {configured}"
+            )));
+        }
+        let mut dirs = lock(&self.dirs);
+        let (dirs, id) = (dirs.as_mut().ok_or_else(taken)?, cluster_id.to_owned());
+        let formatted = dirs.format(&self.fs, config, None, Some(id.clone()), self.clock.now());
+        formatted.map_err(io::Error::other)?;
+        self.cluster_id = Some(id);
+        Ok(())
+    }
+}
+
+/// Lock the data directories of a voter. If it has a cluster, new ones are formatted at once.
+pub(super) fn lock_dirs(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    clock: &dyn Clock,
+) -> Result<DataDirs, StartError> {
+    let mut dirs = DataDirs::lock(fs, config)?;
+    if !config.is_broker() && dirs.have_logs()? {
+        let what = format!(
+            "node {} has been a broker, and its partitions would be without it: keep process.roles=broker,controller",
+            config.node_id()
+        );
+        return Err(StartError::MetadataLog(what.into()));
+    }
+    let dir = config.metadata_log_dir();
+    let files = ottla_quorum::inspect(Arc::clone(fs), &dir.join(METADATA_DIR));
+    let files = files.map_err(embedded_controller::failed)?;
+    if files.is_some_and(|files| files.group.is_some()) {
+        if dirs.is_new() {
+            return Err(DataDirError::NoMetaProperties(dir).into());
+        }
+        dirs.format(fs, config, None, None, clock.now())?;
+    }
+    Ok(dirs)
+}
+
+fn taken() -> io::Error {
+    io::Error::other("the cluster has formed already")
+}
+
+fn explain(error: StartError) -> io::Error {
+    let StartError::MetadataLog(cause) = &error else {
+        return io::Error::new(kind_of(&error), error);
+    };
+    match cause.downcast_ref::<MetadataLogError>() {
+        Some(MetadataLogError::NotSoleVoter(_)) => io::Error::other(
+            "this node has a copy of the metadata of other voters, which may still run, so it founds no quorum with it. If \
+             they are Apache Kafka's, stop them and run `ottla metadata import`; if they are lost for good, run \
+             `ottla quorum recover`",
+        ),
+        _ => io::Error::new(kind_of(&**cause), error),
+    }
+}

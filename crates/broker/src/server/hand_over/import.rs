@@ -1,0 +1,226 @@
+//! A stopped node takes the metadata over from the stopped controllers of Apache Kafka, to found a quorum with it.
+//!
+//! Every committed record is on a majority of them. So among a majority, the log with the highest epoch and offset has all,
+//! as an election would find. Their directories are only read.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use ottla_storage::fs::{EntryKind, Fs};
+use ottla_storage::log_dir::{LogDir, LogDirError};
+use ottla_storage::meta_properties::{self, MetaProperties};
+
+use super::voter::remove_raft_files;
+use super::{
+    HandOverError, HandedOver, StoppedNode, io_failed, lock_dirs, records_of, refused, summary,
+};
+use crate::config::BrokerConfig;
+use crate::metadata::format::METADATA_DIR;
+use crate::metadata::image::MetadataImage;
+use crate::metadata::quorum::Identity;
+use crate::metadata::quorum_state::QuorumState;
+use crate::metadata::raft_log::LogReplay;
+use crate::metadata::record::AbortTransactionRecord;
+use crate::metadata::voter::replica::{has_records, set_aside};
+use crate::metadata::voter::voter_state::VoterState;
+use crate::server::StartError;
+use crate::server::data_dirs::DataDirError;
+use crate::server::embedded_controller::{failed, limits, replay};
+
+/// The directory in that of the metadata log with copies of the controllers' logs, which opening them may repair.
+const SCRATCH: &str = "importing";
+
+/// The metadata of one controller.
+struct Source {
+    id: BrokerId,
+    log: LogReplay,
+    image: MetadataImage,
+    /// The voters that it knows.
+    voters: Vec<BrokerId>,
+    /// The highest epoch that it has seen.
+    epoch: LeaderEpoch,
+}
+
+/// Makes this node the founder of a quorum with the metadata of the controllers whose data directories are `from`. Returns
+/// what it has taken, and from which of them.
+pub(crate) fn import_metadata(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    from: &[PathBuf],
+    now: Timestamp,
+) -> Result<(HandedOver, BrokerId), HandOverError> {
+    let dir = config.metadata_log_dir().join(METADATA_DIR);
+    let io = |error| io_failed(&dir, error);
+    let locked = from.iter().map(|path| lock_controller(fs, path));
+    let locked = locked.collect::<Result<Vec<_>, _>>()?;
+    let cluster_id = &locked
+        .first()
+        .ok_or_else(|| refused("no directory is named"))?
+        .1
+        .cluster_id;
+    if let Some((other, _)) = locked.iter().find(|(_, it)| it.cluster_id != *cluster_id) {
+        let (first, other) = (from[0].display(), other.path().display());
+        return Err(refused(&format!(
+            "{first} and {other} belong to different clusters"
+        )));
+    }
+    if VoterState::read(&**fs, &dir).map_err(io)?.is_some() {
+        return Err(refused(
+            "this node is a voter already: see `ottla quorum leave --help`",
+        ));
+    }
+    let mut dirs = match has_records(&**fs, &dir).map_err(io)? {
+        true => {
+            let node = StoppedNode::open(fs, config, now)?;
+            if node.log.is_sole_voter().map_err(failed)? {
+                return Err(refused(
+                    "this node has metadata of its own, which would be lost",
+                ));
+            }
+            node.dirs
+        }
+        false => lock_dirs(fs, config)?,
+    };
+    if !dirs.is_new() && dirs.cluster_id() != cluster_id {
+        let own = dirs.cluster_id();
+        return Err(refused(&format!(
+            "the controllers belong to cluster {cluster_id}, but this node to cluster {own}"
+        )));
+    }
+    let scratch = dir.join(SCRATCH);
+    let imported = (|| {
+        let read = |(at, meta): &(LogDir, MetaProperties)| {
+            let copy = scratch.join(meta.node_id.to_string());
+            read_controller(fs, config, (at.path(), meta), &copy, now)
+        };
+        let sources = locked.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+        let own = QuorumState::read(&**fs, &dir).map_err(failed)?;
+        let epochs = sources.iter().map(|it| it.epoch);
+        let epoch = epochs.chain(own.map(|it| it.epoch)).max();
+        let Source { id, log, image, .. } = choose(sources)?;
+        let formatted = dirs.format(fs, config, None, Some(cluster_id.clone()), now);
+        formatted.map_err(StartError::from)?;
+        remove_raft_files(&**fs, &dir)?;
+        set_aside(&**fs, &dir, now).map_err(io)?;
+        let state = QuorumState {
+            leader: None,
+            epoch: epoch.unwrap_or(LeaderEpoch(0)),
+            voters: None,
+        };
+        state.write(&**fs, &dir).map_err(failed)?;
+        let log = log.hand_over(dirs.identity().voters(), records_of(&image));
+        log.write_to(&config.metadata_log_dir(), now)
+            .map_err(failed)?;
+        Ok((summary(cluster_id, &image), id))
+    })();
+    if fs.stat(&scratch).map_err(io)?.is_some() {
+        fs.remove_dir(&scratch).map_err(io)?;
+    }
+    imported
+}
+
+fn lock_controller(
+    fs: &Arc<dyn Fs>,
+    path: &Path,
+) -> Result<(LogDir, MetaProperties), HandOverError> {
+    let other = || {
+        let path = path.display();
+        refused(&format!(
+            "{path} is not the data directory of a controller, with meta.properties and {METADATA_DIR}"
+        ))
+    };
+    for name in [meta_properties::FILE_NAME, METADATA_DIR] {
+        let found = fs.stat(&path.join(name));
+        found
+            .map_err(|error| io_failed(path, error))?
+            .ok_or_else(other)?;
+    }
+    let dir = LogDir::open(Arc::clone(fs), path).map_err(|error| match error {
+        LogDirError::Locked { .. } => HandOverError::Running(DataDirError::Dir(error)),
+        error => StartError::DataDir(error.into()).into(),
+    })?;
+    let meta = dir.meta().cloned().ok_or_else(other)?;
+    Ok((dir, meta))
+}
+
+fn read_controller(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    (path, meta): (&Path, &MetaProperties),
+    copy: &Path,
+    now: Timestamp,
+) -> Result<Source, HandOverError> {
+    let dir = path.join(METADATA_DIR);
+    let copied = (|| {
+        if VoterState::read(&**fs, &dir)?.is_some() {
+            return Err(std::io::Error::other("it belongs to a voter of Ottla"));
+        }
+        if fs.stat(copy)?.is_some() {
+            fs.remove_dir(copy)?;
+        }
+        fs.create_dir(copy)?;
+        for entry in fs
+            .list(&dir)?
+            .iter()
+            .filter(|it| it.kind == EntryKind::File)
+        {
+            let from = dir.join(&entry.name);
+            let len = fs.stat(&from)?.map_or(0, |stat| stat.len);
+            fs.copy(&from, &copy.join(&entry.name), len)?;
+        }
+        Ok(())
+    })();
+    copied.map_err(|error| io_failed(&dir, error))?;
+    let identity = Identity {
+        node_id: meta.node_id,
+        directory_id: meta.directory_id.unwrap_or_default(),
+        endpoints: Vec::new(),
+    };
+    let log = LogReplay::open(Arc::clone(fs), copy, identity, limits(config), now);
+    let mut log = log.map_err(failed)?;
+    let (mut loader, _) = replay(&mut log, config, now)?;
+    if loader.open_transaction().is_some() {
+        let (abort, at) = (
+            AbortTransactionRecord::default(),
+            loader.latest().provenance,
+        );
+        loader.replay(&abort.into(), at).map_err(failed)?;
+    }
+    let state = QuorumState::read(&**fs, copy).map_err(failed)?;
+    let voters = match log.voters() {
+        [] => state
+            .as_ref()
+            .and_then(|it| it.voters.clone())
+            .unwrap_or_default(),
+        voters => voters.iter().map(|voter| voter.voter_id).collect(),
+    };
+    Ok(Source {
+        id: meta.node_id,
+        image: loader.latest().clone(),
+        voters,
+        epoch: state.map_or(LeaderEpoch(0), |it| it.epoch),
+        log,
+    })
+}
+
+/// The source with the longest log, if they are a majority of its voters.
+fn choose(sources: Vec<Source>) -> Result<Source, HandOverError> {
+    let given: Vec<_> = sources.iter().map(|it| it.id).collect();
+    let longest = sources.into_iter().max_by_key(|it| it.log.end());
+    let longest = longest.filter(|it| it.image.provenance.last_contained_offset >= Offset(0));
+    let longest = longest.ok_or_else(|| refused("the controllers have no metadata"))?;
+    let present = longest
+        .voters
+        .iter()
+        .filter(|id| given.contains(id))
+        .count();
+    if 2 * present <= longest.voters.len() {
+        let voters: Vec<_> = longest.voters.iter().map(ToString::to_string).collect();
+        return Err(refused(&format!(
+            "the voters are {}, and only a majority of them has all metadata: name the directories of more of them",
+            voters.join(", ")
+        )));
+    }
+    Ok(longest)
+}

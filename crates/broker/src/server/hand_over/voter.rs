@@ -1,0 +1,116 @@
+//! Commands on a stopped voter: it leaves its quorum, or starts a new one after the majority is lost.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use ottla_protocol::ids::Timestamp;
+use ottla_quorum::{DIR_NAME, Summary};
+use ottla_storage::fs::{Fs, remove_if_exists};
+
+use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused};
+use crate::config::BrokerConfig;
+use crate::metadata::format::METADATA_DIR;
+use crate::metadata::quorum_state::QuorumState;
+use crate::metadata::voter::replica::{has_records, set_aside};
+use crate::metadata::voter::voter_state::VoterState;
+use crate::server::embedded_controller::failed;
+
+/// What a node would start a new quorum with.
+#[derive(Debug)]
+pub(crate) enum Survivor {
+    /// Its Raft files.
+    Voter(Summary),
+    /// Its copy of the metadata log, up to this offset: it is a broker, or restored from a backup.
+    Copy(i64),
+}
+
+/// Makes the directories of a voter or a broker those of a node without metadata. Its copy is kept in a subdirectory, which
+/// is returned.
+pub(crate) fn leave_quorum(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    now: Timestamp,
+) -> Result<Option<std::path::PathBuf>, HandOverError> {
+    let dir = config.metadata_log_dir().join(METADATA_DIR);
+    let io = |error| io_failed(&dir, error);
+    if fs.stat(&dir).map_err(io)?.is_none() {
+        return Err(HandOverError::NoMetadata(config.metadata_log_dir()));
+    }
+    let _locked = match has_records(&**fs, &dir).map_err(io)? {
+        true if VoterState::read(&**fs, &dir).map_err(io)?.is_none() => {
+            let node = StoppedNode::open(fs, config, now)?;
+            if node.log.is_sole_voter().map_err(failed)? {
+                return Err(refused(
+                    "this is a single node, which has the only copy of its metadata",
+                ));
+            }
+            node.dirs
+        }
+        _ => lock_dirs(fs, config)?,
+    };
+    remove_raft_files(&**fs, &dir)?;
+    let kept = set_aside(&**fs, &dir, now).map_err(io)?;
+    // Until here Apache Kafka refuses the directory, and the command can be repeated.
+    remove_if_exists(&**fs, &QuorumState::path(&dir)).map_err(io)?;
+    fs.sync_dir(&dir).map_err(io)?;
+    Ok(kept)
+}
+
+/// Says what this node has of the metadata. With `execute`, it becomes the only voter of a new quorum with that.
+pub(crate) fn recover_quorum(
+    fs: &Arc<dyn Fs>,
+    config: &BrokerConfig,
+    execute: bool,
+    now: Timestamp,
+) -> Result<Survivor, HandOverError> {
+    let dir = config.metadata_log_dir().join(METADATA_DIR);
+    let io = |error| io_failed(&dir, error);
+    let recovered = VoterState {
+        last_leader: None,
+        is_recovered: true,
+    };
+    let inspect = || ottla_quorum::inspect(Arc::clone(fs), &dir).map_err(failed);
+    if inspect()?.is_some_and(|files| files.last_entry.is_some()) {
+        let _locked = lock_dirs(fs, config)?;
+        if execute {
+            recovered.write(&**fs, &dir).map_err(io)?;
+            let before = ottla_quorum::recover(Arc::clone(fs), &dir).map_err(failed)?;
+            return Ok(Survivor::Voter(before));
+        }
+        return Ok(Survivor::Voter(
+            inspect()?.ok_or(HandOverError::NoMetadata(dir))?,
+        ));
+    }
+    let node = StoppedNode::open(fs, config, now)?;
+    if node.voter.is_none() && node.log.is_sole_voter().map_err(failed)? {
+        return Err(HandOverError::IsStandalone);
+    }
+    let end = node.image.provenance.last_contained_offset.0 + 1;
+    if execute {
+        let records = node.records();
+        let log = node.log.hand_over(node.dirs.identity().voters(), records);
+        // The mark comes first: without it, the snapshot would be that of a single node which has lost nothing.
+        recovered.write(&**fs, &dir).map_err(io)?;
+        remove_raft_files(&**fs, &dir)?;
+        log.write_to(&config.metadata_log_dir(), now)
+            .map_err(failed)?;
+    }
+    Ok(Survivor::Copy(end))
+}
+
+/// Delete the Raft files in `dir`, all at once as far as a start can tell.
+pub(super) fn remove_raft_files(fs: &dyn Fs, dir: &Path) -> Result<(), HandOverError> {
+    let (files, doomed) = (dir.join(DIR_NAME), dir.join(format!("{DIR_NAME}.deleted")));
+    let remove = |path: &Path| match fs.stat(path)? {
+        Some(_) => fs.remove_dir(path),
+        None => Ok(()),
+    };
+    let removed = remove(&doomed).and_then(|()| {
+        if fs.stat(&files)?.is_some() {
+            fs.rename(&files, &doomed)?;
+            fs.sync_dir(dir)?;
+        }
+        remove(&doomed)
+    });
+    removed.map_err(|error| io_failed(&files, error))
+}

@@ -1,0 +1,403 @@
+//! Starts and stops the controller of a voter.
+//!
+//! As in Apache Kafka, it is a server of its own beside the broker: it starts first and stops last, and has its own
+//! listeners, connection limits, quotas and certificates. It also has its own threads, so that clients cannot delay Raft.
+
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use ottla_protocol::ids::BrokerId;
+use ottla_quorum::{Contact, Peer, Phase, Problem, Settings, State, TransferError};
+use tokio::runtime::{Handle, Runtime};
+use tokio::time::{sleep, timeout};
+
+use super::data_dirs::DataDirs;
+use super::election_metrics::UncleanElections;
+use super::embedded_controller::{advertised, failed, limits};
+use super::formation::{self, Formation, SharedDirs};
+use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
+use super::metadata_source::Opening;
+use super::samples::BrokerSamples;
+use super::{StartError, startup};
+use crate::broker::{Broker, Role};
+use crate::client::ClientConfig;
+use crate::cluster::{JoinError, RaftTransport};
+use crate::computation::spawn;
+use crate::config::{BrokerConfig, Endpoint};
+use crate::housekeeping;
+use crate::lock::lock;
+use crate::metadata::broker_epoch::BrokerEpoch;
+use crate::metadata::controller_client::ControllerClient;
+use crate::metadata::controller_server::ControllerServer;
+use crate::metadata::format::METADATA_DIR;
+use crate::metadata::publisher::MetadataPublisher;
+use crate::metadata::record::ControllerEndpoint;
+use crate::metadata::service::MetadataService;
+use crate::metadata::voter::details::VoterDetails;
+use crate::metadata::voter::replica::{self, Replica};
+use crate::quota::ClientQuotas;
+use crate::security::Authorizer;
+use crate::security::sasl::oauthbearer::SigningKeys;
+use crate::security::tls::SslContexts;
+use crate::shutdown::Shutdown;
+
+/// Threads for the connections and for Raft. One can decode a large entry while the other answers heartbeats.
+const WORKERS: usize = 2;
+/// How long a stop waits for brokers to learn what is committed and who leads now.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+/// The time that a waiting fetch needs to name the new leader, and the pause between two looks at the brokers.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The running controller of a voter.
+pub(super) struct RunningVoter {
+    /// What the handlers of the controller listeners share.
+    pub(super) handlers: Arc<Broker>,
+    pub(super) server: Arc<ControllerServer>,
+    pub(super) certificates: Arc<SslContexts>,
+    pub(super) addresses: Vec<BoundAddress>,
+    elections: Arc<UncleanElections>,
+    dirs: SharedDirs,
+    /// The signal of the whole node.
+    node_shutdown: Shutdown,
+    _threads: Threads,
+}
+
+/// Ends the threads of the controller when it is dropped.
+struct Threads {
+    runtime: Option<Runtime>,
+    stop: Shutdown,
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        self.stop.request();
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl RunningVoter {
+    /// Lock the data directories, start to take part in the quorum, and accept connections on `listeners`.
+    pub(super) async fn start(
+        opening: &Opening<'_>,
+        listeners: BoundListeners,
+    ) -> Result<Self, StartError> {
+        let Opening {
+            fs, config, clock, ..
+        } = *opening;
+        let addresses = bound_addresses(&listeners)?;
+        let dirs = formation::lock_dirs(fs, config, &**clock)?;
+        let details =
+            VoterDetails::own(dirs.identity().directory_id, endpoints(config, &addresses));
+        let certificates = SslContexts::of_controllers(config, clock);
+        let certificates = certificates.map_err(|(name, error)| StartError::Ssl { name, error })?;
+        let certificates = Arc::new(certificates);
+        let signing_keys = SigningKeys::open(config)
+            .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
+        let client = ClientConfig::for_controllers(config);
+        let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
+        client.renew_with(&certificates);
+        let network = startup::network_resources(config, opening.telemetry, signing_keys)?;
+        let quotas = Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock)));
+        let elections = Arc::new(UncleanElections::default());
+        let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
+            quotas.clone(),
+            network.slots.clone(),
+            certificates.clone(),
+            elections.clone(),
+        ];
+        let replica = Replica::new(replica::Dependencies {
+            fs: Arc::clone(fs),
+            dir: config.metadata_log_dir().join(METADATA_DIR),
+            limits: limits(config),
+            config: Arc::clone(config),
+            clock: Arc::clone(clock),
+            publishers,
+        });
+        let cluster_id = (!dirs.is_new()).then(|| dirs.cluster_id().to_owned());
+        let dirs = Arc::new(Mutex::new(Some(dirs)));
+        let machine = replica.machine(Box::new(Formation {
+            fs: Arc::clone(fs),
+            config: Arc::clone(config),
+            clock: Arc::clone(clock),
+            endpoints: details.endpoints(),
+            dirs: Arc::clone(&dirs),
+            cluster_id,
+        }));
+
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(WORKERS)
+            .enable_all()
+            .thread_name("quorum")
+            .build()?;
+        let (handle, stop) = (runtime.handle().clone(), Shutdown::new());
+        let threads = Threads {
+            runtime: Some(runtime),
+            stop: stop.clone(),
+        };
+        let settings = settings(config, &details).map_err(JoinError::Config)?;
+        let transport = Arc::new(RaftTransport::new(Arc::new(client)));
+        let quorum = ottla_quorum::start(settings, Arc::clone(fs), machine, transport, &handle);
+        let quorum = quorum.map_err(|error| match error {
+            ottla_quorum::StartError::Settings(fault) => JoinError::Config(fault).into(),
+            error => failed(error),
+        })?;
+        let (client, calls) = ControllerClient::new();
+        let cache = Arc::clone(&replica.cache);
+        let (server, controller) = ControllerServer::new(
+            quorum,
+            replica,
+            Arc::clone(config),
+            Arc::clone(clock),
+            calls,
+        );
+        run_controller(&handle, controller, stop.clone())?;
+        let authorizer = Authorizer::new(&config.security, Arc::clone(&cache));
+        // The server has the cluster id, once there is one.
+        let (no_id, no_epoch) = (Arc::default(), BrokerEpoch::default());
+        let handlers = Arc::new(Broker {
+            config: Arc::clone(config),
+            clock: Arc::clone(clock),
+            telemetry: Arc::clone(opening.telemetry),
+            shutdown: stop,
+            metadata: MetadataService::new(no_id, Arc::clone(config), cache, client, no_epoch),
+            quotas,
+            authorizer: Arc::new(authorizer),
+            role: Role::Controller(Arc::clone(&server)),
+        });
+        let voter = Self {
+            handlers,
+            server,
+            certificates,
+            addresses,
+            elections,
+            dirs,
+            node_shutdown: opening.shutdown.clone(),
+            _threads: threads,
+        };
+        voter.report_health();
+        for (listener, address, _) in &voter.addresses {
+            tracing::info!(%listener, %address, "this node is a voter; Ottla's own controllers are a preview");
+        }
+        network.signing_keys.watch(&voter.handlers.shutdown).await;
+        let _on_own_threads = handle.enter();
+        voter.certificates.watch(&voter.handlers.shutdown);
+        let server = Arc::clone(&voter.server);
+        spawn::task(async move { server.follow_leadership().await });
+        let (server, shutdown) = (Arc::clone(&voter.server), opening.shutdown.clone());
+        spawn::task(stop_if_unfit(server, config.is_broker(), shutdown));
+        housekeeping::start_controller(&voter.handlers);
+        startup::accept(&voter.handlers, listeners, &network, &voter.certificates);
+        Ok(voter)
+    }
+
+    /// A node is not ready before it has joined. Later its broker goes on without a quorum, so that is only a warning.
+    fn report_health(&self) {
+        let (health, server) = (
+            &self.handlers.telemetry.health,
+            Arc::downgrade(&self.server),
+        );
+        let is_broker = self.handlers.config.is_broker();
+        let check = move |is_warning: bool| {
+            let server = server.upgrade().ok_or("the voter has stopped")?;
+            match (is_broker && server.cluster_id().is_some()) == is_warning {
+                true => verdict(&server),
+                false => Ok(()),
+            }
+        };
+        let warning = check.clone();
+        health.add("quorum", move || check(false));
+        health.add_warning("quorum", move || warning(true));
+    }
+
+    /// Wait until this node has the metadata of a leader. That takes as long as there is none.
+    pub(super) async fn joined(&self) -> Result<Arc<str>, StartError> {
+        let mut leadership = self.server.leadership();
+        tokio::select! {
+            _ = leadership.wait_for(|known| known.leader.is_some()) => {}
+            () = self.node_shutdown.requested() => {}
+        }
+        let cluster_id = self.server.cluster_id().cloned();
+        Ok(cluster_id.ok_or(JoinError::Stopped)?)
+    }
+
+    /// The data directories for the broker, after [`Self::joined`].
+    pub(super) fn take_dirs(&self) -> Option<DataDirs> {
+        lock(&self.dirs).take()
+    }
+
+    /// Whether the data directories, which no broker has taken, were formatted by this start.
+    pub(super) fn is_new(&self) -> bool {
+        lock(&self.dirs).as_ref().is_some_and(DataDirs::is_new)
+    }
+
+    /// Report the metrics of the cluster on a node without a broker.
+    pub(super) fn start_monitoring(&self) {
+        let samples = BrokerSamples::new(&self.handlers, Arc::clone(&self.elections));
+        let telemetry = &self.handlers.telemetry;
+        telemetry.add(Arc::new(samples.with_voter(Some(&self.server))));
+        telemetry.add(Arc::clone(&self.handlers.quotas) as _);
+    }
+
+    /// Why the voter has stopped for good, if it has.
+    pub(super) fn failure(&self) -> Option<StartError> {
+        match self.server.quorum.status().state.problem {
+            Some(Problem::Failed(reason)) => Some(StartError::MetadataLog(reason.into())),
+            _ => None,
+        }
+    }
+
+    /// Resolves when the quorum has been without a leader for longer than an election takes.
+    pub(super) async fn leaderless(&self) {
+        let limit = 2 * self.handlers.config.quorum_fetch_timeout();
+        let mut leadership = self.server.leadership();
+        loop {
+            drop(leadership.wait_for(|known| known.leader.is_none()).await);
+            let elected = leadership.wait_for(|known| known.leader.is_some());
+            if !matches!(timeout(limit, elected).await, Ok(Ok(_))) {
+                return;
+            }
+        }
+    }
+
+    /// Hand the leadership over, leave the quorum, and close the metadata log. The data directories must still be locked.
+    pub(super) async fn stop(self) -> io::Result<()> {
+        let server = &self.server;
+        let transferred = server.quorum.transfer_leadership().await;
+        if let Err(TransferError::TimedOut) = transferred {
+            tracing::warn!(
+                "no other voter has taken the leadership over in time, stopping all the same"
+            );
+        }
+        let told = async {
+            match transferred {
+                // Brokers that ask this node are sent on, instead of finding it gone.
+                Ok(successor) => {
+                    let mut leadership = server.leadership();
+                    drop(leadership.wait_for(|it| it.leader == Some(successor)).await);
+                    sleep(PAUSE).await;
+                }
+                // They could not take the broker of this node out of their ISRs later.
+                Err(TransferError::NoSuccessor) => {
+                    let applied = server.replica.applied();
+                    while applied
+                        .as_ref()
+                        .is_some_and(|it| !server.have_all_fetched(it))
+                    {
+                        sleep(PAUSE).await;
+                    }
+                }
+                Err(TransferError::NotLeader | TransferError::TimedOut) => {}
+            }
+        };
+        let _ = timeout(HAND_OVER_LIMIT, told).await;
+        self.handlers.shutdown.request();
+        server.quorum.stop().await;
+        let _ = timeout(HAND_OVER_LIMIT, self.handlers.shutdown.drained()).await;
+        let replica = Arc::clone(&server.replica);
+        let closed = spawn::blocking(move || replica.close()).await;
+        drop(self.take_dirs());
+        closed.map_err(io::Error::other)?
+    }
+}
+
+/// Run the rounds of the controller on a thread of their own, because decisions can take long.
+fn run_controller(
+    runtime: &Handle,
+    controller: impl Future<Output = ()> + Send + 'static,
+    stop: Shutdown,
+) -> io::Result<()> {
+    let runtime = runtime.clone();
+    let work = async move {
+        tokio::select! {
+            biased;
+            () = stop.requested() => {}
+            () = controller => {}
+        }
+    };
+    let thread = thread::Builder::new().name("controller".to_owned());
+    thread
+        .spawn(move || spawn::block_on(&runtime, work))
+        .map(drop)
+}
+
+/// Stop the node if its voter fails for good, or gets no more metadata for its broker.
+async fn stop_if_unfit(server: Arc<ControllerServer>, is_broker: bool, shutdown: Shutdown) {
+    let is_removed =
+        |state: &State| is_broker && state.phase == Phase::Outside && server.cluster_id().is_some();
+    let is_failed = |state: &State| matches!(state.problem, Some(Problem::Failed(_)));
+    let mut states = server.quorum.watch();
+    let Ok(state) = states.wait_for(|it| is_failed(it) || is_removed(it)).await else {
+        return;
+    };
+    if is_removed(&state) {
+        tracing::error!(
+            "this node is no voter any more, so its broker gets no metadata, stopping: run `ottla quorum leave`, and start \
+             it with process.roles=broker"
+        );
+    }
+    shutdown.request();
+}
+
+/// Whether the voter works, and if not, why.
+fn verdict(server: &ControllerServer) -> Result<(), String> {
+    let state = server.quorum.watch().borrow().clone();
+    match (state.problem, state.phase) {
+        (Some(problem), _) => Err(problem.to_string()),
+        (None, Phase::Voter) if server.leadership().borrow().leader.is_some() => Ok(()),
+        (None, Phase::Voter) => Err("the quorum has no active controller yet".to_owned()),
+        (None, Phase::Forming | Phase::Learner) => Err("this node is not a voter yet".to_owned()),
+        (None, Phase::Outside | Phase::Failed | Phase::Stopped) => {
+            Err("the voter has stopped".to_owned())
+        }
+    }
+}
+
+/// The addresses at which other nodes reach the controller listeners, with the one that they use first.
+fn endpoints(config: &BrokerConfig, bound: &[BoundAddress]) -> Vec<ControllerEndpoint> {
+    let endpoints = bound.iter().map(|(name, address, protocol)| {
+        let Endpoint { host, port } = advertised(config, name, *address);
+        ControllerEndpoint {
+            name: name.to_string(),
+            host,
+            port,
+            security_protocol: *protocol as i16,
+        }
+    });
+    let first = config.controller_listener().map(|it| it.name);
+    let (mut endpoints, others): (Vec<_>, Vec<_>) =
+        endpoints.partition(|it| first.as_ref() == Ok(&it.name));
+    endpoints.extend(others);
+    endpoints
+}
+
+fn settings(config: &BrokerConfig, details: &VoterDetails) -> Result<Settings, String> {
+    let own = details
+        .listeners
+        .first()
+        .ok_or("there is no controller listener")?;
+    let (host, port) = (own.host.clone(), own.port);
+    let peer = |(node_id, endpoint): (BrokerId, Endpoint)| Peer {
+        node_id,
+        address: endpoint.to_string(),
+    };
+    let own = peer((config.node_id(), Endpoint { host, port }));
+    let mut voters: Vec<_> = config.static_voters().into_iter().map(peer).collect();
+    if voters.is_empty() {
+        voters.push(own.clone());
+    }
+    Ok(Settings {
+        node_id: own.node_id,
+        contact: Contact {
+            address: own.address,
+            details: details.encode()?,
+        },
+        voters,
+        dir: config.metadata_log_dir().join(METADATA_DIR),
+        fetch_timeout: config.quorum_fetch_timeout(),
+        snapshot_bytes: limits(config).snapshot_bytes,
+    })
+}
