@@ -1,4 +1,4 @@
-"""A quorum of Apache Kafka's controllers and the brokers that join it, on loopback or in a network of the test's own."""
+"""A quorum of controllers, Apache Kafka's or Ottla's, and the brokers that join it, on loopback or in a network of the test's own."""
 
 import base64
 import socket
@@ -49,29 +49,53 @@ class Controller(Node):
     """A node that is only a controller."""
 
     def ready(self) -> bool:
-        address, port = self.settings["listeners"].rsplit("//", 1)[1].split(":")
-        with socket.socket() as probe:
-            return probe.connect_ex((address, int(port))) == 0
+        return listens(self.settings["listeners"])
+
+
+class OttlaController(Ottla):
+    """The same of Ottla. It is formatted only if that takes options."""
+
+    def __init__(self, settings: dict[str, str], format_options: list[str], binary: Path) -> None:
+        super().__init__({"controller.listener.names": "CONTROLLER", "ottla.cluster.id": CLUSTER_ID, **SESSIONS, **settings}, binary)
+        self.format_options = format_options
+
+    def before_start(self) -> None:
+        super().before_start()
+        if self.format_options and not (self.data / "meta.properties").exists():
+            tools.run([self.binary, "format", *self.format_options, *self.command()[2:]], "ottla format")
+
+    def ready(self) -> bool:
+        return listens(self.properties["listeners"])
+
+
+def listens(listener: str) -> bool:
+    address, port = listener.rsplit("//", 1)[1].split(":")
+    with socket.socket() as probe:
+        return probe.connect_ex((address, int(port))) == 0
 
 
 class Cluster:
-    """Controllers, with what brokers need to join them."""
+    """Controllers, with what brokers need to join them. They are of the kind that `--controllers` names, unless `kind` is given."""
 
     def __init__(self, context: Context, size: int, properties: dict[str, str] | None = None, format_options: Iterable[str] = (),
-                 network: Network | None = None) -> None:
+                 network: Network | None = None, kind: str = "") -> None:
         self.context, self.network = context, network
         self.hosts: dict[int, Host] = {}
         nodes = {node: f"{self.host(node).address}:{free_port()}" for node in range(FIRST_CONTROLLER, FIRST_CONTROLLER + size)}
         self.addresses = ",".join(nodes.values())
         directories = [base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=") for _ in nodes]
         voters = ",".join(f"{node}@{address}:{directory}" for (node, address), directory in zip(nodes.items(), directories))
-        self.controllers = [
-            Controller({
-                "process.roles": "controller", "node.id": str(node), "listeners": f"CONTROLLER://{address}",
-                "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
-                "controller.quorum.bootstrap.servers": self.addresses, **(properties or {}),
-            }, ["--initial-controllers", voters, *format_options])
-            for node, address in nodes.items()]
+        self.controllers: list[Started] = []
+        for node, address in nodes.items():
+            settings = {"process.roles": "controller", "node.id": str(node), "listeners": f"CONTROLLER://{address}",
+                        "listener.security.protocol.map": "CONTROLLER:PLAINTEXT", **(properties or {})}
+            if (kind or context.options.controllers) == "ottla":
+                settings["controller.quorum.voters"] = ",".join(f"{other}@{at}" for other, at in nodes.items())
+                binary = context.brokers.adopt(context.brokers.make({})).binary
+                self.controllers.append(OttlaController(settings, list(format_options), binary))
+            else:
+                settings = {"controller.quorum.bootstrap.servers": self.addresses, **settings}
+                self.controllers.append(Controller(settings, ["--initial-controllers", voters, *format_options]))
         for node, controller in zip(nodes, self.controllers):
             controller.launcher = self.host(node).launcher
             context.brokers.adopt(controller)
@@ -119,6 +143,14 @@ def with_readiness() -> dict[str, str]:
     return {"ottla.http.listener": f"127.0.0.1:{free_port()}"}
 
 
+def launch(node: Started) -> None:
+    """Starts a node, and does not wait for it."""
+    node.before_start()
+    with open(node.log, "ab") as output:
+        node.process = subprocess.Popen([*node.launcher, *node.command()], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
+                                        cwd=node.directory)
+
+
 class started:
     """Starts a broker that may not answer, and ends it."""
 
@@ -126,10 +158,7 @@ class started:
         self.broker = broker
 
     def __enter__(self) -> None:
-        self.broker.before_start()
-        with open(self.broker.log, "ab") as output:
-            self.broker.process = subprocess.Popen([*self.broker.launcher, *self.broker.command()], stdin=subprocess.DEVNULL, stdout=output,
-                                                   stderr=subprocess.STDOUT, cwd=self.broker.directory)
+        launch(self.broker)
 
     def __exit__(self, *_: object) -> None:
         if self.broker.process.poll() is None:

@@ -10,15 +10,17 @@ PATIENCE_S = 200
 
 
 class Numbers:
-    """Each number is a record of partition 0, written by librdkafka with acks=all and idempotence."""
+    """Each number is a record of partition 0, written by librdkafka with acks=all and idempotence. Up to `backlog` of them
+    wait for their answer."""
 
-    def __init__(self, bootstrap: str, topic: str) -> None:
-        self.bootstrap, self.topic, self.acknowledged = bootstrap, topic, b""
+    def __init__(self, bootstrap: str, topic: str, backlog: int = 100_000) -> None:
+        self.bootstrap, self.topic, self.backlog, self.acknowledged = bootstrap, topic, backlog, b""
         self.output, self.errors = tempfile.TemporaryFile(), tempfile.TemporaryFile()
 
     def __enter__(self) -> "Numbers":
         self.process = subprocess.Popen(
-            [tools.python(tools.ROOT / "clients/confluent-kafka"), tools.ROOT / "broker/crash/producer.py", self.bootstrap, self.topic, "none"],
+            [tools.python(tools.ROOT / "clients/confluent-kafka"), tools.ROOT / "broker/crash/producer.py", self.bootstrap, self.topic, "none",
+             f"queue.buffering.max.messages={self.backlog}"],
             stdin=subprocess.DEVNULL, stdout=self.output, stderr=self.errors)
         return self
 

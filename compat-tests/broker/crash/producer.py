@@ -6,7 +6,7 @@ import time
 
 from confluent_kafka import Producer
 
-bootstrap, topic, codec = sys.argv[1:]
+bootstrap, topic, codec, *settings = sys.argv[1:]
 running = True
 refused = []
 
@@ -27,6 +27,7 @@ signal.signal(signal.SIGTERM, stop)
 producer = Producer({
     "bootstrap.servers": bootstrap, "enable.idempotence": True, "compression.type": codec, "linger.ms": 2,
     "batch.num.messages": 50, "message.timeout.ms": 180000, "reconnect.backoff.max.ms": 200, "log_level": 2,
+    **dict(setting.split("=") for setting in settings),
 })
 value = 0
 while running:
@@ -34,7 +35,7 @@ while running:
         producer.produce(topic, str(value), partition=0, on_delivery=delivered)
         value += 1
     except BufferError:
-        pass
+        producer.poll(0.01)
     producer.poll(0)
     if value % 20 == 0:
         time.sleep(0.002)

@@ -40,7 +40,7 @@ def new_authority(context: Context) -> None:
     shared = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,REPLICATION:SSL,CONTROLLER:SSL", "ssl.client.auth": "required",
               "ssl.keystore.type": "PEM", "ssl.truststore.type": "PEM", **stores(old_key, old.certificate),
               "default.replication.factor": "2", "min.insync.replicas": "2"}
-    cluster = Cluster(context, 1, shared)
+    cluster = Cluster(context, 1, shared, kind="kafka")
     brokers = {node: cluster.broker(node, {
         **shared, "inter.broker.listener.name": "REPLICATION",
         "listeners": f"PLAINTEXT://127.0.0.1:{free_port()},REPLICATION://127.0.0.1:{free_port()}"}).start() for node in (1, 2)}

@@ -28,7 +28,8 @@ def fresh(context: Context, properties: dict[str, str] | None = None, release: s
     if context.brokers.external or context.options.broker == "kafka":
         raise Skip("is about ottla")
     context.brokers.close_fresh()
-    cluster = Cluster(context, 1, properties, ["--release-version", release] if release else [])
+    # Only Apache Kafka's controller has tiered topics and unstable features.
+    cluster = Cluster(context, 1, properties, ["--release-version", release] if release else [], kind="kafka" if properties else "")
     return cluster, [cluster.broker(node, {**BROKER, **with_readiness()}) for node in (1, 2, 3)]
 
 

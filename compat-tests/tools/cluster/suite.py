@@ -35,7 +35,7 @@ def setup(context: Context) -> None:
         raise Skip("starts brokers of its own")
     State.tools = {}
     context.on_close(lambda: [tool.close() for tool in State.tools.values()])
-    State.cluster = Cluster(context, 3, SETTINGS)
+    State.cluster = Cluster(context, 3, SETTINGS, kind="kafka")
     State.broker = State.cluster.broker(1, {**AUTHORIZER, **with_readiness(), "num.partitions": "3"})
     State.broker.start()
 

@@ -198,7 +198,7 @@ class Members:
     """Three brokers of a cluster, each of which can be exchanged for one of the other make."""
 
     def __init__(self, context: Context) -> None:
-        self.cluster = Cluster(context, 3)
+        self.cluster = Cluster(context, 3, kind="kafka")
         self.brokers: dict[int, Started] = {node: self.cluster.apache_kafka(node, REPLICAS).start() for node in (1, 2, 3)}
 
     def bootstrap(self) -> str:

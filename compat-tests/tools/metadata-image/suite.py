@@ -196,7 +196,7 @@ def images_are_equal(context: Context) -> None:
     """Compare the brokers' snapshots through one history. `--seed` gives another history."""
     if context.brokers.external:
         raise Skip("starts brokers of its own")
-    cluster, secured = Cluster(context, 1, {**NODE, "metadata.log.max.snapshot.interval.ms": "20000"}), f"127.0.0.1:{free_port()}"
+    cluster, secured = Cluster(context, 1, {**NODE, "metadata.log.max.snapshot.interval.ms": "20000"}, kind="kafka"), f"127.0.0.1:{free_port()}"
     [controller] = cluster.controllers
     # Only who has logged in gets delegation tokens.
     steady = cluster.broker(2, {

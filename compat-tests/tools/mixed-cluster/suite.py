@@ -45,7 +45,7 @@ class Side:
     """A cluster, and the tools that were used with it."""
 
     def __init__(self, context: Context, ours: tuple[int, ...]) -> None:
-        cluster = Cluster(context, 1, NODE)
+        cluster = Cluster(context, 1, NODE, kind="" if ours else "kafka")
         self.brokers = {node: (cluster.broker if node in ours else cluster.apache_kafka)(node, {**NODE, "broker.rack": f"zone-{node}"}).start()
                         for node in (1, 2, 3)}
         self.context, self.bootstrap = context, self.brokers[1].bootstrap

@@ -12,7 +12,7 @@ from functools import partial
 
 from harness import kcat, schema, session, tools, wire
 from harness.broker import Ottla, Started
-from harness.cluster import Cluster, equal_replicas, has_full_isr, wait_for_partitions
+from harness.cluster import Cluster, Node, equal_replicas, has_full_isr, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Skip, Suite
@@ -211,7 +211,7 @@ def share_groups(context: Context) -> None:
     values = [b"%d" % number for number in range(count)]
     for index in range(3):
         kcat.kcat("-b", bootstrap(), "-P", "-t", topic, "-p", str(index), input=b"\n".join(values))
-    done = subprocess.run(share_consumer(topic, topic, "--ack-pattern", "accept,reject", "--max-messages", str(3 * count)),
+    done = subprocess.run(share_consumer(context, topic, topic, "--ack-pattern", "accept,reject", "--max-messages", str(3 * count)),
                           capture_output=True, text=True, check=False, timeout=PATIENCE_S)
     context.note(done.stdout[-2000:] + done.stderr[-2000:])
     events = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
@@ -239,9 +239,9 @@ def send_dead_letters(group: str, topic: str) -> None:
         configs.close()
 
 
-def share_consumer(topic: str, group: str, *more: str) -> list[str]:
+def share_consumer(context: Context, topic: str, group: str, *more: str) -> list[str]:
     """The command line of a member of a share group."""
-    return State.cluster.controllers[0].java(
+    return context.brokers.adopt(Node({}, [])).java(
         "org.apache.kafka.tools.VerifiableShareConsumer", "--bootstrap-server", bootstrap(), "--topic", topic, "--group-id", group,
         "--offset-reset-strategy", "earliest", "--acknowledgement-mode", "sync", *more, heap="160m")
 
@@ -258,7 +258,7 @@ def dead_letters_while_a_replica_hangs(context: Context) -> None:
     send_dead_letters(group, letters)
     kcat.kcat("-b", bootstrap(), "-P", "-t", topic, input=values[0])
     process, member = State.brokers[hangs].process, subprocess.Popen(
-        share_consumer(topic, group, "--ack-pattern", "reject"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        share_consumer(context, topic, group, "--ack-pattern", "reject"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         wait_until(lambda: values_of(letters) == values[:1], "the first dead letter", PATIENCE_S)
         log = State.brokers[source].log
