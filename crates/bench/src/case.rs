@@ -53,6 +53,8 @@ pub(crate) enum Path {
     VersusReplicas,
     /// The time until a topic with three replicas has another leader, compared with Apache Kafka; only with `--kafka`.
     VersusFailOver,
+    /// Three controllers of each kind: changes, fail-overs and memory; only with `--kafka`, and if it is named.
+    VersusControllers,
     /// Startup time and memory compared with Apache Kafka; only with `--kafka`.
     VersusStart,
 }

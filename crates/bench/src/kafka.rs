@@ -27,7 +27,7 @@ const QUIET: &str = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
 /// The file that pins the Kafka version of the compatibility tests.
 const POM: &str = include_str!("../../../compat-tests/apache-kafka/pom.xml");
 /// The cluster only exists during the run, so any id will do.
-const CLUSTER_ID: &str = "b3R0bGEtYmVuY2gtMDAwMA";
+pub(crate) const CLUSTER_ID: &str = "b3R0bGEtYmVuY2gtMDAwMA";
 
 /// A formatted data directory of Apache Kafka that can be started repeatedly.
 pub(crate) struct Kafka {
@@ -68,7 +68,7 @@ impl Kafka {
         Self::node(jars, dir, address)?.formatted(&properties.join("\n"), &["--standalone"])
     }
 
-    /// Formats `dir` for a broker of a cluster.
+    /// Formats `dir` for a broker of a cluster, or for a voter of a static quorum.
     pub(crate) fn broker(
         jars: &Path,
         dir: &Path,

@@ -182,7 +182,7 @@ impl RunArgs {
             | Path::VersusFailOver
             | Path::VersusStart => self.kafka.is_some(),
             Path::Journal => true,
-            Path::Scale | Path::Scrape => false,
+            Path::Scale | Path::Scrape | Path::VersusControllers => false,
             _ => self.kafka.is_none(),
         }
     }

@@ -9,6 +9,7 @@ use crate::kafka::Kafka;
 use crate::testbed::Testbed;
 use crate::tools::ToolHost;
 use crate::versus::Versus;
+use crate::versus::controllers::Controllers;
 use crate::versus::replicas::Replicas;
 use crate::{
     cold, consume, durability, groups, journal, latency, librdkafka, produce, recovery, scale,
@@ -24,6 +25,7 @@ pub(crate) struct Plan<'a> {
     cold: Option<cold::Topics>,
     versus: Option<Versus<'a>>,
     replicas: Option<Replicas>,
+    controllers: Option<Controllers<'a>>,
     /// A broker that checks only the headers of batches.
     by_header: Option<Testbed>,
 }
@@ -72,6 +74,8 @@ impl<'a> Plan<'a> {
             let fails_over = wanted(Path::VersusFailOver);
             replicas = Some(Replicas::start(testbed, program, jars, fails_over)?);
         }
+        let both = (subject.program.zip(subject.jars)).filter(|_| wanted(Path::VersusControllers));
+        let controllers = both.map(|(program, jars)| Controllers::start(testbed, program, jars));
         let program = subject.program.filter(|_| wanted(Path::Validation));
         let by_header = program.map(|program| validation::start(testbed, program));
         let all = <Path as clap::ValueEnum>::value_variants();
@@ -83,6 +87,7 @@ impl<'a> Plan<'a> {
             cold,
             versus,
             replicas,
+            controllers: controllers.transpose()?,
             by_header: by_header.transpose()?,
         })
     }
@@ -145,6 +150,10 @@ impl<'a> Plan<'a> {
             (Path::VersusFailOver, _) => {
                 let replicas = self.replicas.as_ref();
                 replicas.map(Replicas::fail_over).unwrap_or_default()
+            }
+            (Path::VersusControllers, _) => {
+                let controllers = self.controllers.as_ref();
+                controllers.map(Controllers::cases).unwrap_or_default()
             }
             (Path::VersusStart, Some(program)) => match self.subject.jars {
                 Some(jars) => versus::start_up(program, jars, testbed),

@@ -276,6 +276,10 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
             "FAIL-OVER OF THREE REPLICAS COMPARED WITH APACHE KAFKA (time until another leader accepts a batch)",
             vec!["case", "side", "ms", "target", ""],
         ),
+        Path::VersusControllers => (
+            "THREE CONTROLLERS COMPARED WITH APACHE KAFKA'S (nothing pinned; the memory is that of the leader)",
+            vec!["case", "side", "ms", "RSS MiB", "target", ""],
+        ),
         Path::Librdkafka => (
             "LIBRDKAFKA PRODUCER",
             vec![
@@ -457,6 +461,9 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
                 median(samples.iter().map(|sample| sample.open_files as f64))
             ),
         ],
+        Path::VersusControllers => [Metric::Millis, Metric::Rss]
+            .map(|metric| format!("{:.0}", figure(metric)))
+            .into(),
         Path::VersusFailOver => vec![format!("{:.0}", figure(Metric::Millis))],
         Path::Librdkafka => {
             let each: Vec<f64> = samples
@@ -497,6 +504,8 @@ fn target_text(target: &Target) -> String {
             format!("MB/s >= {limit}x")
         }
         Target::MicrosAboveRaw(limit) => format!("<= raw + {limit} us"),
+        Target::AtMostTimesFirst(Metric::Rss, limit) => format!("RSS <= {limit:.2}x"),
+        Target::AtMostTimesFirst(_, limit) => format!("<= {limit}x"),
         Target::AtMost(metric, limit) => {
             let unit = match metric {
                 Metric::CpuPerGib => "s/GiB",

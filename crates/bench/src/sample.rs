@@ -102,6 +102,8 @@ pub(crate) enum Target {
     ThroughputTimesRaw(f64),
     /// Maximum value of a metric.
     AtMost(Metric, f64),
+    /// Maximum ratio of a metric to that of the first side.
+    AtMostTimesFirst(Metric, f64),
 }
 
 impl Target {
@@ -112,6 +114,7 @@ impl Target {
             | Self::MicrosAboveRaw(limit)
             | Self::ThroughputTimesRaw(limit)
             | Self::ThroughputTimesThird(limit)
+            | Self::AtMostTimesFirst(_, limit)
             | Self::AtMost(_, limit) => *limit,
             Self::P99NotAboveRaw => 0.0,
         }
@@ -147,6 +150,7 @@ impl Target {
             Self::ThroughputTimesRaw(_) | Self::ThroughputTimesThird(_) => {
                 median(ratios(raw, side, Metric::Throughput))
             }
+            Self::AtMostTimesFirst(metric, _) => median(ratios(raw, side, *metric)),
             Self::AtMost(metric, _) => median(side.iter().map(|sample| sample.get(*metric))),
         }
     }

@@ -181,6 +181,11 @@ impl Server {
         Ok(Frozen(self.pid))
     }
 
+    /// Sends SIGTERM, and does not wait for the end.
+    pub(crate) fn terminate(&self) -> Result<()> {
+        kill(self.pid, Signal::SIGTERM).context("stopping a broker")
+    }
+
     /// Kills the broker.
     pub(crate) fn kill(mut self) -> Result<()> {
         let Some(mut child) = self.child.take() else {

@@ -20,6 +20,7 @@ use crate::server::Server;
 use crate::startup::idle_sample;
 use crate::testbed::{Configs, Testbed, timestamp_ms};
 
+pub(crate) mod controllers;
 pub(crate) mod groups;
 pub(crate) mod replicas;
 
