@@ -221,3 +221,31 @@ tests:
             exp_annotations:
               summary: Group empty has a lag of 8k records and no members
               description: "Its consumers are down, or the group is no longer needed and can be deleted."
+  - name: one broker is behind with its copies, and another has lost its store
+    interval: 1m
+    input_series:
+      - series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="ottla", instance="behind"}'
+        values: 1000x60
+      - series: 'kafka_server_brokertopicmetrics_remotecopybytes_total{job="ottla", instance="behind"}'
+        values: 0+1000x60
+      - series: 'kafka_server_brokertopicmetrics_remotecopylagbytes{job="ottla", instance="lost"}'
+        values: 1000x60
+      - series: 'kafka_server_brokertopicmetrics_remotecopybytes_total{job="ottla", instance="lost"}'
+        values: 5000x60
+      - series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="lost"}'
+        values: 0+10x60
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OttlaRemoteCopyStalls
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: lost, severity: warning}
+            exp_annotations:
+              summary: lost copies no segments to the remote tier
+              description: They stay on its disk, which can fill. Its status page has the reason.
+      - eval_time: 30m
+        alertname: OttlaRemoteReadsFail
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: lost, severity: warning}
+            exp_annotations:
+              summary: lost cannot read from the remote tier
+              description: Consumers of old records wait. Its status page has the reason.

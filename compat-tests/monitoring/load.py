@@ -15,7 +15,7 @@ PAUSE_S = 0.1
 # Some have a configuration because of which the broker rejects or changes what is written to them.
 TOPICS: dict[str, dict[str, str]] = {
     "orders": {}, "payments": {}, "compacted": {"cleanup.policy": "compact"}, "small": {"max.message.bytes": "200"},
-    "recompressed": {"compression.type": "gzip"},
+    "recompressed": {"compression.type": "gzip"}, "tiered": {"remote.storage.enable": "true", "local.retention.ms": "1"},
 }
 # A client that exceeds its quota, in bytes per second.
 HEAVY_CLIENT, HEAVY_RATE = "heavy", 500.0
@@ -80,13 +80,15 @@ class Load:
             self.error = error
 
     def write_and_read(self, connection: wire.Connection) -> None:
-        """Three topics, and a group without members that reads half as much as is written."""
+        """Three topics, and a group without members that reads half as much as is written. So does a reader of the tier."""
         for topic in ("orders", "payments", "recompressed"):
             session.ok(topic, session.produce(connection, topic, session.one_batch())["error_code"])
             session.fetch(connection, topic, 0)
             partition = {"partition_index": 0, "committed_offset": self.written // 2, "committed_leader_epoch": -1}
             connection.call(schema.OFFSET_COMMIT, 8, {"group_id": "behind", "generation_id_or_member_epoch": -1,
                                                       "topics": [{"name": topic, "partitions": [partition]}]})
+        session.ok("tiered", session.produce(connection, "tiered", session.one_batch())["error_code"])
+        session.fetch(connection, "tiered", self.written // 2)
         self.written += 1
 
     def write_what_is_rejected(self, connection: wire.Connection) -> None:

@@ -51,6 +51,8 @@ QUIET = {
     "completingrebalance": "takes less time than there is between two scrapes",
     "offset_expiration_count": "offsets expire after days",
     "kafka_topic_partition_oldest_offset": "no record is deleted",
+    "remotecopylagbytes": "a copy takes less time than there is between two scrapes",
+    **dict.fromkeys(("remotecopyerrors", "remotefetcherrors", "remotedeleteerrors"), "the remote tier does not fail"),
     "ottla_connections_refused_total": "there is no limit for connections",
 }
 PATIENCE_S = 60
@@ -69,8 +71,10 @@ def live(context: Context) -> Prometheus:
     if "prometheus" not in LIVE:
         folder, port = Path(tempfile.mkdtemp(dir=context.temp())), free_port()
         site = Secured(folder, [USER])
+        (folder / "tier").mkdir()
         broker = context.own_broker({**site.properties(), "ottla.http.listener": f"127.0.0.1:{port}",
-                                     "ottla.topic.trash.retention.ms": "3600000"})
+                                     "ottla.topic.trash.retention.ms": "3600000", "ottla.remote.storage.url": f"file://{folder}/tier",
+                                     "remote.log.manager.task.interval.ms": "500", "rlmm.config.remote.log.metadata.topic.num.partitions": "1"})
         prometheus = Prometheus(folder / "prometheus", f"127.0.0.1:{port}")
         context.on_close(prometheus.close)
         prometheus.wait_for_data()

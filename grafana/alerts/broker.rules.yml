@@ -103,6 +103,20 @@ groups:
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within a day"
           description: "Based on its growth in the last six hours."
+      - alert: OttlaRemoteCopyStalls
+        expr: kafka_server_brokertopicmetrics_remotecopylagbytes > 0 and rate(kafka_server_brokertopicmetrics_remotecopybytes_total[10m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} copies no segments to the remote tier"
+          description: "They stay on its disk, which can fill. Its status page has the reason."
+      - alert: OttlaRemoteReadsFail
+        expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read from the remote tier"
+          description: "Consumers of old records wait. Its status page has the reason."
       - alert: OttlaProduceSlow
         expr: kafka_network_requestmetrics_totaltimems{request="Produce", quantile="0.99"} > 500
         for: 10m

@@ -40,6 +40,7 @@ mod sasl;
 mod soak;
 mod start;
 mod streams_groups;
+mod tiered_storage;
 mod topic_ids;
 mod topics;
 mod transactions;

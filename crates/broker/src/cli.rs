@@ -10,6 +10,7 @@ use crate::metadata::record::MetadataVersion;
 
 mod acl;
 mod backup;
+mod bucket;
 mod certificates;
 mod cluster;
 mod config;
@@ -37,6 +38,7 @@ mod progress;
 mod quorum;
 mod quota;
 mod record_json;
+mod remote;
 mod restore;
 mod serve;
 mod signals;
@@ -123,6 +125,9 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a whole backup to a stopped broker, or one of its topics to a running cluster
     Restore(restore::RestoreArgs),
+    /// Check the remote tier of tiered storage, and adopt it after a restore
+    #[command(subcommand)]
+    Remote(remote::RemoteCommand),
     /// Make certificates for a trial of TLS: a CA, a broker and a client
     Certificates(certificates::CertificatesArgs),
     /// Check whether a running broker is ready; exits with 0 if it is, 1 if not
@@ -251,6 +256,7 @@ pub fn run() -> ExitCode {
         Command::User(command) => user::run(command),
         Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),
+        Command::Remote(command) => remote::run(&command),
         Command::Certificates(args) => certificates::run(&args),
         Command::Healthcheck(args) => healthcheck::run(&args),
         Command::Completions { shell } => print(&completions(shell)),

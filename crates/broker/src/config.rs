@@ -52,6 +52,7 @@ pub(crate) mod protection;
 pub mod providers;
 mod quorum;
 mod quota;
+pub(crate) mod remote_storage;
 mod removed;
 mod replication;
 pub mod report;
@@ -63,6 +64,7 @@ mod supplements;
 mod system_properties;
 #[cfg(test)]
 mod testing;
+pub(crate) mod tiered_topic;
 mod tiering;
 pub mod topic;
 mod transaction;

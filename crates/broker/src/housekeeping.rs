@@ -1,6 +1,6 @@
 //! Background jobs of the broker: flushes, checkpoints, retention, compaction, file deletion, moves between data
 //! directories and reports of where partitions are, retries for offline partitions, the removal of expired delegation
-//! tokens, the return of deleted topics, and the periodic tasks of a controller.
+//! tokens, the return of deleted topics, tiered storage, and the periodic tasks of a controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ mod delegation_tokens;
 mod moves;
 mod returning_topics;
 pub mod scheduler;
+pub(crate) mod tiering;
 
 /// Interval between checks for logs that are due for a flush, unless `log.flush.scheduler.interval.ms` is set.
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);

@@ -19,6 +19,7 @@ use ottla_storage::log_manager::PartitionLog;
 use ottla_storage::read::{LogReader, LogSlice};
 
 use crate::error_code;
+use crate::partition::delayed_fetch::FetchParams;
 use crate::partition::delivery_delay::DeliveryDelay;
 use crate::partition::disk_space::DiskSpace;
 use crate::partition::flushed_offset::FlushedOffset;
@@ -52,6 +53,7 @@ pub mod manager;
 mod offline;
 pub mod pending_commits;
 mod producers;
+pub(crate) mod remote_log;
 pub mod replica;
 mod replica_context;
 pub mod replica_selector;
@@ -227,7 +229,7 @@ impl Partition {
 
     /// Apply a changed topic configuration.
     pub fn set_rules(&self, rules: Arc<TopicRules>) {
-        self.log.lock().set_config(rules.log.clone());
+        rules.apply_to(&mut self.log.lock());
         self.delivery_delay.set(rules.delivery_delay_ms);
         self.rules.store(rules);
         self.waiters.wake_all();
@@ -294,7 +296,7 @@ impl Partition {
         acks_all: bool,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        if !self.take_space(batch.size()) {
+        if !self.take_space(batch.size()) && self.id.topic != ottla_tiering::record::TOPIC {
             let full = io::Error::new(
                 io::ErrorKind::StorageFull,
                 "only the disk space reserved by ottla.disk.reserve.bytes is left",
@@ -385,7 +387,8 @@ impl Partition {
         has_ended_transaction || !self.delivery_delay.holds_back(before)
     }
 
-    /// Find the whole batches from offset `from` up to the end for `isolation`, whether they are due or not.
+    /// Find the whole batches from offset `from` up to the end for `isolation`, whether they are due or not. With
+    /// [`Source::Disk`], this may also wait for the remote tier.
     ///
     /// # Errors
     /// `from` is below the log start offset or above the log end offset, or the log cannot be read.
@@ -398,8 +401,18 @@ impl Partition {
         source: Source,
     ) -> Result<LogSlice, ReadError> {
         let below = self.offsets().end_for(isolation);
-        self.reader()
-            .read_via(source, from, below, max_bytes, whole_first_batch)
+        match (self.reader()).read_via(source, from, below, max_bytes, whole_first_batch) {
+            Err(_) if source == Source::Disk && self.is_remote(from) => {
+                self.read_remote_directly(FetchParams {
+                    from,
+                    below,
+                    isolation,
+                    max_bytes,
+                    whole_first_batch,
+                })
+            }
+            read => read,
+        }
     }
 
     /// The largest epoch not above `epoch` and its end offset, or `None` if unknown (`UnifiedLog.endOffsetForEpoch`).

@@ -67,6 +67,9 @@ pub(crate) trait Platform: Sync {
         Ok(())
     }
 
+    /// Let the calling thread give way to the others. Elsewhere than on Linux, only a whole process can.
+    fn lower_thread_priority(&self) {}
+
     /// Switch `socket` to TLS in the kernel. It continues to send plain bytes until [`Self::set_tls_key`].
     ///
     /// # Errors

@@ -14,3 +14,4 @@ mod fetcher_task;
 
 #[cfg(test)]
 mod tests;
+mod tier_state;

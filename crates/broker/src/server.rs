@@ -215,10 +215,11 @@ impl RunningBroker {
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
         housekeeping::start(&broker);
-        if let Some(other_brokers) = other_brokers {
+        if let Some(other_brokers) = other_brokers.clone() {
             startup::start_replication(&broker, other_brokers);
         }
         let (loading, mut loaded) = load(&broker, membership);
+        housekeeping::tiering::start(&broker, other_brokers, loaded.clone());
         let replica = voter.map(|voter| Arc::clone(&voter.server.replica));
         backup::serve(
             &broker,

@@ -44,6 +44,7 @@ mod overview;
 mod problems;
 mod reader;
 mod records;
+mod remote_tier;
 mod table;
 mod topic;
 mod topics;
@@ -171,6 +172,7 @@ impl Pages {
         Overview {
             problems: problems::find(&facts),
             directories: facts.directories,
+            remote_tier: reader.remote_tier(),
             brokers: reader.brokers(),
             size: topics.iter().map(|topic| topic.size).sum(),
             partitions: topics.iter().map(|topic| topic.partitions).sum(),

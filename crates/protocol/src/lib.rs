@@ -14,6 +14,7 @@ pub mod guard;
 pub mod ids;
 mod legacy;
 pub mod list_offsets_v0;
+pub mod murmur2;
 pub mod produce_request;
 pub mod produce_response;
 pub mod record;

@@ -26,14 +26,17 @@ pub use cleaner::{CleanError, CleanStats, Cleaned, CleanerLimits, LogCleaner, Lo
 pub use error::{AppendError, OpenError, ReadError};
 pub use fs::{File, Fs, OsFs};
 pub use log::append::{AppendInfo, AppendOrigin};
+pub use log::closed_segment::{ClosedSegment, SegmentFiles};
 pub use log::flush::FlushPlan;
 pub use log::leader_epoch::{EpochEntry, LeaderEpochs};
+pub use log::local_start::RemoteEnd;
 pub use log::log_config::LogConfig;
 pub use log::log_copy::{Pace, Piece};
 pub use log::log_dir_failure::LogDirFailure;
 pub use log::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
 pub use log::read::{
-    AbortedTransaction, AppendedUntil, FileRange, LogReader, LogSlice, SliceBatch, TimestampMatch,
+    AbortedTransaction, AppendedUntil, DetachedSegment, FileRange, LogReader, LogSlice, SliceBatch,
+    TimestampMatch,
 };
 pub use log::recovery::{Opening, Recovered};
 pub use log::retention::{Expiry, Retention};

@@ -9,12 +9,14 @@
 
 pub mod append;
 mod append_origin;
+pub(crate) mod closed_segment;
 pub(crate) mod dir_name;
 pub(crate) mod flush;
 mod follower_append;
 mod invariants;
 pub(crate) mod journal_mark;
 pub mod leader_epoch;
+pub(crate) mod local_start;
 pub mod log_config;
 pub(crate) mod log_copy;
 pub(crate) mod log_dir_failure;

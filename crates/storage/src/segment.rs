@@ -87,6 +87,8 @@ pub(crate) struct Segment {
     pub(crate) appended_before: i64,
     /// This process has appended the bytes from this position on.
     pub(crate) appended_from: u32,
+    /// The end offset is the base offset of the next segment, so compaction may have removed the last records.
+    pub(crate) may_end_early: bool,
 }
 
 impl Segment {
@@ -112,6 +114,7 @@ impl Segment {
             max_timestamp: Mutex::new(None),
             appended_before: appended as i64 - i64::from(size),
             appended_from: size,
+            may_end_early: false,
         }
     }
 

@@ -12,6 +12,7 @@ use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, LogDir, LogDirError, OsFs};
 use serde_json::{Value, json};
 
+use super::bucket::{Bucket, STAGING};
 use super::exit::{Exit, fail};
 use super::progress::{Progress, size};
 use super::{ConfigArgs, data_owner, load, print};
@@ -27,7 +28,7 @@ mod list;
 pub(super) struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
-    /// An existing directory. The backup is a new directory in it, named after the time
+    /// An existing directory, or a URL such as s3://BUCKET/FOLDER. The backup is a new entry in it, named after the time
     #[arg(required = true)]
     dir: Option<PathBuf>,
     /// Afterwards remove the older backups of this broker, so that N remain. Renamed ones stay
@@ -50,7 +51,7 @@ enum BackupCommand {
         /// Print one JSON object per line
         #[arg(long)]
         json: bool,
-        /// The directory of the backups
+        /// The directory or URL of the backups
         dir: PathBuf,
     },
 }
@@ -60,7 +61,21 @@ type Failure = (Exit, String);
 
 pub(super) fn run(args: &BackupArgs) -> Exit {
     if let Some(BackupCommand::List { topic, json, dir }) = &args.command {
-        return match list::run(dir, topic.as_deref(), *json) {
+        let listed = match Bucket::at(dir, load::if_valid(&args.config).as_ref()) {
+            Ok(None) => list::run(dir, topic.as_deref(), *json),
+            Ok(Some(_)) if topic.is_some() => {
+                return fail(Exit::Config, "--topic needs a directory, not a URL");
+            }
+            Ok(Some(bucket)) => bucket.list().map(|urls| {
+                let line = |url: &String| match json {
+                    true => format!("{}\n", json!({"backup": url})),
+                    false => format!("{url}\n"),
+                };
+                print(&urls.iter().map(line).collect::<String>());
+            }),
+            Err((exit, reason)) => return fail(exit, &reason),
+        };
+        return match listed {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => {
                 fail(Exit::Io, &error.to_string())
             }
@@ -81,7 +96,17 @@ fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     // Otherwise the broker could not open the files after they are restored.
     data_owner::check(&dirs[0])?;
-    let destination = Destination::open(&fs, to, &dirs).map_err(refused)?;
+    let (bucket, staging) = (Bucket::at(to, Some(&config))?, dirs[0].join(STAGING));
+    let destination = match &bucket {
+        None => Destination::open(&fs, to, &dirs),
+        // In the data directory, the files are only linked.
+        Some(_) => match std::fs::create_dir(&staging) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error.into()),
+            _ => Destination::open(&fs, &staging, &[]),
+        },
+    };
+    let destination = destination.map_err(refused)?;
+    let _staging = bucket.as_ref().map(|_| RemovedAtEnd(staging));
     let mut source = Source::open(&fs, &dirs, &config.metadata_log_dir())?;
     // A backup has its data directories in the order of `log.dirs`.
     let known: Vec<_> = dirs.iter().map(|dir| dir.canonicalize().ok()).collect();
@@ -100,6 +125,11 @@ fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
     let (path, stored) = stored.map_err(|error| source.explain(error))?;
     // The broker may delete its files again.
     drop(source.keeper);
+    if let Some(bucket) = bucket {
+        let keep = args.keep.map(|keep| keep.unsigned_abs() as usize);
+        let uploaded = bucket.upload(&path, &config, keep, args.json);
+        return uploaded.map_err(|error| (Exit::Io, error.to_string()));
+    }
     let prune = |keep: i32| destination.prune(&path, keep.unsigned_abs() as usize);
     let removed = args.keep.map(prune).transpose().map_err(|error| {
         let what = format!(
@@ -118,6 +148,15 @@ fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
         true => format!("{}\n", result.json()),
         false => format!("{}\n", result.text()),
     })
+}
+
+/// A directory that is removed when this is dropped, or else at the next start of the broker.
+struct RemovedAtEnd(PathBuf);
+
+impl Drop for RemovedAtEnd {
+    fn drop(&mut self) {
+        let _left = OsFs.remove_dir(&self.0);
+    }
 }
 
 fn refused(error: DestinationError) -> Failure {

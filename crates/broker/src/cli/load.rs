@@ -35,6 +35,11 @@ pub(super) fn from_args(args: &ConfigArgs) -> Result<LoadedConfig, String> {
     from_file(file, environment(), args.overrides.clone(), args.strict)
 }
 
+/// The configuration, for a command that can do without one.
+pub(super) fn if_valid(args: &ConfigArgs) -> Option<BrokerConfig> {
+    from_args(args).ok()?.config.ok()
+}
+
 /// The properties file in a mounted directory, unless there certainly is none. One that cannot be read must stop the
 /// start, because the defaults let everybody in.
 fn mounted_file(dir: &Path) -> Option<PathBuf> {

@@ -24,8 +24,8 @@ pub(super) use verify::finding_text;
 pub(super) enum LogCommand {
     /// Print the content of log files like Apache Kafka's kafka-dump-log
     Dump {
-        /// Also print the records; those of __consumer_offsets, __share_group_state and the metadata log are
-        /// decoded
+        /// Also print the records; those of __consumer_offsets, __share_group_state, __remote_log_metadata and the
+        /// metadata log are decoded
         #[arg(long)]
         print_data_log: bool,
         /// Print one JSON object per line

@@ -6,12 +6,13 @@ use clap::Args;
 use ottla_storage::backup::Backup;
 use ottla_storage::{Fs, OsFs};
 
-use super::ConfigArgs;
+use super::bucket::Bucket;
 use super::connect::{self, Common};
 use super::exit::{Exit, fail};
+use super::{ConfigArgs, load};
 
 mod records;
-mod source;
+pub(super) mod source;
 mod target;
 mod topic;
 mod whole;
@@ -21,7 +22,8 @@ mod whole;
 #[command(mut_arg("bootstrap_server", |arg| arg.requires("topic")))]
 #[command(mut_arg("command_config", |arg| arg.requires("topic")))]
 pub(super) struct RestoreArgs {
-    /// A backup, or the directory of backups. Of those the newest is taken, with --topic the newest that has records of it
+    /// A backup, or the directory or URL of backups. Of those the newest is taken, with --topic and a directory the newest
+    /// that has records of it
     backup: PathBuf,
     /// Write the records of this topic to a running cluster. Without it, the data directories of a stopped broker are
     /// replaced
@@ -47,16 +49,31 @@ type Failure = (Exit, String);
 
 /// Runs the command.
 pub(super) fn run(args: &RestoreArgs) -> Exit {
-    let restored = find(&args.backup, args.topic.as_deref()).and_then(|backup| match &args.topic {
-        None => whole::run(&backup, &args.config, args.common.json),
+    restore(args).unwrap_or_else(|(exit, reason)| fail(exit, &reason))
+}
+
+fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
+    let config = load::if_valid(&args.config);
+    let near = config
+        .as_ref()
+        .map(|config| config.log_dirs().swap_remove(0));
+    let bucket = Bucket::at(&args.backup, config.as_ref())?;
+    let downloaded = bucket.map(|bucket| bucket.download(near)).transpose()?;
+    let place = downloaded.as_ref().map(|(_, dir)| dir.path());
+    let backup = find(place.unwrap_or(&args.backup), args.topic.as_deref())?;
+    match &args.topic {
+        None => {
+            let url = downloaded.as_ref().map(|(url, _)| url.clone());
+            let name = url.unwrap_or_else(|| backup.path.display().to_string());
+            whole::run((&backup, &name), &args.config, args.common.json)
+        }
         Some(name) => {
             let source = source::Source::read(&backup, name, &args.partitions)?;
             Ok(connect::run(&args.common.connect, async |client| {
                 topic::run(&client, &source, args).await
             }))
         }
-    });
-    restored.unwrap_or_else(|(exit, reason)| fail(exit, &reason))
+    }
 }
 
 fn unreadable(error: std::io::Error) -> Failure {

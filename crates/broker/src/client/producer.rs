@@ -16,6 +16,7 @@ use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{ProducerEpoch, ProducerId, Sequence, Timestamp, TopicPartition};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use ottla_protocol::murmur2::partition_for_key;
 use ottla_protocol::record::BatchBuilder;
 
 use super::cluster::{Client, topic_name};
@@ -24,7 +25,6 @@ use super::error::{ClientError, check};
 use super::retry::Retry;
 use send_queue::SendQueue;
 
-mod partitioner;
 mod send_queue;
 
 /// Size of a batch without compression, bytes. Topics accept 1048588 unless they are configured otherwise; a larger record
@@ -236,7 +236,7 @@ impl<'a> Producer<'a> {
                     )),
                 })?
             }
-            (None, Some(key)) => partitioner::partition_for_key(key, count),
+            (None, Some(key)) => partition_for_key(key, count),
             (None, None) => self.sticky,
         };
         let size = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);

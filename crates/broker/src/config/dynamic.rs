@@ -162,6 +162,12 @@ pub fn cordoned_log_dirs(layers: &Layers<'_>) -> Vec<String> {
     Vec::<String>::from_value(value.as_ref()).unwrap_or_default()
 }
 
+/// The effective value of a broker key that is a number and has a default.
+pub(crate) fn broker_number(name: &str, layers: &Layers<'_>) -> i64 {
+    let value = super::key(name).and_then(|key| key.parse(&broker_text(key, layers)?).ok());
+    (value.and_then(|value| value.as_i64())).expect("invariant: the key is a number with a default")
+}
+
 /// The effective value of a number among [`DYNAMIC_ONLY_KEYS`].
 pub fn dynamic_only(name: &str, layers: &Layers<'_>) -> Option<i64> {
     let key = super::key(name)?;

@@ -15,6 +15,7 @@ use super::key::{Class, Key};
 use super::named_listeners::NamedListeners;
 use super::providers::{self, Lookup, Providers};
 use super::quota::DYNAMIC_ONLY_KEYS;
+use super::remote_storage::{RemoteStorage, Texts};
 use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
 use super::supplements::Supplements;
@@ -116,7 +117,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         .findings
         .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
     let listeners = NamedListeners::of(&settings);
-    let supplements = match &listeners {
+    let mut supplements = match &listeners {
         Some(listeners) => {
             refuse_misplaced(&settings, listeners, &mut report);
             if !listeners.are_secured() {
@@ -134,6 +135,12 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         }
         None => Supplements::default(),
     };
+    let texts = Texts {
+        texts: &texts,
+        providers: &providers,
+        input,
+    };
+    supplements.remote_storage = RemoteStorage::find(&texts, &mut settings, &mut report.findings);
     let config = BrokerConfig::from_settings(settings, supplements);
     match &config {
         Ok(config) => {

@@ -96,9 +96,9 @@ config_keys! {
         /// Whether replicas outside of the ISR can become leader as a last resort, which may lose data.
         Boolean "unclean.leader.election.enable" = false, ClusterWide, Any, Applied;
         /// Local retention time of tiered segments, ms; -2 uses log.retention.ms.
-        Long "log.local.retention.ms" = "-2", ClusterWide, AtLeast(-2), NoEffect;
+        Long "log.local.retention.ms" = "-2", ClusterWide, AtLeast(-2), Applied;
         /// Local retention size of tiered segments, bytes; -2 uses log.retention.bytes.
-        Long "log.local.retention.bytes" = "-2", ClusterWide, AtLeast(-2), NoEffect;
+        Long "log.local.retention.bytes" = "-2", ClusterWide, AtLeast(-2), Applied;
         /// Minimum ratio of dirty log to total log before a log is eligible for cleaning.
         Double "log.cleaner.min.cleanable.ratio" = "0.5", ClusterWide, Fraction(0.0, 1.0), Applied;
         /// How long tombstones are kept after cleaning, ms.

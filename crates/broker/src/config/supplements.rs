@@ -1,8 +1,10 @@
-//! What a configuration has besides its keys: Java's system properties, the JAAS file, and the users of a new cluster.
+//! What a configuration has besides its keys: Java's system properties, the JAAS file, the users of a new cluster, and
+//! the remote tier.
 
 use super::bitnami::{Bitnami, ScramUser};
 use super::input::{Input, Settings};
 use super::named_listeners::{NamedListeners, prefixed};
+use super::remote_storage::RemoteStorage;
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::{self, JaasFile};
 use super::{BrokerConfig, Origin, Setting, SystemProperties, java_security, key, mounts};
@@ -13,6 +15,7 @@ pub(super) struct Supplements {
     system_properties: SystemProperties,
     jaas_file: Option<JaasFile>,
     first_scram_users: Vec<ScramUser>,
+    pub(super) remote_storage: Option<RemoteStorage>,
 }
 
 impl Supplements {
@@ -68,6 +71,7 @@ impl Supplements {
             system_properties,
             jaas_file,
             first_scram_users,
+            remote_storage: None,
         }
     }
 }

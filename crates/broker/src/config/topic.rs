@@ -80,21 +80,21 @@ config_keys! {
     }
     without_field {
         /// Local retention size of tiered segments, bytes; -2 uses retention.bytes.
-        Long "local.retention.bytes" = "-2", ClusterWide, AtLeast(-2), NoEffect, from [same("log.local.retention.bytes")];
+        Long "local.retention.bytes" = "-2", ClusterWide, AtLeast(-2), Applied, from [same("log.local.retention.bytes")];
         /// Local retention time of tiered segments, ms; -2 uses retention.ms.
-        Long "local.retention.ms" = "-2", ClusterWide, AtLeast(-2), NoEffect, from [same("log.local.retention.ms")];
+        Long "local.retention.ms" = "-2", ClusterWide, AtLeast(-2), Applied, from [same("log.local.retention.ms")];
         /// Newer records of the partition after which a segment is copied to remote storage, bytes; 0 copies it at once, and
         /// -1 uses the local retention.
-        Long "remote.copy.lag.bytes" = "-1", ClusterWide, AtLeast(-1), NoEffect, from [same("log.remote.copy.lag.bytes")];
+        Long "remote.copy.lag.bytes" = "-1", ClusterWide, AtLeast(-1), Applied, from [same("log.remote.copy.lag.bytes")];
         /// Age at which a segment is copied to remote storage, ms; 0 copies it at once, and -1 uses the local retention.
-        Long "remote.copy.lag.ms" = 0, ClusterWide, AtLeast(-1), NoEffect, from [same("log.remote.copy.lag.ms")];
+        Long "remote.copy.lag.ms" = 0, ClusterWide, AtLeast(-1), Applied, from [same("log.remote.copy.lag.ms")];
         /// Whether a tiered topic stops copying segments to remote storage. Segments that are already there stay
         /// readable.
-        Boolean "remote.log.copy.disable" = false, ClusterWide, Any, NoEffect;
+        Boolean "remote.log.copy.disable" = false, ClusterWide, Any, Applied;
         /// Whether remote segments are deleted when tiered storage is disabled for the topic.
-        Boolean "remote.log.delete.on.disable" = false, ClusterWide, Any, NoEffect;
+        Boolean "remote.log.delete.on.disable" = false, ClusterWide, Any, Applied;
         /// Whether tiered storage is enabled for the topic.
-        Boolean "remote.storage.enable" = false, ClusterWide, Any, Unsupported("tiered storage is not supported yet");
+        Boolean "remote.storage.enable" = false, ClusterWide, Any, Applied;
     }
 }
 

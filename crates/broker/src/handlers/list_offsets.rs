@@ -1,9 +1,9 @@
 //! ListOffsets, versions 0-11: finds offsets by timestamp, and the start and end offsets of partitions.
 //!
-//! *Behaviour*: timestamp -1 returns the end offset for the isolation level, -2 and -4 the log start offset, -3 the
-//! record with the largest timestamp, and -5 and -6 the end of tiered storage and the first record not yet there, which
-//! do not exist here. Any other timestamp returns the first record that is not older, found by reading the records of
-//! its batch. If there is none, offset and timestamp are -1, without an error.
+//! *Behaviour*: timestamp -1 returns the end offset for the isolation level, -2 the log start offset, -3 the local record
+//! with the largest timestamp, -4 the local start offset, and -5 and -6 the last offset in the remote tier and the first
+//! one that is not there yet. Any other timestamp returns the first record that is not older, found by reading the records
+//! of its batch. If there is none, offset and timestamp are -1, without an error.
 //!
 //! *Versions*: v0 returns the base offsets of segments, see `v0.rs`; v2 adds the isolation level (KIP-98); v4 leader
 //! epochs (KIP-320); v7 the largest timestamp (KIP-734); v8, v9 and v11 tiered storage (KIP-405, KIP-1005,
@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use ottla_protocol::list_offsets_v0::ListOffsetsRequestV0;
@@ -26,6 +27,7 @@ use crate::broker::Broker;
 use crate::computation::sort::ColdSort;
 use crate::computation::spawn;
 use crate::error_code;
+use crate::partition::topic::Topic;
 use crate::partition::{Isolation, Partition};
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -44,6 +46,9 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 /// The newest version that the generated codec has. Later ones have the same format.
 const CODEC_NEWEST: i16 = 10;
+
+/// Partitions of a tiered topic that are searched at the same time.
+const CONCURRENT_SEARCHES: usize = 16;
 
 /// The entry in [`super::APIS`].
 pub(super) const API: Api = Api {
@@ -112,28 +117,18 @@ impl Handler for ListOffsets {
                     .iter()
                     .map(|query| respond(query, version, Err(ResponseError::InvalidRequest))),
             );
-            for query in queries {
-                let partition = match &topic {
-                    _ if !is_known_to(version, query.timestamp) => {
-                        Err(ResponseError::UnsupportedVersion)
-                    }
-                    Some(topic) => topic.partition_in(
-                        LeaderEpoch(query.current_leader_epoch),
-                        PartitionIndex(query.partition_index),
-                    ),
-                    None => Err(ResponseError::UnknownTopicOrPartition),
-                };
-                let found = match partition {
-                    Ok(partition) => find(broker, partition, isolation, &query).await,
-                    Err(error) => Err(error),
-                };
-                let found = found.map_err(|error| match error {
-                    ResponseError::OffsetNotAvailable if version < OFFSET_NOT_AVAILABLE_FROM => {
-                        ResponseError::LeaderNotAvailable
-                    }
-                    error => error,
-                });
-                partitions.push(respond(&query, version, found));
+            let answer = |query| answer(broker, topic.as_deref(), version, isolation, query);
+            if topic
+                .as_ref()
+                .is_some_and(|topic| topic.rules().tier().is_some())
+            {
+                for queries in queries.chunks(CONCURRENT_SEARCHES) {
+                    partitions.extend(join_all(queries.iter().map(answer)).await);
+                }
+            } else {
+                for query in &queries {
+                    partitions.push(answer(query).await);
+                }
             }
             // As in `ReplicaManager.fetchOffset`, a topic without partitions is omitted.
             if !partitions.is_empty() {
@@ -146,6 +141,34 @@ impl Handler for ListOffsets {
         }
         ListOffsetsResponse::default().with_topics(topics)
     }
+}
+
+async fn answer(
+    broker: &Broker,
+    topic: Option<&Topic>,
+    version: i16,
+    isolation: Option<Isolation>,
+    query: &ListOffsetsPartition,
+) -> ListOffsetsPartitionResponse {
+    let partition = match topic {
+        _ if !is_known_to(version, query.timestamp) => Err(ResponseError::UnsupportedVersion),
+        Some(topic) => topic.partition_in(
+            LeaderEpoch(query.current_leader_epoch),
+            PartitionIndex(query.partition_index),
+        ),
+        None => Err(ResponseError::UnknownTopicOrPartition),
+    };
+    let found = match partition {
+        Ok(partition) => find(broker, partition, isolation, query).await,
+        Err(error) => Err(error),
+    };
+    let found = found.map_err(|error| match error {
+        ResponseError::OffsetNotAvailable if version < OFFSET_NOT_AVAILABLE_FROM => {
+            ResponseError::LeaderNotAvailable
+        }
+        error => error,
+    });
+    respond(query, version, found)
 }
 
 /// Split the queries into those for partitions listed once, and one for each partition listed several times.
@@ -177,20 +200,24 @@ async fn find(
         None => partition.reader().log_end_offset(),
     };
     let is_behind = isolation.is_some() && partition.is_behind_previous_leader();
+    let at = |offset| {
+        // An empty log has no epochs; its next record will have the current leader epoch.
+        let epoch = partition.reader().epoch_at(offset);
+        Some((
+            Timestamp::NONE,
+            offset,
+            epoch.unwrap_or(partition.leader_epoch()),
+        ))
+    };
+    let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
     match query.timestamp {
         LATEST if is_behind => Err(ResponseError::OffsetNotAvailable),
         LATEST => Ok(Some((Timestamp::NONE, end, partition.leader_epoch()))),
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = visible.offsets.log_start;
-            // An empty log has no epochs; its next record will have the current leader epoch.
-            let epoch = partition.reader().epoch_at(start);
-            Ok(Some((
-                Timestamp::NONE,
-                start,
-                epoch.unwrap_or(partition.leader_epoch()),
-            )))
-        }
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),
+        EARLIEST => Ok(at(visible.offsets.log_start)),
+        EARLIEST_LOCAL => Ok(at(partition.reader().local_start_offset())),
+        LATEST_TIERED => Ok(copied_until()?.and_then(|next| at(next.plus(-1)))),
+        EARLIEST_PENDING_UPLOAD if partition.tier().is_none() => Ok(None),
+        EARLIEST_PENDING_UPLOAD => Ok(at(copied_until()?.unwrap_or(visible.offsets.log_start))),
         timestamp => match search(broker, partition, end, timestamp).await {
             // The record may be one that this leader does not count as committed yet.
             Ok(None) if is_behind => Err(ResponseError::OffsetNotAvailable),
@@ -220,6 +247,11 @@ async fn search(
     end: Offset,
     timestamp: i64,
 ) -> Result<Found, ResponseError> {
+    if timestamp != MAX_TIMESTAMP
+        && let Some(found) = partition.search_tiers(Timestamp(timestamp), end).await
+    {
+        return Ok(found?.map(|found| (found.timestamp, found.offset, found.leader_epoch)));
+    }
     let reader = partition.shared_reader();
     let has_delay = partition.delivery_delay_ms() > 0;
     let search = spawn::blocking(move || match timestamp {

@@ -53,7 +53,11 @@ impl Partition {
             .await
     }
 
-    fn look_up(&self, params: FetchParams, source: Source) -> Result<FetchedRecords, ReadError> {
+    pub(super) fn look_up(
+        &self,
+        params: FetchParams,
+        source: Source,
+    ) -> Result<FetchedRecords, ReadError> {
         let FetchParams {
             from,
             below,
@@ -91,6 +95,11 @@ pub trait Found {
 
     /// When the next stored batch comes due.
     fn next_due(&self) -> Option<Timestamp>;
+
+    /// How long to wait even if the client has asked for less, because records are being downloaded.
+    fn min_wait(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// Repeats a read until it returns enough.
@@ -115,7 +124,7 @@ impl DelayedFetch<'_> {
         watch: impl Fn(&F) -> Arc<Wakeup>,
     ) -> (F, Duration) {
         let found = read().await;
-        if found.is_enough() || self.max_wait.is_zero() {
+        if found.is_enough() || self.max_wait.max(found.min_wait()).is_zero() {
             return (found, Duration::ZERO);
         }
         // Most requests do not wait, so they need no room for it.
@@ -129,7 +138,8 @@ impl DelayedFetch<'_> {
         watch: impl Fn(&F) -> Arc<Wakeup>,
     ) -> (F, Duration) {
         let mut waited = Duration::ZERO;
-        let deadline = Instant::now() + self.max_wait;
+        let max_wait = self.max_wait.max(found.min_wait());
+        let deadline = Instant::now() + max_wait;
         loop {
             let wakeup = watch(&found);
             // A change before the registration does not wake this request, so read again.
@@ -140,7 +150,7 @@ impl DelayedFetch<'_> {
             let parked = self.telemetry.waiting.park_fetch();
             let parked_at = Instant::now();
             let read_again_at = found.next_due().map_or(deadline, |due| {
-                deadline.min(parked_at + self.time_until(due))
+                deadline.min(parked_at + self.time_until(due).min(max_wait))
             });
             let is_over = tokio::select! {
                 () = wakeup.woken() => false,
@@ -165,6 +175,6 @@ impl DelayedFetch<'_> {
 
     fn time_until(&self, due: Timestamp) -> Duration {
         let ms = due.0.saturating_sub(self.clock.now().0);
-        Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(self.max_wait)
+        Duration::from_millis(u64::try_from(ms).unwrap_or(0))
     }
 }

@@ -14,8 +14,8 @@ use std::sync::atomic::Ordering;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::MAGIC_V2;
-use ottla_storage::Log;
 use ottla_storage::error::AppendError;
+use ottla_storage::{Log, RemoteEnd};
 
 use crate::lock::lock;
 use crate::metadata::topic_name;
@@ -171,7 +171,7 @@ impl Partition {
     }
 
     /// Append the batches for which there is space. What a leader may write into the reserve of its disk, its followers may
-    /// as well: the records of coordinators, and transaction markers.
+    /// as well: the records of coordinators and of the remote tier, and transaction markers.
     fn append_fetched(
         &self,
         log: &mut Log,
@@ -179,7 +179,9 @@ impl Partition {
         now: Timestamp,
     ) -> Result<usize, FollowError> {
         let mut records = fetched.records;
-        let is_free = records.is_empty() || topic_name::is_internal(&self.id.topic);
+        let topic = &self.id.topic;
+        let is_own = topic_name::is_internal(topic) || topic == ottla_tiering::record::TOPIC;
+        let is_free = records.is_empty() || is_own;
         if !is_free && !self.take_space(records.len()) {
             records = leading_markers(records);
             if records.is_empty() {
@@ -272,6 +274,33 @@ impl PartitionManager {
                 unsaved.store(true, Ordering::Release);
             }
         }
+    }
+
+    /// Replace the log of a partition whose leader of epoch `epoch` this broker follows by one that starts at `log_start`,
+    /// and has its records up to `remote` in the remote tier.
+    pub(crate) fn continue_follower(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        log_start: Offset,
+        remote: &RemoteEnd,
+    ) -> Result<(), FollowError> {
+        let _same_role = lock(&partition.replication.role_change);
+        let (log, reader) = (partition.log(), partition.reader());
+        if !partition.follows(epoch)
+            || !reader.is_tiered()
+            || reader.log_end_offset() >= remote.offset
+        {
+            return Err(FollowError::Outdated);
+        }
+        (self.logs()).continue_after_remote(log, log_start, remote, self.now())?;
+        let mut log = log.lock();
+        partition.after_truncation(&mut log, Truncation::Fully(remote.offset));
+        // Only committed records are copied to the tier.
+        partition.raise_high_watermark(&mut log, remote.offset);
+        drop(log);
+        partition.waiters().wake_all();
+        Ok(())
     }
 
     /// Truncate the log of a partition whose leader of epoch `epoch` this broker follows.

@@ -50,7 +50,8 @@ impl Partition {
     ///
     /// # Errors
     /// The errors of [`Self::check_leader`]; UNKNOWN_LEADER_EPOCH or NOT_LEADER_OR_FOLLOWER if the broker has no replica, as
-    /// far as this leader knows; OFFSET_OUT_OF_RANGE if the follower has to ask for the offsets of this log.
+    /// far as this leader knows; OFFSET_OUT_OF_RANGE if the follower has to ask for the offsets of this log;
+    /// OFFSET_MOVED_TO_TIERED_STORAGE if it has to start from the remote tier.
     pub fn read_for_follower(
         &self,
         query: &FollowerQuery,
@@ -97,6 +98,9 @@ impl Partition {
         let slice = (self.reader()).read_via(source, query.offset, end, max_bytes, whole_first);
         match slice {
             Ok(slice) => read.records = Some(slice),
+            Err(ReadError::OffsetOutOfRange { .. }) if self.is_remote(query.offset) => {
+                return Ok(Err(ResponseError::OffsetMovedToTieredStorage));
+            }
             Err(ReadError::OffsetOutOfRange { .. }) => {
                 return Ok(Err(ResponseError::OffsetOutOfRange));
             }

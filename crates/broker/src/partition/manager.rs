@@ -19,6 +19,7 @@ use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId, TopicPartition};
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::LogDir;
 use ottla_storage::log_manager::LogManager;
+use ottla_tiering::Tier;
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
@@ -44,6 +45,7 @@ mod kept_markers;
 mod moves;
 mod open_logs;
 mod replicas;
+mod tiering;
 mod trash;
 mod unsupported_configs;
 
@@ -78,6 +80,7 @@ pub struct PartitionManager {
     offline: OfflinePartitions,
     unchecked: UncheckedTopics,
     trash: Trash,
+    tier: Option<Arc<Tier>>,
 }
 
 #[derive(Debug, Default)]
@@ -158,6 +161,7 @@ impl PartitionManager {
             false => 0,
         });
         let manager = Self {
+            tier: tiering::open(&config, image, &clock),
             config,
             clock,
             telemetry,
@@ -325,7 +329,7 @@ impl PartitionManager {
         }
         // Existing topics only: the loop below creates new ones with their configs.
         for topic in self.reconfigured(delta) {
-            let rules = Arc::new(rules(&self.config, delta.image(), &topic.name));
+            let rules = Arc::new(self.rules(delta.image(), &topic.name));
             if rules.refusal != topic.rules.load().refusal
                 && let Some(after) = delta.image().topics.get(topic.id)
             {
@@ -380,7 +384,7 @@ impl PartitionManager {
 
     /// Create the topic as it is in the image, reusing the open partitions of `existing`.
     fn build(&self, topic: &TopicImage, image: &MetadataImage, existing: Option<&Topic>) -> Topic {
-        let rules = Arc::new(rules(&self.config, image, topic.name()));
+        let rules = Arc::new(self.rules(image, topic.name()));
         let refusal_changed = existing.is_some_and(|old| old.rules.load().refusal != rules.refusal);
         let mut slots = Vec::with_capacity(topic.partition_count());
         for (index, registration) in topic.partitions() {
@@ -420,6 +424,17 @@ impl PartitionManager {
         }
     }
 
+    /// The rules for a topic, from all levels of its configuration.
+    fn rules(&self, image: &MetadataImage, topic: &str) -> TopicRules {
+        let own = image.configs.topic(topic);
+        let layers = image.configs.layers(&self.config, own);
+        let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
+        rules.remote = self.remote_rules((topic, image), &rules, &layers);
+        let can_tier = rules.remote.is_some() && !rules.compact;
+        rules.refusal = unsupported_configs::refusal(topic, own, can_tier);
+        rules
+    }
+
     fn delete(&self, image: &TopicImage) {
         let Some(topic) = self.topic_by_id(image.id()) else {
             return;
@@ -436,6 +451,7 @@ impl PartitionManager {
             }
             self.delete_log(&topic.name, index);
         }
+        self.logs.set_tiered(&topic.name, false);
         self.telemetry.topics.remove(&topic.name);
         self.report_deletion(topic.id);
     }
@@ -486,14 +502,6 @@ impl std::fmt::Debug for PartitionManager {
             .field("topics", &self.read().by_id.len())
             .finish_non_exhaustive()
     }
-}
-
-/// The rules for a topic, from all levels of its configuration.
-fn rules(config: &BrokerConfig, image: &MetadataImage, topic: &str) -> TopicRules {
-    let own = image.configs.topic(topic);
-    let mut rules = TopicRules::new(&topic_config(&image.configs.layers(config, own)), config);
-    rules.refusal = unsupported_configs::refusal(topic, own);
-    rules
 }
 
 #[cfg(test)]

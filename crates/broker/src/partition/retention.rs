@@ -54,7 +54,8 @@ impl Partition {
     /// The log cannot be read, or a segment cannot be rolled.
     fn expire(&self, now: Timestamp) -> Result<bool, ExpireError> {
         let (log, high_watermark) = (&self.rules().log, self.offsets().high_watermark);
-        if !log.delete {
+        // The retention of a log that begins in the remote tier is up to that.
+        if !log.delete || self.is_remote(self.reader().log_start_offset()) {
             return Ok(false);
         }
         let policy = Retention {
@@ -66,7 +67,9 @@ impl Partition {
         if expiry.looked {
             self.log.lock().close_idle_files();
         }
-        if expiry.start <= reader.log_start_offset() && !expiry.roll {
+        // Segments may have left for the tier meanwhile, and then the result is not about the first records.
+        let is_local = !self.is_remote(reader.log_start_offset());
+        if !is_local || expiry.start <= reader.log_start_offset() && !expiry.roll {
             return Ok(false);
         }
         let before = reader.log_start_offset();

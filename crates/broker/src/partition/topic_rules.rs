@@ -1,11 +1,16 @@
 //! A topic's configuration in the form that the append path needs, computed once for each change.
 
+use std::sync::Arc;
+
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::record::validate::{BatchRules, TimestampType, TopicCodec};
+use ottla_storage::Log;
 use ottla_storage::log_config::LogConfig;
+use ottla_tiering::Tier;
 
 use crate::config::{self, BrokerConfig, CompressionType, TopicConfig};
 use crate::partition::decompressed_limit::DecompressedLimit;
+use crate::partition::remote_log::RemoteRules;
 use crate::quota::ThrottledReplicas;
 
 /// Settings for a topic's batches and logs.
@@ -29,6 +34,8 @@ pub struct TopicRules {
     pub throttled_followers: ThrottledReplicas,
     /// Why the logs of the topic are neither opened nor created; `None` if they are.
     pub(super) refusal: Option<String>,
+    /// Set if the broker has a remote tier.
+    pub(crate) remote: Option<RemoteRules>,
     max_message_bytes: usize,
     max_record_bytes: usize,
     decompressed_limit: DecompressedLimit,
@@ -51,6 +58,7 @@ impl TopicRules {
             throttled_leaders: throttled(&topic.leader_replication_throttled_replicas),
             throttled_followers: throttled(&topic.follower_replication_throttled_replicas),
             refusal: None,
+            remote: None,
             max_message_bytes: bytes(topic.max_message_bytes) as usize,
             max_record_bytes: bytes(topic.max_decompressed_message_bytes) as usize,
             decompressed_limit: DecompressedLimit::new(&broker.ottla),
@@ -61,6 +69,18 @@ impl TopicRules {
             timestamp_before_max_ms: topic.message_timestamp_before_max_ms,
             timestamp_after_max_ms: topic.message_timestamp_after_max_ms,
         }
+    }
+
+    /// The remote tier, if the topic uses it.
+    pub(crate) fn tier(&self) -> Option<&Arc<Tier>> {
+        let remote = self.remote.as_ref()?;
+        remote.policy.is_tiered.then_some(&remote.tier)
+    }
+
+    /// Give a log of the topic its settings.
+    pub(super) fn apply_to(&self, log: &mut Log) {
+        log.set_config(self.log.clone());
+        log.set_tiered(self.tier().is_some());
     }
 
     /// Whether a coordinator's records must be on disk before it responds: they are written as with acks=all.

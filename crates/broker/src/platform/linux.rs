@@ -36,6 +36,11 @@ impl Platform for Linux {
         Ok(rustix::net::send(socket, bytes, flags)?)
     }
 
+    fn lower_thread_priority(&self) {
+        // Not the lowest, with which a busy broker would never get its segments off the disk.
+        let _unchanged = rustix::process::nice(5);
+    }
+
     fn cork(&self, socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
         SockRef::from(&socket).set_tcp_cork(is_corked)
     }

@@ -14,7 +14,7 @@
 //! | a diverging epoch | truncate the log |
 //! | OFFSET_OUT_OF_RANGE | ask for the leader's offsets, and truncate or restart the log |
 //! | FENCED_LEADER_EPOCH | wait for new metadata |
-//! | OFFSET_MOVED_TO_TIERED_STORAGE | leave the log as it is, and ask again after 30 s |
+//! | OFFSET_MOVED_TO_TIERED_STORAGE | start from the remote tier (`tier_state.rs`); without one, leave the log as it is |
 //! | any other error | retry after `replica.fetch.backoff.ms` |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +46,7 @@ mod truncation;
 const REPLICA_STATE_FROM: i16 = 15;
 /// How soon the leader learns of a log start offset that has changed while nothing was fetched.
 const COMPARE_ALL_INTERVAL: Duration = Duration::from_secs(5);
-/// Pause after the leader has said that the next records are in tiered storage, which only an operator can change.
+/// Pause after the leader has said that the next records are in tiered storage, which this broker does not have.
 const TIERED_BACKOFF: Duration = Duration::from_secs(30);
 
 /// On a full disk each partition fails at each attempt.
@@ -73,6 +73,8 @@ pub struct Fetcher {
     unsynced: BTreeSet<PartitionKey>,
     /// Topics that were reported to use tiered storage.
     tiered: BTreeSet<TopicId>,
+    /// Partitions whose next records are only in the remote tier.
+    moved: BTreeSet<PartitionKey>,
     /// Set after a request without an answer.
     pause_until: Option<Duration>,
     /// Number of partitions that have received records, for their order in a request that lists all.
@@ -167,6 +169,7 @@ impl Fetcher {
             throttled: BTreeSet::new(),
             unsynced: BTreeSet::new(),
             tiered: BTreeSet::new(),
+            moved: BTreeSet::new(),
             pause_until: None,
             turns: 0,
             manager,
@@ -428,11 +431,13 @@ impl Fetcher {
             followed.turn = self.turns;
         }
         let is_tiered = data.error_code == ResponseError::OffsetMovedToTieredStorage.code();
-        if is_tiered && self.tiered.insert(key.0) {
+        if is_tiered && followed.partition.tier().is_some() {
+            self.moved.insert(key);
+        } else if is_tiered && self.tiered.insert(key.0) {
             let topic = &followed.partition.id.topic;
             tracing::error!(
                 topic,
-                "the topic uses tiered storage, which this broker does not support: its replicas here stay as they are and do not catch up; move them to other brokers"
+                "the topic uses tiered storage, but this broker has no remote tier: its replicas here stay as they are and do not catch up; move them to other brokers"
             );
         }
         let state = self.handle_partition(&self.partitions[&key], asked, data, now);
@@ -485,7 +490,7 @@ impl Fetcher {
             }
             None => self.append(followed, asked, data, now),
             Some(ResponseError::OffsetOutOfRange) => FetchState::OutOfRange,
-            Some(ResponseError::OffsetMovedToTieredStorage) => {
+            Some(ResponseError::OffsetMovedToTieredStorage) if partition.tier().is_none() => {
                 FetchState::Delayed(now + TIERED_BACKOFF)
             }
             Some(ResponseError::FencedLeaderEpoch) => {
@@ -580,8 +585,21 @@ impl Fetcher {
 
     /// The partitions for which the leader's offsets are needed.
     pub fn out_of_range(&self) -> Vec<OutOfRange> {
-        let partitions = self.out_of_range.iter();
-        let partitions = partitions.filter_map(|key| self.partitions.get(key));
+        self.followed(&self.out_of_range)
+    }
+
+    /// The partitions that have to start from the remote tier.
+    pub(super) fn take_moved(&mut self) -> Vec<OutOfRange> {
+        let moved = std::mem::take(&mut self.moved);
+        self.followed(&moved)
+    }
+
+    pub(super) fn manager(&self) -> Arc<PartitionManager> {
+        Arc::clone(&self.manager)
+    }
+
+    fn followed(&self, keys: &BTreeSet<PartitionKey>) -> Vec<OutOfRange> {
+        let partitions = keys.iter().filter_map(|key| self.partitions.get(key));
         let partitions = partitions.map(|followed| OutOfRange {
             partition: Arc::clone(&followed.partition),
             leader_epoch: followed.leader_epoch,

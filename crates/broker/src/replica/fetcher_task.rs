@@ -21,13 +21,17 @@ use crate::metadata::record::MetadataVersion;
 use crate::metadata::service::MetadataService;
 use crate::partition::Partition;
 use crate::replica::fetcher::{Fetcher, LeaderLog, OutOfRange};
+use crate::replica::tier_state::Starting;
 use crate::shutdown::Shutdown;
 use crate::telemetry::log::Repeats;
 
 /// `ListOffsetsRequest.LATEST_TIMESTAMP`
 const LATEST: i64 = -1;
 /// `ListOffsetsRequest.EARLIEST_TIMESTAMP`
-const EARLIEST: i64 = -2;
+pub(super) const EARLIEST: i64 = -2;
+
+/// An offset of each partition, with its leader epoch.
+type ListedOffsets = HashMap<TopicPartition, Result<(Offset, LeaderEpoch), ResponseError>>;
 
 /// Changes of the partitions that are fetched.
 pub(super) enum Command {
@@ -56,6 +60,7 @@ pub(super) struct FetcherTask {
 impl FetcherTask {
     /// Run until the sender of the commands is dropped, or the broker stops.
     pub(super) async fn run(mut self) {
+        let starting = Starting::default();
         while !self.shutdown.is_requested() {
             loop {
                 match self.commands.try_recv() {
@@ -67,6 +72,10 @@ impl FetcherTask {
             let out_of_range = lock(&self.fetcher).out_of_range();
             if !out_of_range.is_empty() {
                 self.ask_offsets(out_of_range).await;
+            }
+            let moved = lock(&self.fetcher).take_moved();
+            if !moved.is_empty() {
+                Box::pin(self.start_from_tier(moved, &starting)).await;
             }
             if lock(&self.fetcher).needs_sync() {
                 self.sync().await;
@@ -155,7 +164,11 @@ impl FetcherTask {
         }
     }
 
-    async fn call<R>(&mut self, request: &R, newest: i16) -> Result<R::Response, ClientError>
+    pub(super) async fn call<R>(
+        &mut self,
+        request: &R,
+        newest: i16,
+    ) -> Result<R::Response, ClientError>
     where
         R: ottla_protocol::kafka_protocol::protocol::Request,
         R::Response: Send + 'static,
@@ -185,9 +198,10 @@ impl FetcherTask {
         let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
         let work = move || {
             for partition in partitions {
-                let of = |known: &HashMap<TopicPartition, Result<Offset, ResponseError>>| {
+                let of = |known: &ListedOffsets| {
                     let offset = known.get(&partition.partition.id).copied();
-                    offset.unwrap_or(Err(ResponseError::NetworkException))
+                    let offset = offset.unwrap_or(Err(ResponseError::NetworkException));
+                    offset.map(|(offset, _)| offset)
                 };
                 let leader =
                     of(&earliest).and_then(|start| of(&latest).map(|end| LeaderLog { start, end }));
@@ -199,11 +213,11 @@ impl FetcherTask {
         }
     }
 
-    async fn list_offsets(
+    pub(super) async fn list_offsets(
         &mut self,
         partitions: &[OutOfRange],
         timestamp: i64,
-    ) -> HashMap<TopicPartition, Result<Offset, ResponseError>> {
+    ) -> ListedOffsets {
         let topics = partitions.iter().map(|asked| {
             let id = &asked.partition.id;
             let partition = ListOffsetsPartition::default()
@@ -232,7 +246,10 @@ impl FetcherTask {
                 };
                 let offset = match ResponseError::try_from_code(partition.error_code) {
                     Some(error) => Err(error),
-                    None => Ok(Offset(partition.offset)),
+                    None => Ok((
+                        Offset(partition.offset),
+                        LeaderEpoch(partition.leader_epoch),
+                    )),
                 };
                 found.insert(id, offset);
             }

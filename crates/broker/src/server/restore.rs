@@ -12,7 +12,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::{PartitionIndex, ProducerId, Timestamp, TopicPartition};
 use ottla_protocol::record::builder::BatchBuilder;
 use ottla_storage::append::AppendOrigin;
-use ottla_storage::backup::restored;
+use ottla_storage::backup::{read_only_tier, restored};
 
 use super::StartError;
 use super::data_dirs::DataDirs;
@@ -68,13 +68,16 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// Fence producers and remove members, before the coordinators start.
+    /// Make the remote tier read-only, fence producers and remove members, before the coordinators start.
     pub(super) fn complete(
         self,
         metadata: &mut MetadataSource,
         partitions: &PartitionManager,
     ) -> Result<(), StartError> {
         let Opening { fs, config, .. } = *self.opening;
+        if partitions.tier().is_some() || partitions.topic(ottla_tiering::record::TOPIC).is_some() {
+            (self.dirs.iter()).try_for_each(|dir| read_only_tier::mark(&**fs, dir))?;
+        }
         if let MetadataSource::Own(controller) = metadata
             && !self.dirs.is_empty()
         {

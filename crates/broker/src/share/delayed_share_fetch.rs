@@ -81,7 +81,7 @@ struct Attempt {
     shared: Vec<(usize, Arc<SharePartitionHandle>)>,
     /// When the next batch comes due, in a topic with a delay.
     next_due: Option<Timestamp>,
-    /// When the next lock times out.
+    /// When the next lock times out, or the remote tier is asked again.
     next_timeout: Option<Duration>,
 }
 
@@ -297,6 +297,9 @@ impl SharePartitionManager {
         };
         let batches = partition.fetch_batches(params, Offset(range.to)).await;
         let batches = batches.map_err(|error| error_code::of_read(&error));
+        let retry = batches.as_ref().ok().and_then(FetchedBatches::retry_after);
+        let retry_at = retry.map(|retry| now + retry);
+        attempt.next_timeout = attempt.next_timeout.into_iter().chain(retry_at).min();
         Ok(match batches {
             // Records were deleted in the meantime.
             Err(ResponseError::OffsetOutOfRange) => None,

@@ -288,6 +288,9 @@ impl SharePartitionManager {
         };
         let since = Timestamp(clock.now().0.saturating_sub(age).max(0));
         let (reader, end) = (partition.shared_reader(), offsets.high_watermark);
+        if let Some(found) = partition.search_tiers(since, end).await {
+            return Ok(found?.map_or(end, |found| found.offset));
+        }
         let search = move || reader.offset_for_timestamp(since, end);
         match spawn::blocking(search).await {
             Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),

@@ -9,6 +9,7 @@ use super::history::Samples;
 use super::html::Html;
 use super::layout::group_link;
 use super::problems::{Directory, Problem};
+use super::remote_tier::RemoteTier;
 use super::topics::{self, TopicRow};
 use super::units::{bytes, bytes_per_second, count, counted};
 
@@ -24,6 +25,8 @@ pub(super) struct Overview {
     pub(super) problems: Vec<Problem>,
     /// The data directories.
     pub(super) directories: Vec<Directory>,
+    /// The remote tier, if there is one.
+    pub(super) remote_tier: Option<RemoteTier>,
     /// All brokers by node id, with their address and whether they are active; empty on a single node.
     pub(super) brokers: Vec<(i32, String, bool)>,
     /// Total size of all topics, bytes.
@@ -57,6 +60,9 @@ pub(super) fn page(overview: &Overview, samples: &Samples, html: &mut Html) {
     }
     for directory in &overview.directories {
         disk(directory, html);
+    }
+    if let Some(tier) = &overview.remote_tier {
+        tier.tile(html);
     }
     html.markup("</section>");
     if overview.topics.1 == 0 {

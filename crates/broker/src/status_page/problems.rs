@@ -174,6 +174,10 @@ fn finding(name: &str) -> (&'static str, &'static str) {
             "Partitions are offline",
             "Their clients receive errors. If files, memory or disk space were short, the broker opens them again by itself; otherwise the log says what to repair.",
         ),
+        "tiered storage" => (
+            "Tiered storage has a problem",
+            "Segments stay on the local disk until they are copied, and consumers of old records may wait. The broker keeps trying.",
+        ),
         "groups" => (
             "Consumer groups cannot be served",
             "Their consumers wait. The log has the details.",

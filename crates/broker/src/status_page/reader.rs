@@ -15,6 +15,7 @@ use super::group::{GroupDetails, Member, OffsetRow};
 use super::groups::GroupRow;
 use super::history::{History, SAMPLES, Samples};
 use super::problems::{BrokerFacts, Directory, Expiry, Lagging, is_stuck};
+use super::remote_tier::RemoteTier;
 use super::table::ROWS;
 use super::topic::{PartitionRow, Replicas, TopicDetails};
 use super::topics::{Rates, Retention, TopicRow, by_name};
@@ -373,6 +374,11 @@ impl Reader<'_> {
             }
         }
         (lacking, under_min)
+    }
+
+    /// The remote tier, if the broker has one.
+    pub(super) fn remote_tier(&self) -> Option<RemoteTier> {
+        RemoteTier::of(self.broker.partitions().tier()?)
     }
 
     /// All brokers of the cluster: node id, address, and whether they are active. Empty on a single node.

@@ -167,7 +167,8 @@ fn open<'a>(
     if visible.next_due.is_some() {
         notes.push((index, Note::NotDue));
     }
-    let start = visible.offsets.log_start;
+    // Records that are only in the remote tier are not shown.
+    let start = partition.reader().local_start_offset();
     let end = visible.offsets.high_watermark.max(start);
     let found = match place.time(now) {
         Some(time) => partition.reader().offset_for_timestamp(time, end)?,

@@ -53,11 +53,21 @@ impl Metric {
 }
 
 macro_rules! catalogue {
-    ($( $id:ident $kind:ident $name:literal $(| $alias:literal)* [$($label:literal),*] $help:literal; )*) => {
+    (
+        $( $id:ident $kind:ident $name:literal $(| $alias:literal)* [$($label:literal),*] $help:literal; )*
+        @tiering
+        $( $tier_id:ident $tier_kind:ident $tier_name:literal $(| $tier_alias:literal)* [] $tier_help:literal; )*
+    ) => {
         /// A metric.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Name {
             $( #[doc = $help] $id, )*
+        }
+
+        /// A metric that only a broker with a remote tier has. None has labels.
+        #[derive(Clone, Copy, Debug)]
+        pub(crate) enum TieringName {
+            $( #[doc = $tier_help] $tier_id, )*
         }
 
         /// All metrics, in the order of the output.
@@ -69,11 +79,25 @@ macro_rules! catalogue {
                 labels: &[$($label),*],
                 help: $help,
             }, )*
+            $( Metric {
+                name: $tier_name,
+                aliases: &[$($tier_alias),*],
+                kind: Kind::$tier_kind,
+                labels: &[],
+                help: $tier_help,
+            }, )*
         ];
 
-        /// The names in the order of [`CATALOGUE`].
+        /// The names in the order of [`CATALOGUE`], in which the metrics of tiered storage follow them.
         pub const NAMES: &[Name] = &[$( Name::$id, )*];
     };
+}
+
+impl TieringName {
+    /// The table entry.
+    pub(crate) const fn metric(self) -> &'static Metric {
+        &CATALOGUE[NAMES.len() + self as usize]
+    }
 }
 
 impl Name {
@@ -313,6 +337,24 @@ catalogue! {
     ProcessResidentMemory Gauge "process_resident_memory_bytes" [] "Resident memory size, bytes";
     ProcessStartTime Gauge "process_start_time_seconds" [] "Start time of the process, seconds since the epoch";
     ProcessThreads Gauge "process_threads" [] "Number of threads";
+
+    @tiering
+    CopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" | "kafka_server_brokertopicmetrics_remotecopybytespersec" [] "Size of the segments copied to the remote tier, bytes";
+    CopyRequests Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" | "kafka_server_brokertopicmetrics_remotecopyrequestspersec" [] "Copies of segments that were started";
+    CopyErrors Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" | "kafka_server_brokertopicmetrics_remotecopyerrorspersec" [] "Copies of segments that have failed";
+    CopyLagBytes Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" [] "Size of the closed segments that this broker has yet to copy, bytes";
+    CopyLagSegments Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" [] "Closed segments that this broker has yet to copy";
+    FetchBytes Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" | "kafka_server_brokertopicmetrics_remotefetchbytespersec" [] "Bytes downloaded to the cache";
+    FetchRequests Counter "kafka_server_brokertopicmetrics_remotefetchrequests_total" | "kafka_server_brokertopicmetrics_remotefetchrequestspersec" [] "Downloads of chunks and manifests, and searches in remote segments";
+    FetchErrors Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" | "kafka_server_brokertopicmetrics_remotefetcherrorspersec" [] "Reads from the remote tier that have failed";
+    DeleteRequests Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" | "kafka_server_brokertopicmetrics_remotedeleterequestspersec" [] "Attempts to delete the objects of a segment";
+    DeleteErrors Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" | "kafka_server_brokertopicmetrics_remotedeleteerrorspersec" [] "Attempts to delete the objects of a segment that have failed";
+    LogSizeBytes Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" [] "Size of the remote segments of the partitions on this broker, bytes";
+    LogMetadataCount Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" [] "Remote segments of the partitions on this broker";
+    CacheBytes Gauge "ottla_remote_cache_bytes" [] "Size of the cache of remote segments, bytes";
+    CacheFiles Gauge "ottla_remote_cache_files" [] "Open files of the cache of remote segments";
+    FailingPartitions Gauge "ottla_remote_failing_partitions" [] "Partitions whose last copy, deletion or retention in the remote tier has failed";
+    InvalidRecords Counter "ottla_remote_invalid_records_total" [] "Records of __remote_log_metadata that were skipped because they cannot be understood";
 }
 
 #[cfg(test)]

@@ -131,6 +131,15 @@ impl Page {
         self.add(name, labels, value, Some(sample));
     }
 
+    /// Adds a counter or gauge without labels.
+    pub(crate) fn plain(&mut self, metric: &Metric, value: u64) {
+        let sample = match metric.kind {
+            Kind::Counter => Sample::Counter(value),
+            Kind::Gauge | Kind::Summary => Sample::Gauge(value as f64),
+        };
+        self.registry.record(metric, "", &[], sample);
+    }
+
     /// Adds a gauge with a signed value.
     pub fn signed(&mut self, name: Name, labels: &[&str], value: i64) {
         self.add(name, labels, value, Some(Sample::Gauge(value as f64)));

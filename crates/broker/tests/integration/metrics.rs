@@ -257,6 +257,7 @@ async fn client_requests_are_counted() {
         "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total",
         "kafka_server_sharepartitionmetrics_",
     ];
+    let needs_tier = |name: &str| name.contains("_remote");
     let is_counted =
         |name: &str| !(ottla_storage::platform::is_portable() && name.contains("_linux_"));
     let exported = CATALOGUE.iter().filter(|metric| {
@@ -264,7 +265,7 @@ async fn client_requests_are_counted() {
             true => metric.name.starts_with(*name),
             false => metric.name == *name,
         };
-        is_counted(metric.name) && !elsewhere.iter().any(is_elsewhere)
+        is_counted(metric.name) && !needs_tier(metric.name) && !elsewhere.iter().any(is_elsewhere)
     });
     for name in exported.flat_map(|metric| metric.names()) {
         assert!(

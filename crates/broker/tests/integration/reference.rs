@@ -14,7 +14,11 @@ const END: &str = "<!-- reference: end -->\n";
 const COMMAND: &str = "OTTLA_REWRITE=1 cargo test --workspace --test integration reference::";
 
 /// The sections of the page of metrics. A metric is in the first one that has the start of its name.
-const SECTIONS: [(&str, &[&str]); 13] = [
+const SECTIONS: [(&str, &[&str]); 14] = [
+    (
+        "Tiered storage",
+        &["kafka_server_brokertopicmetrics_remote", "ottla_remote_"],
+    ),
     ("Traffic", &["kafka_server_brokertopicmetrics_"]),
     (
         "Requests",

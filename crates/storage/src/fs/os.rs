@@ -41,10 +41,7 @@ impl Fs for OsFs {
             .mode(FILE_MODE)
             .open(path)
             .map_err(|error| at_path(error, path))?;
-        Ok(Arc::new(OsFile {
-            file,
-            without_nowait: OnceLock::new(),
-        }))
+        Ok(from_std(file))
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
@@ -200,6 +197,14 @@ impl Fs for OsFs {
         let stat = rustix::fs::statvfs(path).map_err(|error| at_path(error.into(), path))?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
     }
+}
+
+/// A file that is open already.
+pub fn from_std(file: fs::File) -> Arc<dyn File> {
+    Arc::new(OsFile {
+        file,
+        without_nowait: OnceLock::new(),
+    })
 }
 
 /// Type of the target of a symbolic link.

@@ -7,7 +7,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId};
@@ -23,10 +23,12 @@ use crate::segment::segment_set::SegmentSet;
 mod append_time;
 mod batches;
 mod cut;
+mod detached_segment;
 mod timestamp;
 
 pub use append_time::AppendedUntil;
 pub use batches::SliceBatch;
+pub use detached_segment::DetachedSegment;
 pub use timestamp::TimestampMatch;
 
 use cut::ReadLimits;
@@ -41,6 +43,9 @@ pub struct LogReader {
     pub(super) segments: ArcSwap<SegmentSet>,
     pub(super) epochs: ArcSwap<LeaderEpochs>,
     pub(super) log_start: AtomicI64,
+    /// The records below this offset are not in the segments, but in the remote tier. 0 unless the log is tiered.
+    pub(super) remote_below: AtomicI64,
+    pub(super) is_tiered: AtomicBool,
     /// First unstable offset; -1 if there is none.
     pub(super) first_unstable: AtomicI64,
     /// Bytes appended by this process.
@@ -106,6 +111,8 @@ impl LogReader {
             segments: ArcSwap::from_pointee(segments),
             epochs: ArcSwap::from_pointee(epochs),
             log_start: AtomicI64::new(log_start.0),
+            remote_below: AtomicI64::new(0),
+            is_tiered: AtomicBool::new(false),
             first_unstable: AtomicI64::new(-1),
             appended: AtomicU64::new(0),
             newest: PositionCache::new(),
@@ -120,7 +127,7 @@ impl LogReader {
     }
 
     /// The leader epochs.
-    pub(crate) fn leader_epochs(&self) -> Arc<LeaderEpochs> {
+    pub fn leader_epochs(&self) -> Arc<LeaderEpochs> {
         self.epochs.load_full()
     }
 
@@ -181,7 +188,7 @@ impl LogReader {
     /// first batch is returned even if it is larger than `max_bytes`. The slice may be up to an eighth smaller than
     /// `max_bytes` even if the next batch would fit.
     ///
-    /// If `from` is the log end offset, the slice is empty.
+    /// If `from` is the log end offset, the slice is empty. Below [`Self::local_start_offset`] it is out of range.
     pub fn read(
         &self,
         from: Offset,
@@ -236,7 +243,7 @@ impl LogReader {
         let source = wanted.source;
         let generation = self.cursors.generation();
         let (_, end) = set.active().end(source)?;
-        let start = self.log_start_offset();
+        let start = self.local_start_offset();
         if from < start || from > end {
             let offset = from;
             return Err(ReadError::OffsetOutOfRange { offset, start, end });

@@ -76,6 +76,8 @@ pub(crate) struct Loading<'a> {
     pub(crate) dir: Arc<LogPath>,
     pub(crate) config: &'a LogConfig,
     pub(crate) opening: Opening,
+    /// The log may start below its first segment.
+    pub(crate) is_tiered: bool,
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) epochs_changed: bool,
@@ -96,6 +98,18 @@ impl Log {
         opening: Opening,
         now: Timestamp,
     ) -> Result<(Self, Recovered), OpenError> {
+        Self::open_as(fs, dir, topic_id, (config, false), opening, now)
+    }
+
+    /// As [`Self::open`]. `config` also says whether the log is tiered.
+    pub(crate) fn open_as(
+        fs: Arc<dyn Fs>,
+        dir: &Path,
+        topic_id: Option<TopicId>,
+        config: (LogConfig, bool),
+        opening: Opening,
+        now: Timestamp,
+    ) -> Result<(Self, Recovered), OpenError> {
         let io = |error| OpenError::Io {
             dir: dir.to_owned(),
             error,
@@ -109,13 +123,13 @@ impl Log {
         Ok((log, recovered))
     }
 
-    /// As [`Self::open`], for an existing directory from which the caller has read the topic id `found`.
+    /// As [`Self::open_as`], for an existing directory from which the caller has read the topic id `found`.
     pub(crate) fn open_found(
         fs: Arc<dyn Fs>,
         dir: &Path,
         found: Option<TopicId>,
         topic_id: Option<TopicId>,
-        config: LogConfig,
+        (config, is_tiered): (LogConfig, bool),
         opening: Opening,
         now: Timestamp,
     ) -> Result<(Self, Recovered), OpenError> {
@@ -130,6 +144,7 @@ impl Log {
             dir: LogPath::new(dir),
             config: &config,
             opening,
+            is_tiered,
             segments: Vec::new(),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,
@@ -148,6 +163,7 @@ impl Log {
         // A killed process may have created the directory and never synced it.
         log.new_dir = id_written || !opening.clean && opening.recovery_point == Offset(0);
         log.linked = files.linked;
+        log.set_tiered(is_tiered);
         Ok((log, recovered))
     }
 
@@ -296,8 +312,10 @@ impl Loading<'_> {
                 checkpointed
             }
         };
-        let first = self.segments[0].base();
-        let start = checkpointed.max(first);
+        let start = match self.is_tiered {
+            true => checkpointed,
+            false => checkpointed.max(self.segments[0].base()),
+        };
         self.epochs_changed |= self.epochs.truncate_from_end(end);
         self.epochs_changed |= self.epochs.truncate_from_start(start);
         Ok((start, end))

@@ -12,7 +12,7 @@
 //! Files are deleted in whole segments. To free their disk space soon, the active segment is rolled when all of it has
 //! expired, and, in a log whose records have been deleted before, as soon as it has 25% of the log's size and at least
 //! 1 MiB. Deleted records therefore use at most a third of the size of the remaining ones, or 1 MiB if that is more,
-//! plus the records appended between two checks.
+//! plus the records appended between two checks. A tiered log is not rolled by its size, which would make small objects.
 //!
 //! A check reads the time index or the offset index and a few batch headers. If nothing has expired, the first batch is
 //! cached, so that the next check reads nothing.
@@ -78,13 +78,15 @@ struct View {
     set: Arc<SegmentSet>,
     start: Offset,
     end: Offset,
+    is_tiered: bool,
     /// Size of all segments in bytes.
     total: u64,
 }
 
 impl LogReader {
     /// Find the records that have expired at `now`. The result is not above `below`, the high watermark, because later
-    /// records may not be replicated yet. This may read from disk, and does not lock the log.
+    /// records may not be replicated yet. This may read from disk, and does not lock the log. Of a tiered log only
+    /// the local segments count, and the result is not below the local start offset.
     pub fn expired(
         &self,
         policy: &Retention,
@@ -121,7 +123,8 @@ impl LogReader {
             .expect("invariant: a log has a segment");
         let older: u64 = older.iter().map(|segment| u64::from(segment.size())).sum();
         Ok(View {
-            start: self.log_start_offset(),
+            start: self.local_start_offset(),
+            is_tiered: self.is_tiered(),
             end,
             total: older + u64::from(active),
             set,
@@ -180,7 +183,7 @@ impl View {
     /// Whether to roll the active segment if the log start offset is `start`.
     fn is_roll_due(&self, start: Offset) -> bool {
         let size = u64::from(self.set.active().size());
-        let large = size >= MIN_ROLL && size * ROLL_RATIO >= self.total;
+        let large = !self.is_tiered && size >= MIN_ROLL && size * ROLL_RATIO >= self.total;
         size > 0 && (start >= self.end || (large && start > Offset(0)))
     }
 

@@ -22,7 +22,7 @@ use crate::segment::{SUFFIXES, Segment, file_name};
 
 impl Log {
     /// Remove all batches that contain offset `to` or a later one. The next record gets offset `to`, even if the batch
-    /// that contained it started below.
+    /// that contained it started below. If that is in the remote tier, the log begins again at its start offset.
     ///
     /// The files are truncated in place, so a slice that includes removed batches is sent with zeros or newer data.
     /// Consumers never see the removed batches, unless an unclean election has lost committed records; followers check the
@@ -41,7 +41,11 @@ impl Log {
         }
         self.leave_journal_for_good()?;
         let first = self.reader.segments.load().first().base();
-        let done = if to <= first {
+        let start = self.log_start_offset();
+        let has_remote = self.reader.is_tiered() && start < first;
+        let done = if has_remote && to < first {
+            self.restart_at(to.min(start), now)
+        } else if !has_remote && to <= first {
             self.restart_at(to, now)
         } else {
             self.cut_end(to, now)
@@ -142,7 +146,7 @@ impl Log {
     }
 
     /// Rename the files of a segment for deletion.
-    fn discard(&mut self, segment: &Segment) -> io::Result<()> {
+    pub(super) fn discard(&mut self, segment: &Segment) -> io::Result<()> {
         for suffix in SUFFIXES {
             let path = self.dir.join(&file_name(segment.base(), suffix));
             let mut to = path.clone().into_os_string();
@@ -159,10 +163,8 @@ impl Log {
     fn cut_end(&mut self, to: Offset, now: Timestamp) -> Result<(), ReadError> {
         let set = self.reader.segments.load_full();
         let keep = set.all().partition_point(|segment| segment.base() < to);
-        let (kept, removed) = set.all().split_at(keep);
-        let active = kept
-            .last()
-            .expect("invariant: the cut is above the first base offset");
+        let (kept, removed) = set.all().split_at(keep.max(1));
+        let active = kept.last().expect("invariant: a log has a segment");
         let first_removed = active.find(to, active.size(), Source::Disk)?;
         let position = first_removed.map_or(active.size(), |batch| batch.position as u32);
         self.reader
@@ -233,6 +235,7 @@ impl Log {
         self.unsynced.clear();
         let active = self.create_segment(offset)?;
         self.reader.log_start.store(offset.0, Ordering::Release);
+        self.reader.remote_below.store(0, Ordering::Release);
         let fresh = SegmentSet::new(vec![Arc::clone(&active)]);
         self.reader.segments.store(Arc::new(fresh));
         self.epochs = LeaderEpochs::default();

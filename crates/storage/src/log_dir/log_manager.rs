@@ -3,7 +3,7 @@
 //! The log manager has no threads and reads no clock: the broker calls it and passes the time. Operations on all logs
 //! process several at a time, and an error in one log does not stop the others.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -35,6 +35,7 @@ mod load;
 mod load_order;
 mod removal;
 mod shared_dirs;
+mod tiered;
 mod trash;
 mod unopened;
 
@@ -181,6 +182,8 @@ pub struct LogManager {
     garbage: Mutex<Vec<RenamedFiles>>,
     trash: Trash,
     future_logs: FutureLogs,
+    /// Names of the topics whose logs are opened as tiered.
+    tiered: Mutex<HashSet<String>>,
 }
 
 struct Dir {
@@ -327,8 +330,9 @@ impl LogManager {
         } = &self.dirs[dir];
         let path = log_dir.path().join(partition.to_string());
         let fs = Arc::clone(&self.fs);
+        let config = (config, self.is_tiered(partition));
         let opened = (self.journals[dir].replay_for(partition, &path))
-            .and_then(|()| Log::open(fs, &path, topic_id, config, opening, now));
+            .and_then(|()| Log::open_as(fs, &path, topic_id, config, opening, now));
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;
         let log = Arc::new(PartitionLog::new(partition.clone(), dir, log, self));
         self.register(&log);

@@ -12,6 +12,8 @@ use ottla_storage::inspect::entries::{self, Entries};
 use ottla_storage::inspect::{Batch, BatchWalk, FileKind, has_removed_batches};
 use ottla_storage::leader_epoch::LeaderEpochs;
 use ottla_storage::producer_state::{ProducerEntry, snapshot};
+use ottla_tiering::manifest::Manifest;
+use ottla_tiering::object_key::ObjectKind;
 use serde_json::Value;
 
 use super::super::exit::{Exit, fail};
@@ -69,6 +71,13 @@ fn data_dir_of(path: &Path) -> Option<PathBuf> {
     let path = path.canonicalize().ok()?;
     let mut above = path.ancestors().take(3);
     above.find(|dir| is_data_dir(dir)).map(Path::to_owned)
+}
+
+/// Whether a file is named like an object of the remote tier: the base offset, a dash, and an id of 22 characters.
+fn is_object(path: &Path, kind: ObjectKind) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let stem = name.and_then(|name| name.strip_suffix(kind.suffix())?.split_once('-'));
+    stem.is_some_and(|(base, id)| base.parse::<u64>().is_ok() && id.len() == 22)
 }
 
 fn with_path(path: &Path, error: io::Error) -> io::Error {
@@ -150,6 +159,8 @@ impl Dump<'_> {
                 self.text_file(path)
             }
             FileKind::Unknown if has_removed_batches(path) => self.log(path, Offset(0)),
+            FileKind::Unknown if is_object(path, ObjectKind::Log) => self.log(path, Offset(0)),
+            FileKind::Unknown if is_object(path, ObjectKind::Manifest) => self.manifest(path),
             FileKind::Unknown => {
                 eprintln!("ottla: {}: not a log file", path.display());
                 self.damaged = true;
@@ -201,6 +212,15 @@ impl Dump<'_> {
             0 => Ok(()),
             bytes => self.damage(&format!("{bytes} bytes after the last complete entry")),
         }
+    }
+
+    fn manifest(&mut self, path: &Path) -> io::Result<()> {
+        let bytes = read_file(path)?;
+        if let Err(error) = Manifest::parse(&bytes) {
+            return self.damage(&error.to_string());
+        }
+        let json: Value = serde_json::from_slice(&bytes)?;
+        self.line("manifest", &Line::default().with("manifest", json), "")
     }
 
     fn producers(&mut self, path: &Path) -> io::Result<()> {
@@ -302,6 +322,8 @@ fn content_of(path: &Path) -> Content {
         Content::Groups
     } else if belongs_to(SHARE_STATE_TOPIC) {
         Content::ShareGroups
+    } else if belongs_to(ottla_tiering::record::TOPIC) {
+        Content::RemoteSegments
     } else {
         Content::Plain
     }

@@ -30,6 +30,8 @@ pub(super) enum Content {
     Metadata,
     /// Records of `__share_group_state`.
     ShareGroups,
+    /// Records of `__remote_log_metadata`.
+    RemoteSegments,
 }
 
 /// One line per record; stops after the first error. For a message of format v0 or v1, `body` is all of it.
@@ -100,6 +102,18 @@ fn with_content(line: Line, record: &Record<'_>, content: Content) -> Line {
         Content::Groups => coordinator::<GroupRecord>(line, record),
         Content::Metadata => metadata(line, record),
         Content::ShareGroups => coordinator::<ShareRecord>(line, record),
+        Content::RemoteSegments => remote_segment(line, record),
+    }
+}
+
+fn remote_segment(line: Line, record: &Record<'_>) -> Line {
+    match record
+        .value
+        .map(ottla_tiering::record::MetadataRecord::decode)
+    {
+        Some(Ok(Some(decoded))) => line.with("payload", decoded.to_json()),
+        Some(Err(error)) => line.with("error", error.to_string()),
+        _ => plain(line, record),
     }
 }
 

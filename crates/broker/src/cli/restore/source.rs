@@ -45,7 +45,7 @@ impl Source {
         let (configs, count) = (image.configs.topic(name).clone(), topic.partition_count());
         if is_tiered(&configs) {
             return refused(format!(
-                "topic {name} uses tiered storage, which is not part of a backup"
+                "topic {name} uses tiered storage, so only a whole backup restores it"
             ));
         }
         let is_unknown = |index: &&i32| !usize::try_from(**index).is_ok_and(|index| index < count);
@@ -90,7 +90,7 @@ impl Source {
     }
 }
 
-fn metadata(backup: &Backup) -> std::io::Result<MetadataImage> {
+pub(in crate::cli) fn metadata(backup: &Backup) -> std::io::Result<MetadataImage> {
     let dir = backup.metadata_log(&OsFs)?;
     let partition = topic_partition(CLUSTER_METADATA, 0);
     let opening = opening_of(&OsFs, dir.parent().unwrap_or(&dir), &partition)?;

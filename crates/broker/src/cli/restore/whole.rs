@@ -26,7 +26,12 @@ const THREADS: usize = 4;
 /// Number of errors that are shown.
 const SHOWN: usize = 10;
 
-pub(super) fn run(backup: &Backup, args: &ConfigArgs, json: bool) -> Result<Exit, Failure> {
+/// `path` is how the user knows the backup.
+pub(super) fn run(
+    (backup, path): (&Backup, &str),
+    args: &ConfigArgs,
+    json: bool,
+) -> Result<Exit, Failure> {
     let loaded = load::from_args(args);
     let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
     let config = config.map_err(|error| (Exit::Config, error))?;
@@ -71,7 +76,7 @@ pub(super) fn run(backup: &Backup, args: &ConfigArgs, json: bool) -> Result<Exit
     });
     progress.clear();
     let old = shown(&replaced.map_err(unreadable)?);
-    let (path, dirs) = (backup.path.display().to_string(), shown(&to.dirs));
+    let dirs = shown(&to.dirs);
     let (partitions, bytes) = (checked.partitions, checked.bytes);
     if json {
         let object = json!({"backup": path, "dirs": dirs, "partitions": partitions, "bytes": bytes, "old": old});

@@ -102,7 +102,7 @@ impl PartitionLag {
         let Some(oldest) = self.lag.oldest else {
             return Some(0);
         };
-        match self.partition.reader().timestamp_at(oldest) {
+        match self.partition.timestamp_at(oldest) {
             Ok(Some(written)) if written.0 >= 0 => {
                 Some((age_ms(written, now) - self.partition.delivery_delay_ms()).max(0))
             }

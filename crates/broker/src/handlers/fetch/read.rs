@@ -1,6 +1,7 @@
 //! Reads the partitions of a fetch.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
@@ -107,8 +108,10 @@ impl RequestedPartitions {
 pub(super) struct PartitionRead {
     pub(super) status: PartitionStatus,
     pub(super) records: FetchedRecords,
-    /// When the next batch comes due, in a topic with a delay.
+    /// When the next batch comes due, in a topic with a delay, or the remote tier is asked again.
     next_due: Option<Timestamp>,
+    /// The offset is in the remote tier. More waiting would not add to its records.
+    is_remote: bool,
     /// The topic or partition does not exist, or the client may not read it.
     pub(super) is_refused: bool,
     /// There is nothing to return until the partition changes.
@@ -130,6 +133,8 @@ pub(super) struct Read {
     /// When the next batch of any partition comes due.
     next_due: Option<Timestamp>,
     min_bytes: u64,
+    /// How long to wait for the remote tier, if a partition is read from there.
+    download_wait: Duration,
 }
 
 /// The result of reading the marked partitions of a session.
@@ -160,6 +165,10 @@ impl Found for Read {
     fn next_due(&self) -> Option<Timestamp> {
         self.next_due
     }
+
+    fn min_wait(&self) -> Duration {
+        self.download_wait
+    }
 }
 
 impl Found for MarkedRead {
@@ -174,6 +183,10 @@ impl Found for MarkedRead {
 
     fn next_due(&self) -> Option<Timestamp> {
         self.read.next_due()
+    }
+
+    fn min_wait(&self) -> Duration {
+        self.read.min_wait()
     }
 }
 
@@ -222,6 +235,7 @@ impl Fetch<'_> {
             bytes: 0,
             is_urgent: false,
             next_due: None,
+            download_wait: Duration::ZERO,
             // Waiting for more than the partitions can return at once is pointless.
             min_bytes: (self.min_bytes)
                 .min(asked.max_bytes)
@@ -238,6 +252,12 @@ impl Fetch<'_> {
                 read.bytes += u64::from(partition.records.len);
                 refused += usize::from(partition.is_refused);
                 read.is_urgent |= partition.status.is_urgent() && !partition.is_refused;
+                if partition.is_remote && room > 0 {
+                    read.is_urgent |= partition.records.len > 0;
+                    let found = topic.found.as_ref().ok();
+                    let remote = found.and_then(|topic| topic.rules().remote.clone());
+                    read.download_wait = remote.map_or(Duration::ZERO, |remote| remote.fetch_wait);
+                }
                 read.next_due = (read.next_due.into_iter()).chain(partition.next_due).min();
                 read.partitions.push(partition);
             }
@@ -272,7 +292,15 @@ impl Fetch<'_> {
         let limit = room.min(u32::try_from(wanted.partition_max_bytes).unwrap_or(0));
         if let Fetcher::Follower(follower) = self.fetcher {
             let query = follower.query(wanted, limit, is_response_empty);
-            return PartitionRead::for_follower(partition, wanted.partition, query).await;
+            return match PartitionRead::for_follower(partition, wanted.partition, query).await {
+                // A follower of Apache Kafka takes its new log start offset from this answer.
+                Err(moved @ ResponseError::OffsetMovedToTieredStorage) => {
+                    let mut status = PartitionStatus::new(wanted.partition, partition.offsets());
+                    status.error_code = moved.code();
+                    Ok(PartitionRead::new(status, FetchedRecords::default()))
+                }
+                read => read,
+            };
         }
         if self.version < 10 && partition.rules().is_zstd() {
             return Err(ResponseError::UnsupportedCompressionType);
@@ -291,19 +319,43 @@ impl Fetch<'_> {
             return Ok(PartitionRead::new(status, FetchedRecords::default()));
         }
         let below = offsets.end_for(self.isolation);
-        let records = partition.fetch(FetchParams {
+        let params = FetchParams {
             from: Offset(wanted.fetch_offset),
             below,
             isolation: self.isolation,
             max_bytes: limit,
             whole_first_batch: is_response_empty,
-        });
-        let mut records = records.await.map_err(|error| error_code::of_read(&error))?;
-        let mut status = PartitionStatus::new(wanted.partition, offsets);
+        };
+        let mut records = match partition.fetch(params).await {
+            Ok(records) => records,
+            Err(_) if partition.is_remote(params.from) => {
+                return Box::pin(self.read_remote(partition, params, status())).await;
+            }
+            Err(error) => return Err(error_code::of_read(&error)),
+        };
+        let mut status = status();
         status.aborted = records.aborted.take();
         Ok(PartitionRead {
             next_due,
             is_idle: wanted.fetch_offset >= below.0 && next_due.is_none(),
+            ..PartitionRead::new(status, records)
+        })
+    }
+
+    /// Read from the remote tier. While its records are being downloaded, the partition has none.
+    async fn read_remote(
+        &self,
+        partition: &Arc<Partition>,
+        params: FetchParams,
+        mut status: PartitionStatus,
+    ) -> Result<PartitionRead, ResponseError> {
+        let fetched = partition.fetch_remote(params).await;
+        let (mut records, retry) = fetched.map_err(|error| error_code::of_read(&error))?;
+        status.aborted = records.aborted.take();
+        let due = |retry: Duration| Timestamp(self.broker.now().0 + retry.as_millis() as i64 + 1);
+        Ok(PartitionRead {
+            next_due: retry.map(due),
+            is_remote: true,
             ..PartitionRead::new(status, records)
         })
     }
@@ -315,6 +367,7 @@ impl PartitionRead {
             status,
             records,
             next_due: None,
+            is_remote: false,
             is_refused: false,
             is_idle: false,
             is_held_back: false,

@@ -88,7 +88,14 @@ async fn find(
         _ => segment_starts_at(partition, at).await,
     };
     let mut offsets = starts.map_err(|error| error_code::of_read(&error))?;
-    let end = partition.reader().log_end_offset();
+    let (start, end) = (
+        partition.offsets().log_start,
+        partition.reader().log_end_offset(),
+    );
+    if partition.is_remote(start) {
+        // The remote tier counts as one segment.
+        offsets.push(start);
+    }
     if at.0 == EARLIEST {
         offsets.drain(..offsets.len().saturating_sub(1));
     } else if (at.0 == LATEST || at >= now) && offsets.first() != Some(&end) {

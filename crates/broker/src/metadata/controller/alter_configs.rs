@@ -17,7 +17,7 @@ use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
 use crate::computation::sort::ColdCollect;
 use crate::config::client_metrics::CLIENT_METRICS_KEYS;
 use crate::config::dynamic_group::validate_group;
-use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, topic};
+use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, tiered_topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{ClearElrRecord, ConfigRecord, MetadataRecord};
@@ -415,10 +415,10 @@ impl Controller<'_> {
         }
         topic_name::validate(&resource.name)
             .map_err(|message| ApiError::new(ResponseError::InvalidTopicException, message))?;
-        topic::validate_topic_change(
+        tiered_topic::validate_change(
             self.image.configs.get(resource),
             altered,
-            &dynamic::topic_config(&self.layers(altered)),
+            &self.layers(altered),
         )
         .map_err(invalid_config)?;
         if self.image.topics.by_name(&resource.name).is_none() {

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::computation::sort::ColdCollect;
 use crate::config::dynamic::{self, ConfigEntry};
-use crate::config::{TOPIC_KEYS, topic};
+use crate::config::{TOPIC_KEYS, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
 use crate::metadata::topic_name;
@@ -156,7 +156,7 @@ impl Controller<'_> {
         let set: BTreeMap<_, _> = set.collect_map();
         check_text_len(&set).map_err(invalid)?;
         if !set.is_empty() {
-            topic::validate_topic(&set, &dynamic::topic_config(&self.layers(&set)))
+            tiered_topic::validate_change(&BTreeMap::new(), &set, &self.layers(&set))
                 .map_err(invalid)?;
         }
         Ok(set)

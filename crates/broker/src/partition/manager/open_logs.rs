@@ -206,7 +206,7 @@ impl PartitionManager {
         rules: &Arc<TopicRules>,
     ) -> Arc<Partition> {
         // The configs may have changed since it was opened.
-        log.lock().set_config(rules.log.clone());
+        rules.apply_to(&mut log.lock());
         let space = Arc::clone(self.dirs.space(log.dir_index()));
         let partition = Partition::new(
             id.clone(),

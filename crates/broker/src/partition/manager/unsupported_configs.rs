@@ -1,13 +1,13 @@
 //! Topics whose logs this broker must not change, because it does not understand their configs.
 //!
-//! A tiered log begins in the remote tier. Opening it would raise its start to the first local segment, and Apache Kafka
-//! would then delete the remote segments as expired. Likewise, a default in place of a retention that cannot be read
-//! would delete records that were meant to stay. The replicas of such topics are offline until their configs change.
+//! A tiered log begins in the remote tier. Opening it without that tier would raise its start to the first local segment,
+//! and the remote segments would then be deleted as expired. Likewise, a default in place of a retention that cannot be
+//! read would delete records that were meant to stay. The replicas of such topics are offline until their configs change.
 
 use std::collections::BTreeMap;
 
+use super::tiering::may_be_tiered;
 use crate::config::topic::{REMOTE_STORAGE_ENABLE, is_tiered, topic_key};
-use crate::metadata::topic_name;
 
 /// The topic configs that decide which records are kept, and when they count as stored.
 const PROTECTING_KEYS: [&str; 9] = [
@@ -23,12 +23,16 @@ const PROTECTING_KEYS: [&str; 9] = [
 ];
 
 /// Why the logs of a topic with these configs of its own are not opened; `None` if they can be served.
-pub(super) fn refusal(topic: &str, configs: &BTreeMap<String, String>) -> Option<String> {
-    // Apache Kafka never tiers its internal topics.
-    if is_tiered(configs) && !topic_name::is_internal(topic) {
+/// `can_tier`: the broker has a remote tier, and the topic is not compacted.
+pub(super) fn refusal(
+    topic: &str,
+    configs: &BTreeMap<String, String>,
+    can_tier: bool,
+) -> Option<String> {
+    if is_tiered(configs) && may_be_tiered(topic) && !can_tier {
         return Some(format!(
-            "the topic uses tiered storage ({REMOTE_STORAGE_ENABLE}=true), which this broker does not support: \
-             its files are left unchanged for Apache Kafka"
+            "the topic uses tiered storage ({REMOTE_STORAGE_ENABLE}=true), but it is compacted or this broker has no \
+             remote tier: its files are left unchanged"
         ));
     }
     let mut errors = PROTECTING_KEYS
@@ -44,7 +48,7 @@ mod tests {
     use super::*;
 
     fn of(topic: &str, name: &str, value: &str) -> Option<String> {
-        refusal(topic, &[(name.to_owned(), value.to_owned())].into())
+        refusal(topic, &[(name.to_owned(), value.to_owned())].into(), false)
     }
 
     #[test]

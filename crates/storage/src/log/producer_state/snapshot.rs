@@ -152,13 +152,17 @@ pub(crate) fn save(fs: &dyn Fs, dir: &Path, state: &ProducerState) -> io::Result
     write_all_at(&*file, &[&encode(state)], 0)
 }
 
+/// The content of the snapshot as of `offset` in the log's directory; empty if there is none.
+pub(crate) fn read(fs: &dyn Fs, dir: &Path, offset: Offset) -> io::Result<Vec<u8>> {
+    Ok(read_small(fs, &dir.join(file_name(offset)), MAX_FILE)?.unwrap_or_default())
+}
+
 /// Read the snapshot as of `offset` from the log's directory.
 pub(crate) fn load(
     fs: &dyn Fs,
     dir: &Path,
     offset: Offset,
 ) -> io::Result<Vec<(ProducerId, ProducerEntry)>> {
-    let bytes = read_small(fs, &dir.join(file_name(offset)), MAX_FILE)?;
-    decode(&bytes.unwrap_or_default())
+    decode(&read(fs, dir, offset)?)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -208,7 +208,8 @@ fn after(
     segment_end: Offset,
 ) -> Result<Cut, ReadError> {
     let whole_segment = end == size;
-    if whole_segment && next_offset != segment_end {
+    let ends_early = segment.may_end_early && next_offset < segment_end;
+    if whole_segment && next_offset != segment_end && !ends_early {
         return Err(segment.corrupt(
             end.into(),
             "the last batch does not end at the end offset of the segment",

@@ -154,7 +154,7 @@ impl LogReader {
 }
 
 /// Find the first record of a segment with offset `start` or above and timestamp `at` or later.
-fn first_in_segment(
+pub(super) fn first_in_segment(
     segment: &Segment,
     at: Timestamp,
     start: Offset,

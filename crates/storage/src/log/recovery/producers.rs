@@ -42,7 +42,10 @@ impl Loading<'_> {
         // The transaction indexes are durable only below the recovery point, and are rebuilt from there.
         let reindex_from = (!self.opening.clean).then_some(durable);
         // A snapshot at a later offset cannot be used, because the index entries before it would not be rebuilt.
-        let usable = |at: Offset| at <= durable;
+        // Only the one at the first segment knows the transactions that began in the remote tier.
+        let first = self.segments.first().filter(|_| self.is_tiered);
+        let latest = first.map_or(durable, |first| durable.max(first.base()));
+        let usable = |at: Offset| at <= latest;
         let rebuild = Rebuild {
             fs: self.fs,
             dir: &dir,

@@ -151,7 +151,7 @@ impl LogManager {
             let log = partition_log.lock();
             let partition = partition_log.topic_partition();
             recovery_points.insert(partition.clone(), log.recovery_point());
-            if log.log_start_offset() > Offset(0) {
+            if log.log_start_offset() > Offset(0) || partition_log.reader.is_tiered() {
                 starts.insert(partition.clone(), log.log_start_offset());
             }
         }

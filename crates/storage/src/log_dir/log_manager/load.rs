@@ -155,6 +155,7 @@ impl LogManager {
             garbage: Mutex::default(),
             trash,
             future_logs: FutureLogs::new(found.future_logs),
+            tiered: Mutex::default(),
         };
         manager.hide_future_logs();
         manager.check_dirs()?;
@@ -292,6 +293,7 @@ impl LogManager {
             self.check_present(tp, dir)?;
         }
         let fs = Arc::clone(&self.fs);
+        let config = (config, self.is_tiered(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
         self.register(&log);

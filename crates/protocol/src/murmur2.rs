@@ -2,7 +2,7 @@
 //! in one partition, whichever program writes them.
 
 /// The partition of `key` among `count`, which must not be 0.
-pub(super) fn partition_for_key(key: &[u8], count: usize) -> usize {
+pub fn partition_for_key(key: &[u8], count: usize) -> usize {
     (murmur2(key) & 0x7fff_ffff) as usize % count
 }
 

@@ -1,0 +1,181 @@
+//! Backups in a store: the URL in place of a directory in `ottla backup` and `ottla restore`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ottla_storage::OsFs;
+use ottla_storage::backup::Backup;
+use ottla_tiering::owner::{Node, OWN_FOLDER};
+use ottla_tiering::settings::{Location, Storage};
+use ottla_tiering::{Store, backup, store};
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::exit::Exit;
+use super::progress::{Progress, size};
+use super::restore::source::metadata;
+use crate::config::BrokerConfig;
+use crate::config::topic::is_tiered;
+
+/// The directory in the first data directory in which a backup is put together. With this name, it is deleted at the next
+/// start if it is left behind, also by Apache Kafka.
+pub(super) const STAGING: &str = "ottla-backup-0.00000000000000000000000000000001-delete";
+
+type Failure = (Exit, String);
+
+/// A store with backups.
+pub(super) struct Bucket {
+    storage: Storage,
+    store: Arc<dyn Store>,
+    /// What the URL names below the folder `_ottla`: a node, or one of its backups.
+    selected: String,
+}
+
+impl Bucket {
+    /// The store that `place` names; `None` if it is a directory. The bucket of the broker's tier is reached in the same way
+    /// as that, any other one by the `AWS_*` variables.
+    pub(super) fn at(place: &Path, config: Option<&BrokerConfig>) -> Result<Option<Self>, Failure> {
+        let Some(url) = place.to_str().filter(|place| place.contains("://")) else {
+            return Ok(None);
+        };
+        let (url, selected) = url
+            .split_once(&format!("/{OWN_FOLDER}"))
+            .unwrap_or((url, ""));
+        let tier = config.and_then(BrokerConfig::remote_storage);
+        let of_tier = tier.and_then(|tier| tier.storage.in_same_bucket(url));
+        let storage = of_tier.map_or_else(
+            || Storage::new(Some(url), &|_| None, &|name| std::env::var(name).ok()),
+            Ok,
+        );
+        let storage = storage.map_err(|error| (Exit::Config, error.to_string()))?;
+        if let Location::Directory(root) = &storage.location
+            && !root.is_dir()
+        {
+            return Err((Exit::Config, format!("{} is no directory", root.display())));
+        }
+        Ok(Some(Self {
+            store: store::open(&storage.location, || {}),
+            storage,
+            selected: selected.trim_end_matches('/').to_owned(),
+        }))
+    }
+
+    /// Upload a backup that was put together at `path`, without what is in the tier. Returns the line to print.
+    pub(super) fn upload(
+        &self,
+        path: &Path,
+        config: &BrokerConfig,
+        keep: Option<usize>,
+        json: bool,
+    ) -> io::Result<String> {
+        let staged = Backup::at(&OsFs, path)?.ok_or(io::ErrorKind::NotFound)?;
+        let (meta, partitions) = (staged.meta(&OsFs)?, staged.logs(&OsFs, None)?.len() - 1);
+        let tiered_bytes = leave_out_tiered(&staged, config)?;
+        let node = Node {
+            cluster: meta.cluster_id.to_string(),
+            id: meta.node_id,
+            dirs: Vec::new(),
+        };
+        let folder = node.folder(&self.storage.prefix);
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let mut progress = Progress::new(true);
+        let uploaded = backup::upload(&*self.store, path, (&folder, &name), &mut |uploaded| {
+            progress.show(0, uploaded.new_bytes, None);
+        });
+        progress.clear();
+        let (
+            key,
+            backup::Uploaded {
+                new_bytes,
+                shared_bytes,
+            },
+        ) = uploaded?;
+        let url = self.url(&key);
+        let removed = keep
+            .map(|keep| backup::prune(&*self.store, &folder, keep))
+            .transpose();
+        let stay =
+            |error| io::Error::other(format!("{url} is written, but older backups stay: {error}"));
+        let removed = removed.map_err(stay)?.unwrap_or_default();
+        let removed: Vec<String> = removed.iter().map(|key| self.url(key)).collect();
+        if json {
+            let object = json!({
+                "backup": url,
+                "partitions": partitions,
+                "uploaded_bytes": new_bytes,
+                "shared_bytes": shared_bytes,
+                "tiered_bytes": tiered_bytes,
+                "removed": removed,
+            });
+            return Ok(format!("{object}\n"));
+        }
+        let [new, shared, tiered] =
+            [new_bytes, shared_bytes, tiered_bytes].map(|bytes| size(bytes as f64));
+        let mut text = format!(
+            "{url}: {partitions} partitions, {new} uploaded, {shared} shared with earlier backups, {tiered} in the tier\n"
+        );
+        removed
+            .iter()
+            .for_each(|url| text += &format!("removed {url}\n"));
+        Ok(text)
+    }
+
+    /// The URLs of the backups, the oldest first.
+    pub(super) fn list(&self) -> io::Result<Vec<String>> {
+        Ok(self.keys()?.iter().map(|key| self.url(key)).collect())
+    }
+
+    /// Download the newest backup, if possible to the disk of `near`. Returns its URL, and its directory.
+    pub(super) fn download(&self, near: Option<PathBuf>) -> Result<(String, TempDir), Failure> {
+        let failed = |error: io::Error| (Exit::Io, error.to_string());
+        let keys = self.keys().map_err(failed)?;
+        let (Some(oldest), Some(key)) = (keys.first(), keys.last()) else {
+            return Err((Exit::Config, format!("{} has no such backup", self.storage)));
+        };
+        if Path::new(oldest).parent() != Path::new(key).parent() {
+            let what =
+                "has backups of several brokers: name one of those that `ottla backup list` shows";
+            return Err((Exit::Config, format!("{} {what}", self.storage)));
+        }
+        eprintln!("Restoring from {}.", self.url(key));
+        let mut temporary = tempfile::Builder::new();
+        temporary.prefix("ottla-restore-");
+        let beside = near.and_then(|near| temporary.tempdir_in(near.parent()?).ok());
+        let dir = beside
+            .map_or_else(|| temporary.tempdir(), Ok)
+            .map_err(failed)?;
+        let mut progress = Progress::new(true);
+        let downloaded = backup::download(&*self.store, key, dir.path(), &mut |done, total| {
+            progress.show(0, done, Some((done, total)));
+        });
+        progress.clear();
+        downloaded.map(|()| (self.url(key), dir)).map_err(failed)
+    }
+
+    fn keys(&self) -> io::Result<Vec<String>> {
+        let mut keys = backup::list(&*self.store, &self.storage.prefix)?;
+        let selected = format!("{}{OWN_FOLDER}{}", self.storage.prefix, self.selected);
+        keys.retain(|key| Path::new(key).starts_with(&selected));
+        Ok(keys)
+    }
+
+    fn url(&self, key: &str) -> String {
+        let below = key.strip_prefix(&self.storage.prefix).unwrap_or(key);
+        format!("{}{below}", self.storage)
+    }
+}
+
+/// The records of a topic with a delay may not be due yet, so they have to stay local.
+fn leave_out_tiered(staged: &Backup, config: &BrokerConfig) -> io::Result<u64> {
+    let Some(remote) = config.remote_storage() else {
+        return Ok(0);
+    };
+    let image = metadata(staged)?;
+    let may_go = |topic: &str| {
+        let configs = image.configs.topic(topic);
+        is_tiered(configs) && !configs.contains_key("ottla.delivery.delay.ms")
+    };
+    let store = store::open(&remote.storage.location, || {});
+    backup::leave_out_tiered(staged, (&store, &remote.storage.prefix), &may_go)
+}

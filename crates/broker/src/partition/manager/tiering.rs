@@ -1,0 +1,111 @@
+//! The remote tier of this broker, and which topics use it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::sys::resource::{Resource, getrlimit};
+use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_storage::Retention;
+use ottla_tiering::{Settings, Tier, store};
+
+use super::PartitionManager;
+use crate::clock::Clock;
+use crate::config::dynamic::{Layers, broker_number};
+use crate::config::topic::is_tiered;
+use crate::config::{BrokerConfig, tiered_topic};
+use crate::metadata::image::MetadataImage;
+use crate::metadata::topic_name;
+use crate::partition::remote_log::RemoteRules;
+use crate::partition::topic_rules::TopicRules;
+use crate::platform;
+
+/// The cache has at most this many files, and an eighth of the limit of open files.
+const CACHE_FILES: u64 = 1024;
+/// The metadata of a cluster's broker may lag behind the topic with the remote segments.
+const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(3600);
+
+struct TierClock(Arc<dyn Clock>);
+
+impl ottla_tiering::Clock for TierClock {
+    fn now(&self) -> Timestamp {
+        self.0.now()
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+}
+
+/// The tier that `config` asks for. It has no threads yet.
+pub(super) fn open(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    clock: &Arc<dyn Clock>,
+) -> Option<Arc<Tier>> {
+    let storage = config.remote_storage()?.storage.clone();
+    let layers = image.configs.layers(config, &());
+    let number = |name| broker_number(name, &layers).unsigned_abs();
+    let open_files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
+    let cache_dir = (config.get("ottla.remote.cache.dir")).filter(|dir| !dir.is_empty());
+    let settings = Settings {
+        broker: config.node_id(),
+        storage,
+        cache_dir: cache_dir.map_or_else(|| config.log_dirs().swap_remove(0), PathBuf::from),
+        cache_bytes: number("ottla.remote.cache.bytes"),
+        cache_files: (open_files / 8).clamp(32, CACHE_FILES) as usize,
+        reader_threads: number("remote.log.reader.threads") as usize,
+        max_pending_searches: number("remote.log.reader.max.pending.tasks") as usize,
+        task_interval: Duration::from_millis(number("remote.log.manager.task.interval.ms")),
+        delete_delay_ms: broker_number("ottla.remote.delete.delay.ms", &layers),
+        unknown_topic_grace: match config.joins_cluster() {
+            true => UNKNOWN_TOPIC_GRACE,
+            false => Duration::ZERO,
+        },
+        prepare_thread: || platform::current().lower_thread_priority(),
+    };
+    let store = store::open(&settings.storage.location, settings.prepare_thread);
+    let clock = Arc::new(TierClock(Arc::clone(clock)));
+    Some(Tier::new(settings, store, clock))
+}
+
+/// Whether a topic may be tiered at all (`UnifiedLog.isRemoteLogEnabled`).
+pub(super) fn may_be_tiered(topic: &str) -> bool {
+    !topic_name::is_internal(topic) && topic != ottla_tiering::record::TOPIC
+}
+
+impl PartitionManager {
+    /// The remote tier, if the broker has one.
+    pub(crate) fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.as_ref()
+    }
+
+    /// Whether a topic is in the trash, or on its way back.
+    pub(crate) fn has_in_trash(&self, topic: TopicId) -> bool {
+        self.trash.topics().contains_key(&topic)
+    }
+
+    /// What the tier does with a topic. From now on its logs are opened accordingly.
+    pub(super) fn remote_rules(
+        &self,
+        (topic, image): (&str, &MetadataImage),
+        rules: &TopicRules,
+        layers: &Layers<'_>,
+    ) -> Option<RemoteRules> {
+        let tier = Arc::clone(self.tier.as_ref()?);
+        let is_tiered = is_tiered(image.configs.topic(topic)) && may_be_tiered(topic);
+        self.logs.set_tiered(topic, is_tiered);
+        let limit = |limit| if rules.log.delete { limit } else { -1 };
+        let retention = Retention {
+            ms: limit(rules.log.retention_ms),
+            bytes: limit(rules.log.retention_bytes),
+        };
+        let time = |name| Duration::from_millis(broker_number(name, layers).unsigned_abs());
+        Some(RemoteRules {
+            tier,
+            policy: tiered_topic::policy(is_tiered, retention, layers),
+            fetch_wait: time("remote.fetch.max.wait.ms"),
+            search_limit: time("remote.list.offsets.request.timeout.ms"),
+        })
+    }
+}

@@ -1,0 +1,150 @@
+//! Starts a follower from the remote tier when its leader no longer has the next records on its disk
+//! (`TierStateMachine`).
+//!
+//! The leader tells its two start offsets, and the epoch of the last record before the local one. The remote segment with
+//! that record has the leader epochs and the producer state at its end, from where the follower fetches the rest.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
+
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest, TopicName};
+use ottla_tiering::PartitionId;
+use tokio::sync::oneshot;
+
+use super::fetcher::OutOfRange;
+use super::fetcher_task::{EARLIEST, FetcherTask};
+use crate::computation::spawn;
+use crate::lock::lock;
+use crate::partition::follower::FollowError;
+use crate::telemetry::log::Repeats;
+
+/// `ListOffsetsRequest.EARLIEST_LOCAL_TIMESTAMP`
+const EARLIEST_LOCAL: i64 = -4;
+const EPOCH_VERSION: i16 = 4;
+
+/// A follower asks again after each backoff.
+static FAILURES: Repeats = Repeats::new(10_000);
+
+/// The partitions whose state is being downloaded.
+pub(super) type Starting = Arc<Mutex<HashSet<PartitionId>>>;
+
+/// Where the leader's log starts.
+#[derive(Clone, Copy)]
+struct LeaderStarts {
+    log_start: Offset,
+    local_start: Offset,
+    /// The epoch of the record before the local start offset.
+    epoch: LeaderEpoch,
+}
+
+impl FetcherTask {
+    /// Start these partitions from the tier, in the background. If that fails, their next fetch brings them here again.
+    pub(super) async fn start_from_tier(
+        &mut self,
+        mut moved: Vec<OutOfRange>,
+        starting: &Starting,
+    ) {
+        moved.retain(|asked| !lock(starting).contains(&asked.partition.remote_id()));
+        if moved.is_empty() {
+            return;
+        }
+        let log_starts = self.list_offsets(&moved, EARLIEST).await;
+        let local_starts = self.list_offsets(&moved, EARLIEST_LOCAL).await;
+        for asked in moved {
+            let id = &asked.partition.id;
+            let (Some(&Ok((log_start, _))), Some(&Ok((local_start, epoch)))) =
+                (log_starts.get(id), local_starts.get(id))
+            else {
+                continue;
+            };
+            if log_start < local_start
+                && let Some(epoch) = self.epoch_before(&asked, local_start, epoch).await
+            {
+                let leader = LeaderStarts {
+                    log_start,
+                    local_start,
+                    epoch,
+                };
+                self.spawn_start(asked, leader, Arc::clone(starting));
+            }
+        }
+    }
+
+    /// The epoch of the leader's record before `offset`, whose own is `epoch`.
+    async fn epoch_before(
+        &mut self,
+        asked: &OutOfRange,
+        offset: Offset,
+        epoch: LeaderEpoch,
+    ) -> Option<LeaderEpoch> {
+        if epoch <= LeaderEpoch(0) {
+            return Some(epoch);
+        }
+        let id = &asked.partition.id;
+        let partition = OffsetForLeaderPartition::default()
+            .with_partition(id.partition.0)
+            .with_current_leader_epoch(asked.leader_epoch.0)
+            .with_leader_epoch(epoch.0 - 1);
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(TopicName(id.topic.clone().into()))
+            .with_partitions(vec![partition]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(WireId(self.metadata.node_id().0))
+            .with_topics(vec![topic]);
+        let response = self.call(&request, EPOCH_VERSION).await.ok()?;
+        let earlier = response.topics.first()?.partitions.first()?;
+        (earlier.error_code == 0).then_some(match earlier.end_offset >= offset.0 {
+            true => LeaderEpoch(earlier.leader_epoch),
+            false => epoch,
+        })
+    }
+
+    fn spawn_start(&self, asked: OutOfRange, leader: LeaderStarts, starting: Starting) {
+        let (partition, id) = (Arc::clone(&asked.partition), asked.partition.remote_id());
+        let is_needed = partition.reader().log_end_offset() < leader.local_start;
+        let Some(tier) = partition.tier().filter(|_| is_needed) else {
+            return;
+        };
+        let (done, downloaded) = oneshot::channel();
+        let (last, reading) = (leader.local_start.plus(-1), Arc::clone(&tier));
+        let download = move || drop(done.send(reading.end_of_segment(id, last, leader.epoch)));
+        if !tier.submit(Box::new(download)) {
+            return;
+        }
+        lock(&starting).insert(id);
+        let (manager, busy) = (lock(&self.fetcher).manager(), self.shutdown.busy());
+        let shutdown = self.shutdown.clone();
+        spawn::task(async move {
+            let downloaded = tokio::select! {
+                downloaded = downloaded => downloaded.ok(),
+                () = shutdown.requested() => None,
+            };
+            let install = move || {
+                let (epoch, start) = (asked.leader_epoch, leader.log_start);
+                let installed = downloaded?.map(|remote| {
+                    let continued = manager.continue_follower(&partition, epoch, start, &remote);
+                    continued.map(|()| remote.offset)
+                });
+                let error = match installed {
+                    Ok(Ok(offset)) => {
+                        tracing::info!(partition = %partition.id, %start, %offset, "the log continues after the remote tier");
+                        return None;
+                    }
+                    Ok(Err(FollowError::Outdated)) => return None,
+                    Ok(Err(error)) => error.to_string(),
+                    Err(error) => error.to_string(),
+                };
+                let suppressed = FAILURES.pass(manager.now())?;
+                tracing::warn!(partition = %partition.id, error, suppressed, "cannot start the log from the remote tier yet");
+                Some(())
+            };
+            drop(spawn::blocking(install).await);
+            lock(&starting).remove(&id);
+            drop(busy);
+        });
+    }
+}

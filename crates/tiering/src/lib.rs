@@ -1,0 +1,39 @@
+//! Tiered storage (KIP-405): old segments of a log are in an object store instead of on the broker's disk.
+//!
+//! The objects have the layout of Aiven's plugin for Apache Kafka, and the topic `__remote_log_metadata` says which of
+//! them exist, so that each broker reads what the other has uploaded.
+//!
+//! The crate is synchronous. [`Tier`] has what all partitions share, and reads from the store without ever making its
+//! caller wait for it. [`RemoteLogManager`] copies and deletes segments; the broker gives it its partitions and the topic
+//! through [`Host`]. Threads start when they are first needed.
+
+pub mod backup;
+pub mod catalog;
+mod chunk_cache;
+pub mod chunk_index;
+pub mod host;
+mod lock;
+pub mod manager;
+pub mod manifest;
+mod metadata_log;
+pub mod object_key;
+pub mod owner;
+pub mod policy;
+mod pool;
+pub mod reader;
+pub mod record;
+mod remote_object;
+pub mod segment;
+pub mod settings;
+pub mod store;
+mod throttle;
+pub mod tier;
+pub mod verify;
+
+pub use host::{Clock, Host, MetadataTopic, Replica};
+pub use manager::RemoteLogManager;
+pub use policy::Policy;
+pub use segment::{PartitionId, RemoteSegment};
+pub use settings::Settings;
+pub use store::{Store, StoreError};
+pub use tier::Tier;

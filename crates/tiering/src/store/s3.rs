@@ -1,0 +1,352 @@
+//! A bucket of S3 or a compatible store, through the crate `object_store`.
+//!
+//! HTTP, TLS and hashing run on a runtime of its own with one thread, which starts at the first use. Each request is
+//! signed together with the SHA-256 of its body, which the store verifies.
+
+use std::future::Future;
+use std::ops::Range;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::client::HttpConnector;
+use object_store::multipart::{MultipartStore, PartId};
+use object_store::path::Path;
+use object_store::{
+    Attribute, Attributes, BackoffConfig, GetOptions, ObjectStore, PutMultipartOptions, PutOptions,
+    RetryConfig,
+};
+use tokio::runtime::Runtime;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
+
+use super::{Content, PART, Pace, Sink, Store, StoreError, check_key};
+use crate::lock::lock;
+use crate::owner::OWN_FOLDER;
+use crate::settings::{Credentials, S3Settings};
+
+mod http;
+
+/// Parts that all uploads together have in memory.
+const PARTS_IN_MEMORY: usize = 4;
+/// How long a failed upload may take to give up its parts.
+const ABORT_LIMIT: Duration = Duration::from_secs(2);
+
+type Outcome<T> = Result<T, StoreError>;
+type Part = JoinHandle<object_store::Result<PartId>>;
+
+/// A bucket.
+pub struct S3 {
+    settings: S3Settings,
+    prepare_thread: fn(),
+    client: Mutex<Option<Arc<Client>>>,
+    parts: Arc<Semaphore>,
+    is_closed: watch::Sender<bool>,
+}
+
+struct Client {
+    bucket: AmazonS3,
+    /// `None` only while this is dropped.
+    runtime: Option<Runtime>,
+}
+
+impl Client {
+    fn runtime(&self) -> &Runtime {
+        (self.runtime.as_ref()).expect("invariant: a client has its runtime")
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        // This may be a thread of another runtime, which must not wait.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// The client of a bucket, which makes its requests through `connector`.
+///
+/// Only [`Credentials::Instance`] leaves the library without another source, in which case it asks the instance metadata
+/// service.
+pub fn bucket(settings: &S3Settings, connector: impl HttpConnector) -> Outcome<AmazonS3> {
+    use AmazonS3ConfigKey as Key;
+    let S3Settings { bucket, region, .. } = settings;
+    let retry = RetryConfig {
+        backoff: BackoffConfig {
+            init_backoff: Duration::from_millis(50),
+            max_backoff: Duration::from_secs(2),
+            base: 3.0,
+        },
+        max_retries: 4,
+        retry_timeout: settings.timeout,
+    };
+    let mut builder = AmazonS3Builder::new()
+        .with_http_connector(connector)
+        .with_bucket_name(bucket)
+        .with_region(region)
+        .with_retry(retry)
+        .with_virtual_hosted_style_request(!settings.is_path_style);
+    if let Some(endpoint) = &settings.endpoint {
+        builder = builder.with_endpoint(match settings.is_path_style {
+            true => endpoint.clone(),
+            false => endpoint.replacen("://", &format!("://{bucket}."), 1),
+        });
+    }
+    if settings.stores_checksums {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    let keys = match &settings.credentials {
+        Credentials::Keys { id, secret, token } => vec![
+            (Key::AccessKeyId, Some(&id.0)),
+            (Key::SecretAccessKey, Some(&secret.0)),
+            (Key::Token, token.as_ref().map(|token| &token.0)),
+        ],
+        Credentials::WebIdentity { token_file, role } => vec![
+            (Key::WebIdentityTokenFile, Some(token_file)),
+            (Key::RoleArn, Some(role)),
+        ],
+        Credentials::Task { path } => vec![(Key::ContainerCredentialsRelativeUri, Some(&path.0))],
+        Credentials::Pod { url, token_file } => vec![
+            (Key::ContainerCredentialsFullUri, Some(url)),
+            (Key::ContainerAuthorizationTokenFile, Some(token_file)),
+        ],
+        Credentials::Instance => Vec::new(),
+    };
+    for (key, value) in keys {
+        if let Some(value) = value {
+            builder = builder.with_config(key, value);
+        }
+    }
+    builder.build().map_err(|error| failed(settings, &error))
+}
+
+impl S3 {
+    /// The bucket with these settings. Its thread calls `prepare_thread` first.
+    pub fn new(settings: S3Settings, prepare_thread: fn()) -> Self {
+        Self {
+            settings,
+            prepare_thread,
+            client: Mutex::default(),
+            parts: Arc::new(Semaphore::new(PARTS_IN_MEMORY)),
+            is_closed: watch::Sender::new(false),
+        }
+    }
+
+    fn client(&self) -> Outcome<Arc<Client>> {
+        let mut known = lock(&self.client);
+        if let Some(client) = &*known {
+            return Ok(Arc::clone(client));
+        }
+        let bucket = bucket(&self.settings, http::Http::new(&self.settings)?)?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("remote-http")
+            .on_thread_start(self.prepare_thread)
+            .enable_all()
+            .build();
+        let runtime = Some(runtime.map_err(|error| failed(&self.settings, &error))?);
+        let client = known.insert(Arc::new(Client { bucket, runtime }));
+        Ok(Arc::clone(client))
+    }
+
+    /// Wait for a future, unless the store is closed before.
+    fn wait<T>(&self, client: &Client, future: impl Future<Output = T>) -> Outcome<T> {
+        let mut result = None;
+        self.wait_for_any(client, pin!(async { result = Some(future.await) }));
+        result.ok_or(StoreError::Closed)
+    }
+
+    #[inline(never)]
+    fn wait_for_any(&self, client: &Client, future: Pin<&mut dyn Future<Output = ()>>) {
+        let mut is_closed = self.is_closed.subscribe();
+        client.runtime().block_on(async {
+            tokio::select! {
+                biased;
+                _ = is_closed.wait_for(|is_closed| *is_closed) => {}
+                () = future => {}
+            }
+        });
+    }
+
+    fn error(&self, error: &object_store::Error) -> StoreError {
+        match error {
+            object_store::Error::NotFound { path, .. } if has_code(error, "NoSuchKey") => {
+                StoreError::NotFound(path.clone())
+            }
+            _ => failed(&self.settings, error),
+        }
+    }
+
+    fn attributes(&self) -> Attributes {
+        let class = self.settings.storage_class.iter();
+        Attributes::from_iter(class.map(|class| (Attribute::StorageClass, class.clone())))
+    }
+
+    /// Wait for the turn of a part, and read it. It may be in memory while the permit is held.
+    fn read_part(
+        &self,
+        client: &Client,
+        (content, part): (Content<'_>, Range<u64>),
+        pace: &Pace<'_>,
+    ) -> Outcome<(Vec<u8>, impl Send + use<>)> {
+        pace(part.end - part.start)?;
+        let permit = self.wait(client, Arc::clone(&self.parts).acquire_owned())?;
+        let unreadable =
+            |error| StoreError::Invalid(format!("cannot read what to upload: {error}"));
+        Ok((content.read(part).map_err(unreadable)?, permit))
+    }
+
+    /// Upload the parts, several at a time, and join them. `running` has those that are not done when this fails.
+    fn put_parts(
+        &self,
+        client: &Client,
+        (path, id): (&Path, &String),
+        content: Content<'_>,
+        pace: &Pace<'_>,
+        running: &mut Vec<Part>,
+    ) -> Outcome<()> {
+        let mut done = Vec::new();
+        let mut finish_first = |running: &mut Vec<Part>| {
+            let part = self.wait(client, &mut running[0])?;
+            drop(running.remove(0));
+            let part = part.map_err(|error| failed(&self.settings, &error))?;
+            done.push(part.map_err(|error| self.error(&error))?);
+            Outcome::Ok(())
+        };
+        for (index, part) in content.parts().enumerate() {
+            while running.first().is_some_and(Part::is_finished) {
+                finish_first(running)?;
+            }
+            let (bytes, permit) = self.read_part(client, (content, part), pace)?;
+            let (bucket, path, id) = (client.bucket.clone(), path.clone(), id.clone());
+            running.push(client.runtime().spawn(async move {
+                let _in_memory = permit;
+                bucket.put_part(&path, &id, index, bytes.into()).await
+            }));
+        }
+        while !running.is_empty() {
+            finish_first(running)?;
+        }
+        let completed = self.wait(client, client.bucket.complete_multipart(path, id, done))?;
+        completed.map(drop).map_err(|error| self.error(&error))
+    }
+}
+
+impl Store for S3 {
+    fn check(&self, prefix: &str) -> Outcome<()> {
+        let key = format!("{prefix}{OWN_FOLDER}check");
+        match self.get(&key, 0..1, &mut Sink::Memory(&mut Vec::new())) {
+            Err(error) if !error.may_be_absence() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn put(&self, key: &str, content: Content<'_>, pace: &Pace<'_>) -> Outcome<()> {
+        let (client, path, attributes) = (self.client()?, path(key)?, self.attributes());
+        let bucket = &client.bucket;
+        if content.size() <= PART {
+            let (bytes, _in_memory) =
+                self.read_part(&client, (content, 0..content.size()), pace)?;
+            let put = bucket.put_opts(&path, bytes.into(), PutOptions::from(attributes));
+            return (self.wait(&client, put)?.map(drop)).map_err(|error| self.error(&error));
+        }
+        let created = bucket.create_multipart_opts(&path, PutMultipartOptions::from(attributes));
+        let id = (self.wait(&client, created)?).map_err(|error| self.error(&error))?;
+        let mut running = Vec::new();
+        let outcome = self.put_parts(&client, (&path, &id), content, pace, &mut running);
+        if outcome.is_err() {
+            running.iter().for_each(Part::abort);
+            // If this fails too, a lifecycle rule of the bucket has to remove the parts.
+            let abort: Pin<&mut dyn Future<Output = ()>> = pin!(async {
+                drop(tokio::time::timeout(ABORT_LIMIT, bucket.abort_multipart(&path, &id)).await);
+            });
+            client.runtime().block_on(abort);
+        }
+        outcome
+    }
+
+    fn get(&self, key: &str, range: Range<u64>, to: &mut Sink<'_>) -> Outcome<u64> {
+        let (client, path) = (self.client()?, path(key)?);
+        let download = async {
+            let options = GetOptions::new().with_range(Some(range));
+            let answer = client.bucket.get_opts(&path, options).await;
+            let answer = answer.map_err(|error| self.error(&error))?;
+            let (size, expected) = (answer.meta.size, answer.range.end - answer.range.start);
+            let (mut body, mut received) = (answer.into_stream(), 0);
+            while let Some(bytes) = body.next().await {
+                let bytes = bytes.map_err(|error| self.error(&error))?;
+                received += bytes.len() as u64;
+                if received > expected {
+                    break;
+                }
+                to.put(&bytes)?;
+            }
+            match received == expected {
+                true => Ok(size),
+                false => Err(failed(
+                    &self.settings,
+                    &format_args!("received {received} bytes of {key} instead of {expected}"),
+                )),
+            }
+        };
+        self.wait(&client, download)?
+    }
+
+    fn delete(&self, keys: &[String]) -> Outcome<()> {
+        let client = self.client()?;
+        let paths: Vec<Path> = keys.iter().map(|key| path(key)).collect::<Outcome<_>>()?;
+        let delete = async {
+            let paths = futures_util::stream::iter(paths).map(Ok).boxed();
+            let mut deleted = client.bucket.delete_stream(paths);
+            while let Some(one) = deleted.next().await {
+                match one {
+                    Err(error) if !error.to_string().contains("NoSuchKey") => {
+                        return Err(self.error(&error));
+                    }
+                    _ => {}
+                }
+            }
+            Ok(())
+        };
+        self.wait(&client, delete)?
+    }
+
+    fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str, u64)) -> Outcome<()> {
+        let client = self.client()?;
+        // The library lists whole folders.
+        let folder = prefix.rsplit_once('/').map(|(folder, _)| path(folder));
+        let folder = folder.transpose()?;
+        let list = async {
+            let mut objects = client.bucket.list(folder.as_ref());
+            while let Some(object) = objects.next().await {
+                let object = object.map_err(|error| self.error(&error))?;
+                if object.location.as_ref().starts_with(prefix) {
+                    visit(object.location.as_ref(), object.size);
+                }
+            }
+            Ok(())
+        };
+        self.wait(&client, list)?
+    }
+
+    fn close(&self) {
+        self.is_closed.send_replace(true);
+    }
+}
+
+fn path(key: &str) -> Outcome<Path> {
+    check_key(key)?;
+    Path::parse(key).map_err(|error| StoreError::Invalid(error.to_string()))
+}
+
+/// Whether the store has answered with this error code; see [`http`].
+pub(super) fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
+    error.to_string().contains(&format!(": {code}"))
+}
+
+fn failed(settings: &S3Settings, error: &dyn std::fmt::Display) -> StoreError {
+    StoreError::Failed(format!("bucket {}: {error}", settings.bucket))
+}

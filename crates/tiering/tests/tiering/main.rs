@@ -1,0 +1,13 @@
+//! Tests of tiered storage without a broker. No store is farther away than loopback.
+
+#![allow(clippy::unwrap_used, reason = "these are tests")]
+
+mod cache;
+mod catalog;
+mod crashes;
+mod fake_s3;
+mod formats;
+mod outages;
+mod s3;
+mod settings;
+mod world;
