@@ -6,6 +6,7 @@
 //! epoch; v4 supports PRODUCER_FENCED; v5 TRANSACTION_ABORTABLE. v6 (two-phase commit) is not supported.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{self, ProducerEpoch};
@@ -23,6 +24,9 @@ use crate::security::{Operation, Resource, ResourceType};
 const NONE: i16 = -1;
 /// First version that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;
+/// How long a request waits for its coordinator to load, and how often it looks.
+const LOAD_WAIT: Duration = Duration::from_secs(5);
+const LOAD_POLL: Duration = Duration::from_millis(10);
 
 /// The InitProducerId API.
 #[derive(Debug)]
@@ -53,16 +57,35 @@ impl Handler for InitProducerId {
             other => other,
         };
         let initialized = match previous {
-            Ok(expected) => {
-                let timeout_ms = request.transaction_timeout_ms;
-                let transactions = broker.transactions();
-                transactions
-                    .initialize(id.as_str().into(), timeout_ms, expected)
-                    .await
-            }
+            Ok(expected) => initialize(broker, id, request.transaction_timeout_ms, expected).await,
             Err(error) => Err(error),
         };
         respond(initialized.map_err(|error| fenced_before(error, version, FENCED_FROM)))
+    }
+}
+
+/// Waits a while for a coordinator that is loading, as each does after FindCoordinator has created its topic: Sarama takes
+/// that error as fatal.
+async fn initialize(
+    broker: &Broker,
+    id: &str,
+    timeout_ms: i32,
+    expected: Option<(ids::ProducerId, ProducerEpoch)>,
+) -> Result<(ids::ProducerId, ProducerEpoch), ResponseError> {
+    let deadline = tokio::time::Instant::now() + LOAD_WAIT;
+    loop {
+        let transactions = broker.transactions();
+        match transactions
+            .initialize(id.into(), timeout_ms, expected)
+            .await
+        {
+            Err(ResponseError::CoordinatorLoadInProgress)
+                if tokio::time::Instant::now() < deadline =>
+            {
+                tokio::time::sleep(LOAD_POLL).await;
+            }
+            outcome => return outcome,
+        }
     }
 }
 
