@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from documentation.page import COMMANDS, blocks, is_shown
-from harness import certificates, secured, tools
+from harness import certificates, schema, secured, tools, wire
 from harness.broker import ApacheKafka, Ottla
 from harness.context import Context
 from harness.kcat import kcat
@@ -131,8 +131,8 @@ def members_share_a_group(context: Context) -> None:
     members = [subprocess.Popen(command, env=shell.environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE) for _ in range(2)]
     try:
         deadline = time.monotonic() + 30
-        while len({row["clientId"] and row["partition"] for row in described(shell, group)}) < 4:
-            assert time.monotonic() < deadline, "the group has not got all partitions"
+        while not has_two_members(context.broker().bootstrap, group):
+            assert time.monotonic() < deadline, "the group has not got both members"
             time.sleep(0.2)
         values = "".join(f"{number}:{number}\n" for number in range(1000)).encode()
         shell.run(f"ottla produce {topic} -K :", values)
@@ -148,6 +148,12 @@ def members_share_a_group(context: Context) -> None:
     assert sorted(map(int, read)) == list(range(1000)), f"{len(read)} records"
     shell.run(f"ottla produce {topic}", b"last\n")
     assert shell.run(f"ottla consume {topic} --group {group}") == b"last\n"
+
+
+def has_two_members(bootstrap: str, group: str) -> bool:
+    with wire.Connection(bootstrap) as connection:
+        [found] = connection.call(schema.DESCRIBE_GROUPS, 5, {"groups": [group]})["groups"]
+    return found["group_state"] == "Stable" and len(found["members"]) == 2
 
 
 def described(shell: Shell, group: str) -> list[Mapping[str, int | None]]:

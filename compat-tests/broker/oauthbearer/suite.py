@@ -61,12 +61,12 @@ def log_in(listener: str, message: str) -> tuple[str, int]:
         return answer["error_message"] or "", round(answer["session_lifetime_ms"] / 1000)
 
 
-def check(listener: str, found: dict[str, str], expected: dict[str, tuple[str, int]]) -> None:
-    """Sends every token."""
+def check(listener: str, found: dict[str, str], expected: dict[str, tuple[str, int]], made: int) -> None:
+    """Sends every token. Their sessions are shorter by the time since they were `made`."""
     wrong = []
     for name, token in found.items():
         answer = log_in(listener, f"n,,\1auth=Bearer {token}\1\1")
-        if answer[0] != expected[name][0] or abs(answer[1] - expected[name][1]) > 2:
+        if answer[0] != expected[name][0] or not -2 <= expected[name][1] - answer[1] <= 2 + time.time() - made:
             wrong.append(f"{name}: {answer}, expected {expected[name]}")
     assert not wrong, "; ".join(wrong)
 
@@ -111,13 +111,13 @@ def signed_tokens(_: Context) -> None:
         ("no JWT", bad, "opaque"), ("padding", good, f"{head}.{body}.{signature}=="),
     ):
         found[name], expected[name] = token, answer
-    check("SIGNED", found, expected)
+    check("SIGNED", found, expected, now)
 
 
 @SUITE.case
 def issuer_and_audience(_: Context) -> None:
     """A listener of its own demands an issuer and an audience, and ends sessions sooner."""
-    good, bad = ("", 30), (REFUSED, 0)
+    now, good, bad = int(time.time()), ("", 30), (REFUSED, 0)
     right: dict[str, object] = {"iss": ISSUER, "aud": "kafka", "client": "app"}
     judged = {
         "good": (good, right), "one of two": (good, {**right, "aud": ["x", "other"]}),
@@ -127,7 +127,7 @@ def issuer_and_audience(_: Context) -> None:
         "no sub": (good, {**right, "sub": None}),
     }
     found = {name: STATE["provider"].sign({}, claims(**changes)) for name, (_, changes) in judged.items()}
-    check("STRICT", found, {name: answer for name, (answer, _) in judged.items()})
+    check("STRICT", found, {name: answer for name, (answer, _) in judged.items()}, now)
 
 
 @SUITE.case
@@ -145,7 +145,7 @@ def unsecured_tokens(_: Context) -> None:
     found = {name: tokens.unsigned({"alg": "none"}, body) + "." for name, (_, body) in judged.items()}
     expected = {name: answer for name, (answer, _) in judged.items()}
     found["signed"], expected["signed"] = STATE["provider"].sign({}, claims(**scope)), bad
-    check("UNSECURED", found, expected)
+    check("UNSECURED", found, expected, now)
 
 
 @SUITE.case

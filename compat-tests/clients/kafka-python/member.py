@@ -36,7 +36,8 @@ consumer = KafkaConsumer(
 consumer.topics()
 consumer.subscribe([os.environ["MEMBER_TOPIC"]], listener=Teller())
 while running:
-    found = consumer.poll(timeout_ms=100)
+    # Version 3 joins once more, and so starts a rebalance, if a join ends between two polls.
+    found = consumer.poll(timeout_ms=100 if consumer.assignment() or not static else 10_000)
     for partition, records in found.items():
         for record in records:
             print("record", partition.partition, record.offset, record.value.decode())
