@@ -174,6 +174,21 @@ fn a_leader_hands_over_when_it_is_stopped_and_is_replaced_when_it_hangs() {
             .ok_or(gone.clone())
     });
     create(other, "meanwhile", 2);
+    for name in [
+        "kafka_server_raft_metrics_election_latency_max",
+        "kafka_server_raft_channel_metrics_response_total",
+    ] {
+        let sum: f64 = [1, 2]
+            .map(|next| {
+                metric(&nodes[(leader + next) % 3], name)
+                    .unwrap()
+                    .parse::<f64>()
+                    .unwrap()
+            })
+            .iter()
+            .sum();
+        assert!(sum > 0.0, "{name}");
+    }
     nodes[leader].signal("CONT");
     lists(&nodes[leader], &["t", "meanwhile"]);
     healthy(&nodes[leader]);

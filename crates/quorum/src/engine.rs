@@ -11,6 +11,7 @@ mod network;
 pub(crate) mod peers;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -111,6 +112,23 @@ impl Engine {
             if matches!(changed, Ok(Err(_))) {
                 return self.disk.error_or(&"Raft has stopped unexpectedly");
             }
+        }
+    }
+
+    /// As the leader, send heartbeats. One that has resigned is silent for half of the time, so that those who still hear
+    /// it can elect another. openraft would begin that silence when its lease ends, which a short stall is enough for.
+    pub(crate) async fn send_heartbeats(&self) -> Infallible {
+        let (period, mut resigned_at) = (self.settings.resign_after(), None);
+        loop {
+            let is_leader = self.raft.metrics().borrow_watched().state == ServerState::Leader;
+            let has_resigned = is_leader && self.view().leader.is_none();
+            resigned_at = has_resigned.then(|| resigned_at.unwrap_or_else(Instant::now));
+            let phase = resigned_at.map(|at| at.elapsed().as_millis() / period.as_millis());
+            if is_leader && phase.is_none_or(|phase| phase % 2 == 1) {
+                // An error means that Raft has stopped, which `follow` reports.
+                let _ = self.raft.trigger().heartbeat().await;
+            }
+            tokio::time::sleep(self.settings.interval()).await;
         }
     }
 
@@ -280,15 +298,14 @@ impl Engine {
 fn config(settings: &Settings) -> Config {
     let timeout = settings.fetch_timeout.as_millis() as u64;
     Config {
-        heartbeat_interval: settings.interval().as_millis() as u64,
+        // openraft discards answers that take longer than its interval, so `Engine::send_heartbeats` has a shorter one.
+        enable_heartbeat: false,
+        heartbeat_interval: timeout / 3,
         // A follower waits for the maximum, and then for a time between the two.
-        election_timeout_min: timeout / 4,
-        election_timeout_max: timeout / 2,
+        election_timeout_min: timeout * 7 / 20,
+        election_timeout_max: timeout * 9 / 20,
         // A member that cannot win does not disturb a leader.
         enable_pre_vote: Some(true),
-        // A leader that hears nobody stops its heartbeats for a while, so that those who still hear it can elect
-        // another.
-        quorum_loss_probe_interval: Some(timeout),
         // A restarted leader needs a new term: it has forgotten what is committed, and a mandate must not come back.
         enable_leader_restore: Some(false),
         max_payload_entries: MAX_LIST_LEN as u64,

@@ -26,7 +26,7 @@ pub struct Settings {
     /// The directory of the metadata log, in which the Raft files have the subdirectory [`crate::DIR_NAME`]. Both are
     /// created if needed. The caller keeps other processes out.
     pub dir: PathBuf,
-    /// `controller.quorum.fetch.timeout.ms`. Followers elect a new leader after 0.75 to 1 times this silence, and a
+    /// `controller.quorum.fetch.timeout.ms`. Followers elect a new leader after 0.8 to 1 times this silence, and a
     /// leader resigns after 1.5 times this without a quorum.
     pub fetch_timeout: Duration,
     /// A snapshot is taken after this many bytes of entries (`metadata.log.max.record.bytes.between.snapshots`).

@@ -75,7 +75,16 @@ pub(super) fn export(args: &ExportArgs) -> Exit {
             done.topics,
             controllers.len()
         );
-        Ok(head + &next_steps(&controllers, dir, &done.delayed, config.controls_cluster()))
+        let caution = match config.controls_cluster() {
+            true => {
+                "If this node was stopped while the others went on, or was cut off from them, one of them has more: do not go on \
+                 then, and export there. `ottla quorum recover` without --execute shows how much each has.\n"
+            }
+            false => "",
+        };
+        Ok(head
+            + caution
+            + &next_steps(&controllers, dir, &done.delayed, config.controls_cluster()))
     })
 }
 

@@ -19,6 +19,7 @@ use crate::client::{ClientConfig, ClientError, Connection};
 use crate::computation::spawn;
 use crate::config::Endpoint;
 use crate::lock::lock;
+use crate::metadata::voter::counters::VoterCounters;
 
 /// Maximum number of connections of one lane to one address.
 const CONNECTIONS: usize = 3;
@@ -34,6 +35,7 @@ const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
 /// The connections to the other voters.
 pub(crate) struct RaftTransport {
     client: Arc<ClientConfig>,
+    counters: Arc<VoterCounters>,
     routes: Mutex<HashMap<(String, Lane), Arc<Route>>>,
 }
 
@@ -44,9 +46,13 @@ struct Route {
 }
 
 impl RaftTransport {
-    pub(crate) fn new(client: Arc<ClientConfig>) -> Self {
+    pub(crate) fn new(client: Arc<ClientConfig>, counters: Arc<VoterCounters>) -> Self {
         let routes = Mutex::default();
-        Self { client, routes }
+        Self {
+            client,
+            counters,
+            routes,
+        }
     }
 
     fn route(&self, address: &str, lane: Lane) -> Arc<Route> {
@@ -76,6 +82,7 @@ impl Transport for RaftTransport {
             let endpoint = Endpoint::parse(address).map_err(CallError::Failed)?;
             let (route, client) = (self.route(address, lane), Arc::clone(&self.client));
             let turn = Arc::clone(&route.free).acquire_owned().await;
+            self.counters.sent(request.len());
             let (mut reply, answer) = oneshot::channel();
             spawn::task(async move {
                 let _turn = turn;
@@ -89,7 +96,8 @@ impl Transport for RaftTransport {
                 };
                 drop(reply.send(answered));
             });
-            answer.await.map_err(|_| stopping())?
+            let answered = answer.await.map_err(|_| stopping())?;
+            answered.inspect(|response| self.counters.received(response.len()))
         })
     }
 }

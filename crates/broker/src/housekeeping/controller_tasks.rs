@@ -62,7 +62,11 @@ impl Task {
         let end = || server.replica.applied().map(|applied| applied.end);
         loop {
             let before = end();
-            sleep(period).await;
+            let expiry = match self {
+                Self::FenceStaleBrokers => server.until_next_expiry(),
+                _ => None,
+            };
+            sleep(expiry.map_or(period, |expiry| expiry.min(period))).await;
             match self {
                 Self::Snapshot => server.quorum.request_snapshot(),
                 _ if !server.is_active() => {}

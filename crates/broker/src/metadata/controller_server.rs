@@ -119,7 +119,7 @@ impl ControllerServer {
     /// Keep [`Self::leadership`] up to date, until the controller has ended.
     pub(crate) async fn follow_leadership(&self) {
         let (mut states, mut applied) = (self.quorum.watch(), self.replica.subscribe());
-        let mut tenure = self.tenure.clone();
+        let (mut tenure, mut lost_at) = (self.tenure.clone(), None);
         loop {
             let state = states.borrow_and_update().clone();
             let (latest, own) = (
@@ -127,7 +127,17 @@ impl ControllerServer {
                 *tenure.borrow_and_update(),
             );
             if let Some(latest) = latest {
-                self.announce(Leadership::of(self.node_id, &state, &latest, own), &latest);
+                let new = Leadership::of(self.node_id, &state, &latest, own);
+                let now = self.clock.monotonic();
+                match new.leader {
+                    None => _ = lost_at.get_or_insert(now),
+                    Some(_) => {
+                        if let Some(since) = lost_at.take() {
+                            self.replica.counters.elections.record_time(now - since);
+                        }
+                    }
+                }
+                self.announce(new, &latest);
             }
             let changed = tokio::select! {
                 changed = states.changed() => changed,
@@ -176,6 +186,12 @@ impl ControllerServer {
     /// How long a session lasts without a heartbeat.
     pub(crate) fn session_timeout(&self) -> Duration {
         self.heartbeats.session_timeout()
+    }
+
+    /// The time until the next session of a broker is over, unless a heartbeat arrives.
+    pub(crate) fn until_next_expiry(&self) -> Option<Duration> {
+        let left = self.heartbeats.until_next_expiry(self.clock.monotonic())?;
+        Some(left + Duration::from_millis(1))
     }
 
     /// Have the active controller decide. The response arrives when its records are committed and applied here.

@@ -79,6 +79,13 @@ impl QuorumState {
             .map_err(|reason| QuorumStateError::Malformed { path, reason })
     }
 
+    /// Whether the file in `dir` is that of one of our voters.
+    pub(super) fn is_of_voter(fs: &dyn Fs, dir: &Path) -> bool {
+        let bytes = fs::read_small(fs, &Self::path(dir), MAX_LEN).ok().flatten();
+        let json = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+        json.is_some_and(|json| json["data_version"] == OF_VOTER)
+    }
+
     /// Replace the file in `dir`. The change is durable when this returns.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> Result<(), QuorumStateError> {
         let path = Self::path(dir);

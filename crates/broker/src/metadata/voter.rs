@@ -12,12 +12,14 @@
 //! | `replica` | the state machine: applies entries to the log and the image, writes and loads snapshots |
 //! | `applied` | what a voter has applied, for those who read it |
 //! | `leadership` | which leader a voter names to brokers |
+//! | `counters` | what it counts for the metrics |
 //! | `entry`, `details` | the formats of an entry, and of what a voter announces about itself |
 //! | `voter_state` | the `quorum-state` of a voter, which Apache Kafka refuses |
 
 pub(crate) mod active_controller;
 pub(crate) mod applied;
 mod claim;
+pub(crate) mod counters;
 pub(crate) mod details;
 mod entry;
 pub(crate) mod leadership;

@@ -226,8 +226,15 @@ impl Collect for BrokerSamples {
         totals.write(page);
         controller.write_as_broker(observed.is_none_or(|quorum| quorum.is_answering), page);
         write_controller(is_controller.then_some(&controller), page);
-        self.quorum(&image, page).write(page);
-        write_no_voters(page);
+        let quorum = self.quorum(&image, page);
+        if let Some(voter) = self.voter.upgrade() {
+            let counters = &voter.replica.counters;
+            quorum.write_with(counters.elections.recent(page.monotonic, 0.001), page);
+            counters.write_channel(page);
+        } else {
+            quorum.write(page);
+            write_no_voters(page);
+        }
         let cluster = [&*self.cluster_id, &self.node_id.to_string()];
         page.integer(Name::ClusterInfo, &cluster, 1);
     }

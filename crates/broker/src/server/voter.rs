@@ -139,7 +139,10 @@ impl RunningVoter {
             stop: stop.clone(),
         };
         let settings = settings(config, &details).map_err(JoinError::Config)?;
-        let transport = Arc::new(RaftTransport::new(Arc::new(client)));
+        let transport = Arc::new(RaftTransport::new(
+            Arc::new(client),
+            Arc::clone(&replica.counters),
+        ));
         let quorum = ottla_quorum::start(settings, Arc::clone(fs), machine, transport, &handle);
         let quorum = quorum.map_err(|error| match error {
             ottla_quorum::StartError::Settings(fault) => JoinError::Config(fault).into(),

@@ -313,6 +313,11 @@ pub struct QuorumSample {
 impl QuorumSample {
     /// Writes the series of the quorum.
     pub fn write(&self, page: &mut Page) {
+        self.write_with(Recent::default(), page);
+    }
+
+    /// The same for a node that has seen `elections`, ms.
+    pub(crate) fn write_with(&self, elections: Recent, page: &mut Page) {
         page.signed(Name::RaftCurrentLeader, &[], i64::from(self.leader));
         page.signed(Name::RaftCurrentVote, &[], i64::from(self.vote));
         page.signed(Name::RaftCurrentEpoch, &[], i64::from(self.epoch));
@@ -322,8 +327,8 @@ impl QuorumSample {
         page.float(Name::RaftFetchRate, &[], self.fetch_rate);
         page.float(Name::RaftCommitLatencyAvg, &[], self.commit_latency.mean);
         page.float(Name::RaftCommitLatencyMax, &[], self.commit_latency.max);
-        page.integer(Name::RaftElectionLatencyAvg, &[], 0);
-        page.integer(Name::RaftElectionLatencyMax, &[], 0);
+        page.float(Name::RaftElectionLatencyAvg, &[], elections.mean);
+        page.float(Name::RaftElectionLatencyMax, &[], elections.max);
         page.integer(Name::RaftUnknownVoters, &[], 0);
         page.integer(Name::RaftVoters, &[], self.voters);
         page.integer(Name::RaftCurrentState, &[self.state], 1);

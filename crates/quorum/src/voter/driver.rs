@@ -132,6 +132,7 @@ impl Voter {
             biased;
             error = engine.follow(&publish) => Err(error),
             failed = self.keep_files(&engine, disk) => failed,
+            never = engine.send_heartbeats() => match never {},
             never = self.look_for_leader(&engine) => match never {},
             never = self.keep_members(&engine, greeted) => match never {},
         }

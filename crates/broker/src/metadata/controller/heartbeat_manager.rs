@@ -84,6 +84,13 @@ impl BrokerHeartbeatManager {
         }
     }
 
+    /// The time until the next session ends, unless a heartbeat arrives.
+    pub fn until_next_expiry(&self, now: Duration) -> Option<Duration> {
+        let sessions = lock(&self.sessions);
+        let contacts = sessions.values().filter_map(|session| session.last_contact);
+        (contacts.filter_map(|at| (at + self.session_timeout).checked_sub(now))).min()
+    }
+
     /// Whether a heartbeat of this registration has arrived within the session timeout.
     pub(super) fn has_valid_session(&self, broker: &BrokerRegistration, now: Duration) -> bool {
         let last_contact = self.session(broker).last_contact;

@@ -211,12 +211,15 @@ impl LogReplay {
         log.epoch = (last_epoch.0.checked_add(1).map(LeaderEpoch))
             .ok_or(MetadataLogError::EpochsExhausted(last_epoch))?;
         let voters = (log.quorum.kraft_version == 0).then(|| vec![self.identity.node_id]);
-        QuorumState {
-            leader: Some(self.identity.node_id),
-            epoch: log.epoch,
-            voters,
+        // A voter comes here to found a quorum, and its file may have the mark of a recovery.
+        if !QuorumState::is_of_voter(&*log.fs, &log.dir) {
+            QuorumState {
+                leader: Some(self.identity.node_id),
+                epoch: log.epoch,
+                voters,
+            }
+            .write(&*log.fs, &log.dir)?;
         }
-        .write(&*log.fs, &log.dir)?;
 
         let mut control = vec![ControlRecord::sole_leader(self.identity.node_id)];
         control.extend(log.quorum.records_for_new_epoch(&self.identity));

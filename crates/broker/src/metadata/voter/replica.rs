@@ -17,6 +17,7 @@ use ottla_storage::inspect::FileKind;
 use tokio::sync::watch;
 
 use super::applied::Applied;
+use super::counters::VoterCounters;
 use super::entry::{Entry, LogEnd};
 use super::voter_state::VoterState;
 use crate::clock::Clock;
@@ -71,6 +72,7 @@ pub(crate) struct Replica {
     with: Dependencies,
     /// Has the image of [`Self::applied`].
     pub(crate) cache: Arc<MetadataCache>,
+    pub(crate) counters: Arc<VoterCounters>,
     /// Never goes back, even if an older snapshot is loaded after a full disk.
     applied: watch::Sender<Option<Arc<Applied>>>,
     loaded: Mutex<Option<Loaded>>,
@@ -100,6 +102,7 @@ impl Replica {
         let empty = Arc::new(MetadataImage::new(&with.config));
         Arc::new(Self {
             cache: Arc::new(MetadataCache::new(empty)),
+            counters: Arc::default(),
             applied: watch::Sender::new(None),
             loaded: Mutex::default(),
             positions: Mutex::default(),
