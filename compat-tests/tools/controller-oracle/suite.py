@@ -108,6 +108,8 @@ class Side:
             answer = self.connection.call(schema.UNREGISTER_BROKER, 0, {"broker_id": 99})
             return answer["error_code"] != NOT_CONTROLLER
         wait_until(is_active, "an active controller", PATIENCE_S)
+        # This one is answered when the records of the activation are committed.
+        self.connection.call(schema.ELECT_LEADERS, 2, {"timeout_ms": 30000, "topic_partitions": [{"topic": "none", "partitions": [0]}]})
         quorum = self.connection.call(schema.DESCRIBE_QUORUM, 0, asked)["topics"][0]["partitions"][0]
         self.epoch, self.end = quorum["leader_epoch"], quorum["high_watermark"]
 

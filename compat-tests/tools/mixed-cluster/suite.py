@@ -37,7 +37,7 @@ MASKS = [
     (r"127\.0\.0\.1([:\s]+)\d{5}", "ADDRESS"), (r'/[^\s"]*-compat-\w+/data', "DIRECTORY"), (r"\b\d{13}\b", "TIME"),
     (r'(TopicId: |"directoryId": ")[\w-]{22}', r"\1ID"),
     # Positions in the metadata log, which grows with time.
-    (r"\b(Epoch|HighWatermark):\s+\d+", r"\1: OFFSET"),
+    (r"\b(LeaderEpoch|Epoch|HighWatermark):\s+\d+", r"\1: OFFSET"),
 ]
 
 

@@ -277,6 +277,9 @@ impl Controller<'_> {
         if record.leader == NO_LEADER_CHANGE && !partition.replicas.iter().all(is_still_replica) {
             record.leader = partition.leader;
         }
+        if !rules.has_elr {
+            elr.clear();
+        }
         if elr != partition.eligible_leader_replicas {
             record.eligible_leader_replicas = Some(elr);
         }

@@ -40,7 +40,10 @@ impl Controller<'_> {
             let message = format!("Broker ID {id} is still running and must be shut down first");
             return Err(ApiError::new(ResponseError::InvalidRequest, message));
         }
-        let mut records = self.partition_changes(BrokerEvent::CleanShutdown(id));
+        let mut records =
+            self.changes_where(BrokerEvent::CleanShutdown(id), None, &|partition, _| {
+                partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
+            });
         records.push(
             UnregisterBrokerRecord {
                 broker_id: id,

@@ -14,7 +14,11 @@ pub(super) fn eligible_leader_replicas(
     event: BrokerEvent,
     rules: ElectionRules,
 ) -> Vec<BrokerId> {
-    if !rules.has_elr || isr.len() >= rules.min_isr.min(partition.replicas.len()) {
+    // Those from before the feature was turned off can be elected once more.
+    if !rules.has_elr {
+        return partition.eligible_leader_replicas.clone();
+    }
+    if isr.len() >= rules.min_isr.min(partition.replicas.len()) {
         return Vec::new();
     }
     let former = partition
