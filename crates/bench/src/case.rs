@@ -41,6 +41,8 @@ pub(crate) enum Path {
     Scale,
     /// A scrape of `/metrics` with 20,000 partitions; only if it is named.
     Scrape,
+    /// Tiered storage, with `--kafka` also beside Apache Kafka's, and with `--seaweed` on S3; only if it is named.
+    Tiering,
     /// An unmodified librdkafka producer.
     Librdkafka,
     /// Apache Kafka's own tools and librdkafka with their defaults; only with `--kafka`.

@@ -10,11 +10,14 @@ use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
-    ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest, ListOffsetsRequest,
-    MetadataRequest, MetadataResponse,
+    ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
 };
 
 use crate::clock::now;
@@ -23,6 +26,7 @@ use crate::request::{CLIENT_ID, topic_name, unencodable};
 
 /// Timeout for responses.
 const TIMEOUT: Duration = Duration::from_secs(120);
+const TOPIC_RESOURCE: i8 = 2;
 
 /// A connection with one request at a time.
 pub(crate) struct Client {
@@ -115,23 +119,9 @@ impl Client {
     /// Apache Kafka responds to CreateTopics before the partitions have leaders, but only a leader responds to
     /// ListOffsets.
     pub(crate) fn await_leaders(&mut self, topic: &str, partitions: usize) -> Result<()> {
-        let wanted = (0..partitions).map(|index| {
-            ListOffsetsPartition::default()
-                .with_partition_index(index as i32)
-                .with_current_leader_epoch(-1)
-                .with_timestamp(-1)
-        });
-        let topics = ListOffsetsTopic::default()
-            .with_name(topic_name(topic))
-            .with_partitions(wanted.collect());
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_topics(vec![topics]);
         let start = now();
         while now() - start < TIMEOUT {
-            let response = self.call(5, &request)?;
-            let led = response.topics.iter().flat_map(|topic| &topic.partitions);
-            if led.filter(|partition| partition.error_code == 0).count() == partitions {
+            if self.offsets(topic, partitions, -1)?.len() == partitions {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -141,11 +131,63 @@ impl Client {
         )))
     }
 
+    /// The offsets for `timestamp` of the partitions that answer without an error.
+    pub(crate) fn offsets(
+        &mut self,
+        topic: &str,
+        partitions: usize,
+        timestamp: i64,
+    ) -> Result<Vec<i64>> {
+        let wanted = (0..partitions).map(|index| {
+            ListOffsetsPartition::default()
+                .with_partition_index(index as i32)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(timestamp)
+        });
+        let topics = ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(wanted.collect());
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_topics(vec![topics]);
+        // The timestamps of tiered storage need version 9, which other brokers may lack.
+        let response = self.call(if timestamp < -2 { 9 } else { 5 }, &request)?;
+        let all = response.topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(all
+            .filter(|it| it.error_code == 0)
+            .map(|it| it.offset)
+            .collect())
+    }
+
+    /// Sets a config of `topic`.
+    pub(crate) fn configure(
+        &mut self,
+        topic: &str,
+        key: &'static str,
+        value: &'static str,
+    ) -> Result<()> {
+        let config = AlterableConfig::default()
+            .with_name(key.into())
+            .with_value(Some(value.into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(topic_name(topic).0)
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        (self.call(1, &request)?.responses.iter())
+            .try_for_each(|it| check_error_code("IncrementalAlterConfigs", it.error_code))
+    }
+
+    /// The number of brokers that are not fenced.
+    pub(crate) fn count_brokers(&mut self) -> Result<usize> {
+        Ok(self.call(5, &MetadataRequest::default())?.brokers.len())
+    }
+
     /// Asks for the metadata of a topic, as every client does before it uses one.
     pub(crate) fn look_up(&mut self, topic: &str) -> Result<MetadataResponse> {
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
         let request = MetadataRequest::default().with_topics(Some(vec![topic]));
-        self.call(1, &request)
+        self.call(10, &request)
     }
 
     /// Sends `request` and returns the response.

@@ -6,10 +6,10 @@
 //! the beginning is dropped from the page cache first.
 
 use std::fs::File;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path as FilePath, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use crate::batch;
 use crate::case::{Case, Path};
 use crate::client::connect;
 use crate::clock::now;
+use crate::drive::nanos;
 use crate::error::{BenchError, Context, Result};
 use crate::frame_reader::FrameReader;
 use crate::produce::fill;
@@ -38,22 +39,22 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// The two topics.
 pub(crate) struct Topics {
-    hot: String,
+    hot: Tail,
     cold: String,
     cold_batch: Bytes,
     cold_batches: usize,
     hot_file: PathBuf,
     cold_file: PathBuf,
-    /// The next offset of the topic that is read at the end.
-    tail: AtomicU64,
 }
 
 impl Topics {
     /// Creates both topics and fills the one that is read from the beginning.
     pub(crate) fn create(testbed: &Testbed) -> Result<Option<Self>> {
-        let hot = testbed.create_topic("bench-tail", 1)?;
+        let hot = Tail::create(testbed)?;
         let cold = testbed.create_topic("bench-backfill", 1)?;
-        let files = testbed.segment(&hot, 0).zip(testbed.segment(&cold, 0));
+        let files = testbed
+            .segment(&hot.topic, 0)
+            .zip(testbed.segment(&cold, 0));
         let Some((hot_file, cold_file)) = files else {
             return Ok(None);
         };
@@ -73,7 +74,6 @@ impl Topics {
             cold_batches: stored / COLD_BATCH,
             hot_file,
             cold_file,
-            tail: AtomicU64::new(0),
         }))
     }
 }
@@ -107,21 +107,9 @@ pub(crate) fn cases<'a>(testbed: &'a Testbed, topics: &'a Topics) -> Vec<Case<'a
 fn measure(testbed: &Testbed, topics: &Topics, with_backfill: bool) -> Result<Sample> {
     evict(&topics.cold_file)?;
     let hot_before = resident(&topics.hot_file);
-    let (stop, read) = (AtomicBool::new(false), AtomicU64::new(0));
-    let cpu = testbed.broker.clock.read()?;
-    let start = now();
-    let reader = Peer::connect(testbed)?;
-    let latencies = std::thread::scope(|scope| {
-        let work = || backfill(reader, topics, &stop, &read);
-        let backfill = with_backfill.then(|| scope.spawn(work));
-        let latencies = tail(testbed, topics, backfill.as_ref());
-        stop.store(true, Ordering::Relaxed);
-        let ended = backfill.map(|thread| thread.join().map_err(|_| unexpected()));
-        ended.transpose()?.transpose()?;
-        latencies
-    });
-    let mut latencies = latencies?;
-    let wall = now() - start;
+    let address = testbed.broker.address;
+    let backfill = || backfill(Peer::connect(address)?, topics);
+    let sample = (topics.hot).measure(testbed, with_backfill.then_some(&backfill))?;
     let percentage = |file: &FilePath, bytes: u64| {
         let len = file.metadata().map_or(0, |metadata| metadata.len());
         100.0 * bytes as f64 / len.max(1) as f64
@@ -129,55 +117,82 @@ fn measure(testbed: &Testbed, topics: &Topics, with_backfill: bool) -> Result<Sa
     let cold = resident(&topics.cold_file);
     let hot_lost = hot_before.saturating_sub(resident(&topics.hot_file));
     Ok(Sample {
-        cpu: testbed.broker.clock.read()?.saturating_sub(cpu),
-        wall,
-        bytes: read.into_inner(),
-        requests: latencies.len() as u64,
-        p50: percentile(&mut latencies, 50),
-        p99: percentile(&mut latencies, 99),
         hot_evicted: percentage(&topics.hot_file, hot_lost),
         cold_resident: percentage(&topics.cold_file, cold),
-        ..Sample::default()
+        ..sample
     })
 }
 
-/// Sends one record after the other, each while a Fetch request waits for it. Runs for a fixed time, or as long as the
-/// backfill takes.
-fn tail(
-    testbed: &Testbed,
-    topics: &Topics,
-    backfill: Option<&std::thread::ScopedJoinHandle<'_, Result<()>>>,
-) -> Result<Vec<u32>> {
-    let record = batch::of_one_record(VALUE_LEN, timestamp_ms()).ok_or_else(unexpected)?;
-    let mut produce = Template::produce(&topics.hot, 1, &record)?;
-    let mut fetch = Template::fetch(&topics.hot, 1, COLD_BATCH)?;
-    let (mut producer, mut consumer) = (Peer::connect(testbed)?, Peer::connect(testbed)?);
-    let mut latencies = Vec::new();
-    let start = now();
-    while now() - start < 5 * testbed.settings.slice || backfill.is_some_and(|it| !it.is_finished())
-    {
-        let next = topics.tail.fetch_add(1, Ordering::Relaxed);
-        fetch.set_offset(0, next as i64);
-        fetch.send(&consumer.socket)?;
-        std::thread::sleep(PAUSE);
-        let sent = now();
-        produce.send(&producer.socket)?;
-        consumer.receive()?;
-        let took = (now() - sent).as_nanos();
-        latencies.push(u32::try_from(took).unwrap_or(u32::MAX));
-        producer.receive()?;
+/// The topic that is read at its end.
+pub(crate) struct Tail {
+    topic: String,
+    next_offset: AtomicU64,
+}
+
+impl Tail {
+    /// Creates the topic.
+    pub(crate) fn create(testbed: &Testbed) -> Result<Self> {
+        Ok(Self {
+            topic: testbed.create_topic("bench-tail", 1)?,
+            next_offset: AtomicU64::new(0),
+        })
     }
-    Ok(latencies)
+
+    /// Measures the latency for a fixed time, or as long as `backfill` takes, which returns the bytes that it has read.
+    pub(crate) fn measure(
+        &self,
+        testbed: &Testbed,
+        backfill: Option<&(dyn Fn() -> Result<usize> + Sync)>,
+    ) -> Result<Sample> {
+        let (cpu, start) = (testbed.broker.clock.read()?, now());
+        let (mut latencies, bytes) = std::thread::scope(|scope| {
+            let backfill = backfill.map(|work| scope.spawn(work));
+            let latencies = self.latencies(testbed, &|| match &backfill {
+                Some(thread) => thread.is_finished(),
+                None => now() - start >= 5 * testbed.settings.slice,
+            });
+            let bytes = backfill.map_or(Ok(0), |thread| thread.join().map_err(|_| unexpected())?);
+            Ok::<_, BenchError>((latencies?, bytes?))
+        })?;
+        Ok(Sample {
+            cpu: testbed.broker.clock.read()?.saturating_sub(cpu),
+            wall: now() - start,
+            bytes: bytes as u64,
+            requests: latencies.len() as u64,
+            p50: percentile(&mut latencies, 50),
+            p99: percentile(&mut latencies, 99),
+            ..Sample::default()
+        })
+    }
+
+    /// Sends one record after the other, each while a Fetch request waits for it.
+    fn latencies(&self, testbed: &Testbed, is_done: &dyn Fn() -> bool) -> Result<Vec<u32>> {
+        let record = batch::of_one_record(VALUE_LEN, timestamp_ms()).ok_or_else(unexpected)?;
+        let mut produce = Template::produce(&self.topic, 1, &record)?;
+        let mut fetch = Template::fetch(&self.topic, 1, COLD_BATCH)?;
+        let address = testbed.broker.address;
+        let (mut producer, mut consumer) = (Peer::connect(address)?, Peer::connect(address)?);
+        let mut latencies = Vec::new();
+        while latencies.is_empty() || !is_done() {
+            let next = self.next_offset.fetch_add(1, Ordering::Relaxed);
+            fetch.set_offset(0, next as i64);
+            fetch.send(&consumer.socket)?;
+            std::thread::sleep(PAUSE);
+            let sent = now();
+            produce.send(&producer.socket)?;
+            consumer.receive()?;
+            latencies.push(nanos(sent, now()));
+            producer.receive()?;
+        }
+        Ok(latencies)
+    }
 }
 
 /// Reads the whole topic once, from the beginning.
-fn backfill(mut peer: Peer, topics: &Topics, stop: &AtomicBool, read: &AtomicU64) -> Result<()> {
+fn backfill(mut peer: Peer, topics: &Topics) -> Result<usize> {
     let mut fetch = Template::fetch(&topics.cold, 1, COLD_BATCH)?;
     let records = BatchHeader::read(&topics.cold_batch).map_or(0, |header| header.records_count());
     for number in 0..topics.cold_batches {
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
         fetch.set_offset(0, number as i64 * i64::from(records));
         fetch.send(&peer.socket)?;
         let len = peer.receive()?;
@@ -186,9 +201,8 @@ fn backfill(mut peer: Peer, topics: &Topics, stop: &AtomicBool, read: &AtomicU64
                 "a fetch of 1 MiB returned {len} bytes"
             )));
         }
-        read.fetch_add(COLD_BATCH as u64, Ordering::Relaxed);
     }
-    Ok(())
+    Ok(topics.cold_batches * COLD_BATCH)
 }
 
 /// A connection that does not parse responses.
@@ -198,8 +212,8 @@ struct Peer {
 }
 
 impl Peer {
-    fn connect(testbed: &Testbed) -> Result<Self> {
-        let socket = connect(testbed.broker.address)?;
+    fn connect(address: SocketAddr) -> Result<Self> {
+        let socket = connect(address)?;
         let clone = socket.try_clone().context("sharing a socket")?;
         Ok(Self {
             socket,
@@ -216,7 +230,7 @@ impl Peer {
 }
 
 /// Drops a file from the page cache. Syncs it first, because only data on disk can be dropped.
-fn evict(path: &FilePath) -> Result<()> {
+pub(crate) fn evict(path: &FilePath) -> Result<()> {
     let file = File::open(path).context(format!("opening {}", path.display()))?;
     file.sync_data().context("syncing a segment")?;
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)

@@ -47,6 +47,16 @@ struct TlsListener {
 impl Kafka {
     /// Formats `dir` with the jars in the directory `jars`. With a `keystore`, the broker has a second listener for TLS.
     pub(crate) fn format(jars: &Path, dir: &Path, keystore: Option<&Path>) -> Result<Self> {
+        Self::format_with(jars, dir, keystore, "")
+    }
+
+    /// The same with `more` lines of properties.
+    pub(crate) fn format_with(
+        jars: &Path,
+        dir: &Path,
+        keystore: Option<&Path>,
+        more: &str,
+    ) -> Result<Self> {
         let mut kafka = Self::node(jars, dir, free_address()?)?;
         if let Some(keystore) = keystore {
             kafka.tls = Some(TlsListener {
@@ -54,7 +64,7 @@ impl Kafka {
                 keystore: keystore.into(),
             });
         }
-        let properties = kafka.properties(free_address()?);
+        let properties = kafka.properties(free_address()?) + more;
         kafka.formatted(&properties, &["--standalone"])
     }
 

@@ -45,6 +45,7 @@ mod startup;
 mod stats;
 mod stream;
 mod testbed;
+mod tiering;
 mod tls;
 mod tools;
 mod transactions;
@@ -135,6 +136,9 @@ struct RunArgs {
     /// Directory with Apache Kafka's jars: run the comparison with Apache Kafka, and only that unless --only is set
     #[arg(long, value_name = "JARS", conflicts_with = "bootstrap")]
     kafka: Option<PathBuf>,
+    /// The program `weed` of SeaweedFS, for the cases of `--only tiering` that need S3
+    #[arg(long, value_name = "PATH")]
+    seaweed: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
     /// main ones to the README.md above it; takes about 18 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
@@ -182,7 +186,7 @@ impl RunArgs {
             | Path::VersusFailOver
             | Path::VersusStart => self.kafka.is_some(),
             Path::Journal => true,
-            Path::Scale | Path::Scrape | Path::VersusControllers => false,
+            Path::Scale | Path::Scrape | Path::Tiering | Path::VersusControllers => false,
             _ => self.kafka.is_none(),
         }
     }
@@ -356,6 +360,7 @@ fn run_stage(
         program: program.as_deref(),
         kafka: kafka.as_ref(),
         jars: args.kafka.as_deref(),
+        weed: args.seaweed.as_deref(),
         tools,
         other: other.as_ref().map(|(testbed, name)| (testbed, *name)),
     };

@@ -7,6 +7,7 @@ use crate::consume::DataSet;
 use crate::error::Result;
 use crate::kafka::Kafka;
 use crate::testbed::Testbed;
+use crate::tiering::Tiers;
 use crate::tools::ToolHost;
 use crate::versus::Versus;
 use crate::versus::controllers::Controllers;
@@ -26,6 +27,7 @@ pub(crate) struct Plan<'a> {
     versus: Option<Versus<'a>>,
     replicas: Option<Replicas>,
     controllers: Option<Controllers<'a>>,
+    tiers: Option<Tiers<'a>>,
     /// A broker that checks only the headers of batches.
     by_header: Option<Testbed>,
 }
@@ -39,6 +41,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) kafka: Option<&'a Testbed>,
     /// The directory with Apache Kafka's jars.
     pub(crate) jars: Option<&'a FilePath>,
+    /// The program of SeaweedFS.
+    pub(crate) weed: Option<&'a FilePath>,
     /// Runs its tools.
     pub(crate) tools: Option<&'a ToolHost>,
     /// Any other broker for comparison, with its name.
@@ -76,6 +80,8 @@ impl<'a> Plan<'a> {
         }
         let both = (subject.program.zip(subject.jars)).filter(|_| wanted(Path::VersusControllers));
         let controllers = both.map(|(program, jars)| Controllers::start(testbed, program, jars));
+        let program = subject.program.filter(|_| wanted(Path::Tiering));
+        let tiers = program.map(|it| Tiers::start(testbed, it, subject.jars, subject.weed));
         let program = subject.program.filter(|_| wanted(Path::Validation));
         let by_header = program.map(|program| validation::start(testbed, program));
         let all = <Path as clap::ValueEnum>::value_variants();
@@ -88,6 +94,7 @@ impl<'a> Plan<'a> {
             versus,
             replicas,
             controllers: controllers.transpose()?,
+            tiers: tiers.transpose()?,
             by_header: by_header.transpose()?,
         })
     }
@@ -135,6 +142,7 @@ impl<'a> Plan<'a> {
                 recovery::cases(program, placement, scratch, &testbed.settings)
             }
             (Path::Scale, Some(program)) => scale::cases(program, testbed),
+            (Path::Tiering, _) => self.tiers.as_ref().map(Tiers::cases).unwrap_or_default(),
             (Path::Librdkafka, _) => librdkafka::cases(testbed, name)?,
             (Path::Versus, _) => self.versus.as_ref().map(Versus::cases).unwrap_or_default(),
             (Path::VersusGroups, _) => match self.subject.kafka.zip(self.subject.jars) {

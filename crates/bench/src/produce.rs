@@ -1,7 +1,7 @@
 //! Produce: Produce requests against a loop that receives the same requests, checks the CRC and writes.
 
 use std::collections::VecDeque;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +19,6 @@ use crate::frame_reader::FrameReader;
 use crate::raw::{self, Job, Writing};
 use crate::request::Template;
 use crate::sample::{Metric, Sample, Target};
-use crate::server::Server;
 use crate::stream::{Security, Stream};
 use crate::testbed::{Testbed, timestamp_ms};
 
@@ -117,9 +116,16 @@ pub(crate) fn fill(
     batch: &Bytes,
     rounds: usize,
 ) -> Result<()> {
-    let template = Template::produce(topic, partitions, batch)?;
-    let stream = testbed.connect(Security::Plaintext)?;
-    let mut conversation = ToBroker::new(stream, template, partitions * batch.len());
+    repeat(
+        testbed,
+        Template::produce(topic, partitions, batch)?,
+        rounds,
+    )
+}
+
+/// Sends a Produce request `rounds` times, and waits for the responses.
+pub(crate) fn repeat(testbed: &Testbed, template: Template, rounds: usize) -> Result<()> {
+    let mut conversation = ToBroker::with(testbed, template)?;
     for _ in 0..rounds {
         conversation.turn()?;
     }
@@ -198,6 +204,7 @@ impl Load {
                 Ok(Box::new(ToBroker::new(stream, template.clone(), self.bytes())) as _)
             })
             .collect::<Result<_>>()?;
+        testbed.warm_memory(2 * testbed.settings.produced)?;
         let sample = drive(
             testbed.broker.clock,
             conversations,
@@ -225,6 +232,7 @@ impl Load {
         let conversations = (0..self.connections)
             .map(|_| Ok(Box::new(ToRaw::new(testbed, &job, template.clone(), self.bytes())?) as _))
             .collect::<Result<_>>()?;
+        testbed.warm_memory(2 * testbed.settings.produced)?;
         let sample = drive(testbed.raw.clock, conversations, Until::Turns(self.turns));
         for file in files {
             std::fs::remove_file(file).ok();
@@ -275,14 +283,14 @@ impl ToBroker {
 
     /// A producer with one request at a time, for latency.
     pub(crate) fn one_at_a_time(testbed: &Testbed, template: Template) -> Result<Self> {
-        Self::one_at_a_time_to(&testbed.broker, template)
+        Self::one_at_a_time_to(testbed.broker.address, template)
     }
 
     /// The same for another broker than the testbed's.
-    pub(crate) fn one_at_a_time_to(broker: &Server, template: Template) -> Result<Self> {
+    pub(crate) fn one_at_a_time_to(broker: SocketAddr, template: Template) -> Result<Self> {
         Ok(Self {
             in_flight: 1,
-            ..Self::new(Stream::Tcp(connect(broker.address)?), template, 0)
+            ..Self::new(Stream::Tcp(connect(broker)?), template, 0)
         })
     }
 

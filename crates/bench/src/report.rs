@@ -280,6 +280,21 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
             "THREE CONTROLLERS COMPARED WITH APACHE KAFKA'S (nothing pinned; the memory is that of the leader)",
             vec!["case", "side", "ms", "RSS MiB", "target", ""],
         ),
+        Path::Tiering => (
+            "TIERED STORAGE (256 MiB in four segments, batches of 64 KiB, fetches of 1 MiB)",
+            vec![
+                "case",
+                "side",
+                "CPU s/GiB",
+                "MB/s",
+                "p50 us",
+                "p99 us",
+                "ms",
+                "RSS MiB",
+                "target",
+                "",
+            ],
+        ),
         Path::Librdkafka => (
             "LIBRDKAFKA PRODUCER",
             vec![
@@ -464,6 +479,17 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
         Path::VersusControllers => [Metric::Millis, Metric::Rss]
             .map(|metric| format!("{:.0}", figure(metric)))
             .into(),
+        Path::Tiering => [
+            Metric::CpuPerGib,
+            Metric::Throughput,
+            Metric::P50,
+            Metric::P99,
+            Metric::Millis,
+            Metric::Rss,
+        ]
+        .map(|metric| Some(figure(metric)).filter(|value| value.is_normal()))
+        .map(|value| value.map_or(String::new(), |value| format!("{value:.2}")))
+        .into(),
         Path::VersusFailOver => vec![format!("{:.0}", figure(Metric::Millis))],
         Path::Librdkafka => {
             let each: Vec<f64> = samples

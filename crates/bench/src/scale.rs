@@ -92,7 +92,8 @@ fn case<'a>(label: String, [tenth, all]: [Measure<'a>; 2], targets: &[Target]) -
 
 fn produce(start: &Start<'_>, testbed: &Testbed) -> Result<Sample> {
     let (server, _) = start.broker(&testbed.placement)?;
-    let producer = ToBroker::one_at_a_time_to(&server, latency::one_record(&recovery::topic(0))?)?;
+    let producer =
+        ToBroker::one_at_a_time_to(server.address, latency::one_record(&recovery::topic(0))?)?;
     // Long enough to include the jobs that the broker runs every second.
     let until = Until::Elapsed(10 * testbed.settings.slice);
     let sample = server.with_usage(drive(server.clock, vec![Box::new(producer)], until)?)?;

@@ -10,7 +10,7 @@ use crate::case::Path;
 pub(crate) enum Stage {
     /// One broker beside one of Apache Kafka, or of another kind.
     Single,
-    /// Three brokers of each kind.
+    /// Three brokers of each kind, and other brokers with settings of their own.
     Cluster,
     /// One broker beside raw loops.
     Raw,
@@ -27,7 +27,10 @@ impl Stage {
             | Path::Versus
             | Path::VersusGroups
             | Path::VersusStart => Self::Single,
-            Path::VersusReplicas | Path::VersusFailOver => Self::Cluster,
+            Path::VersusReplicas
+            | Path::VersusFailOver
+            | Path::VersusControllers
+            | Path::Tiering => Self::Cluster,
             _ => Self::Raw,
         }
     }

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::fs::File;
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -19,6 +20,9 @@ use crate::stream::{Security, Stream};
 
 /// Topics with more partitions take so long to create that they are kept for the next measurement.
 const FEW_PARTITIONS: usize = 100;
+
+/// More than any measurement with one topic writes, its replicas included.
+const WARM_BYTES: usize = 640 << 20;
 
 /// The configs of a topic.
 pub(crate) type Configs = &'static [(&'static str, &'static str)];
@@ -154,6 +158,7 @@ impl Testbed {
                 .extend((!is_new).then(|| topic.clone()));
         }
         self.sync()?;
+        self.warm_memory(WARM_BYTES)?;
         let sample = work(&topic)?;
         if is_new {
             client.delete_topic(&topic)?;
@@ -166,6 +171,15 @@ impl Testbed {
     pub(crate) fn sync(&self) -> Result<()> {
         let synced = File::open(&self.scratch).and_then(|dir| Ok(rustix::fs::syncfs(dir)?));
         synced.context("syncing the file system")
+    }
+
+    /// Writes and deletes a file of this size. A virtual machine may give free memory back to its host, and whoever uses
+    /// it next pays several times what a write costs.
+    pub(crate) fn warm_memory(&self, bytes: usize) -> Result<()> {
+        let piece = vec![1; 1 << 20];
+        tempfile::tempfile_in(&self.scratch)
+            .and_then(|mut file| (0..bytes >> 20).try_for_each(|_| file.write_all(&piece)))
+            .context("writing a temporary file")
     }
 
     /// Reads the first segment of each partition, because some systems evict pages that have been idle for seconds.

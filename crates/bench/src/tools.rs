@@ -10,12 +10,9 @@ use uuid::Uuid;
 
 use crate::batch;
 use crate::case::{Case, Measure, Path};
-use crate::drive::Conversation;
 use crate::error::{BenchError, Result};
-use crate::produce::ToBroker;
 use crate::request::Template;
 use crate::sample::{Sample, Target};
-use crate::stream::Security;
 use crate::testbed::{Configs, Testbed, timestamp_ms};
 use crate::versus::{FLUSHING, KAFKA, KAFKA_FLUSHING};
 use crate::{librdkafka, produce};
@@ -260,10 +257,7 @@ impl Run<'_> {
     fn await_followers(self, topic: &str, partitions: usize) -> Result<()> {
         let batch = batch::sized(RECORD_LEN, timestamp_ms())?;
         let template = Template::produce_to(topic, 0..partitions, &batch, -1)?;
-        let stream = self.testbed.connect(Security::Plaintext)?;
-        let mut conversation = ToBroker::new(stream, template, partitions * batch.len());
-        conversation.turn()?;
-        conversation.finish()
+        produce::repeat(self.testbed, template, 1)
     }
 
     fn tool(

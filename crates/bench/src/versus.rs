@@ -251,7 +251,10 @@ fn case<'a>(label: String, name: &'static str, [other, ottla]: [Measure<'a>; 2])
 }
 
 /// Repeats `attempt` until it returns a value.
-fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+pub(crate) fn eventually<T>(
+    what: &str,
+    mut attempt: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
     let start = now();
     while now() - start < TIMEOUT {
         if let Some(value) = attempt()? {

@@ -70,6 +70,7 @@ fn other_broker(case: &Case<'_>) -> Option<usize> {
             .sides
             .iter()
             .position(|(name, _)| *name == crate::versus::KAFKA_FLUSHING),
+        Path::Tiering => (case.sides[0].0 == crate::versus::KAFKA).then_some(0),
         _ => None,
     }
 }

@@ -1,9 +1,9 @@
 //! Three controllers of Ottla compared with three of Apache Kafka, with the defaults of both. Their brokers are only
-//! registrations, so that nothing but the controllers is measured.
+//! registrations, so that nothing but the controllers is measured; [`combined`] has real ones.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
-use std::path::Path as FilePath;
+use std::path::{Path as FilePath, PathBuf};
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -13,6 +13,7 @@ use ottla_protocol::messages::{
     BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, CreateTopicsRequest,
 };
 
+use self::combined::Combined;
 use super::{KAFKA, eventually};
 use crate::affinity::Placement;
 use crate::case::{Case, Measure, Path};
@@ -22,8 +23,10 @@ use crate::error::{BenchError, Context, Result};
 use crate::kafka::{CLUSTER_ID, Kafka};
 use crate::request::topic_name;
 use crate::sample::{Metric, Sample, Target};
-use crate::server::{Server, free_address};
+use crate::server::{Frozen, Server, free_address};
 use crate::testbed::Testbed;
+
+mod combined;
 
 const FIRST_ID: usize = 100;
 const BROKERS: i32 = 3;
@@ -43,11 +46,15 @@ const FEATURES: [&str; 7] = [
     "transaction.version",
 ];
 
+type Addresses = [SocketAddr; 3];
 /// Starts the controller with an index, for the first time or again.
 type Start<'a> = Box<dyn Fn(usize) -> Result<Server> + 'a>;
 
 /// The controllers of both sides.
-pub(crate) struct Controllers<'a>([RefCell<Quorum<'a>>; 2]);
+pub(crate) struct Controllers<'a> {
+    alone: [RefCell<Quorum<'a>>; 2],
+    combined: [RefCell<Combined<'a>>; 2],
+}
 
 struct Quorum<'a> {
     start: Start<'a>,
@@ -61,69 +68,130 @@ struct Quorum<'a> {
 
 impl<'a> Controllers<'a> {
     pub(crate) fn start(like: &'a Testbed, program: &'a FilePath, jars: &FilePath) -> Result<Self> {
-        let (dir, placement) = (like.scratch.join("controllers"), like.placement.unpinned());
-        let addresses = [free_address()?, free_address()?, free_address()?];
-        let format = |index: usize| {
-            let dir = dir.join(format!("kafka-{index}"));
-            Kafka::broker(jars, &dir, addresses[index], &properties(index, &addresses))
-        };
-        let formatted = [format(0)?, format(1)?, format(2)?];
-        let kafka = Quorum::start(Box::new(move |index| formatted[index].start(&placement)))?;
-        let ottla = Quorum::start(ottla(program, &dir, placement)?)?;
-        Ok(Self([kafka, ottla].map(RefCell::new)))
+        let dir = |name| like.scratch.join(name);
+        let (placement, brokers) = (like.placement, [addresses()?, addresses()?]);
+        let alone = [
+            Quorum::start(kafka(jars, &dir("kafka-controllers"), placement, None)?)?,
+            Quorum::start(ottla(program, dir("controllers"), placement, None)?)?,
+        ];
+        let combined = [
+            Combined::start(
+                kafka(jars, &dir("kafka-nodes"), placement, Some(brokers[0]))?,
+                brokers[0],
+            )?,
+            Combined::start(
+                ottla(program, dir("nodes"), placement, Some(brokers[1]))?,
+                brokers[1],
+            )?,
+        ];
+        Ok(Self {
+            alone: alone.map(RefCell::new),
+            combined: combined.map(RefCell::new),
+        })
     }
 
     pub(crate) fn cases(&self) -> Vec<Case<'_>> {
         let no_slower = Target::AtMostTimesFirst(Metric::Millis, 1.0);
-        let case = |label: &str, work: fn(&mut Quorum<'a>) -> Result<Sample>, targets| {
-            let measure = |side: usize| -> Measure<'_> {
-                Box::new(move || work(&mut self.0[side].borrow_mut()))
-            };
-            Case {
-                path: Path::VersusControllers,
-                label: label.to_owned(),
-                sides: vec![(KAFKA, measure(0)), ("ottla", measure(1))],
-                targets,
-            }
-        };
+        let third = Target::AtMostTimesFirst(Metric::Rss, 1.0 / 3.0);
+        let second = Target::AtMost(Metric::Millis, 1000.0);
+        let (alone, combined) = (&self.alone, &self.combined);
         vec![
             case(
                 "100 topics, one after the other",
+                alone,
                 Quorum::create_topics,
-                vec![no_slower, Target::AtMostTimesFirst(Metric::Rss, 1.0 / 3.0)],
+                &[no_slower, third],
             ),
             case(
                 "a broker with 10,000 partitions is fenced",
+                alone,
                 Quorum::fence,
-                vec![no_slower],
+                &[no_slower],
             ),
             case(
                 "next change after the leader hangs",
+                alone,
                 |it| it.fail_over(true),
-                vec![no_slower],
+                &[no_slower],
             ),
             case(
                 "next change after SIGTERM for the leader",
+                alone,
                 |it| it.fail_over(false),
-                vec![Target::AtMost(Metric::Millis, 1000.0)],
+                &[second],
+            ),
+            case(
+                "both roles: next write after the leader hangs",
+                combined,
+                |it| it.fail_over(true),
+                &[no_slower, third],
+            ),
+            case(
+                "both roles: next write after SIGTERM",
+                combined,
+                |it| it.fail_over(false),
+                &[second],
             ),
         ]
     }
 }
 
-fn ottla<'a>(program: &'a FilePath, dir: &FilePath, placement: Placement) -> Result<Start<'a>> {
-    let (addresses, dir) = (
-        [free_address()?, free_address()?, free_address()?],
-        dir.to_owned(),
-    );
+fn case<'a, T>(
+    label: &str,
+    sides: &'a [RefCell<T>; 2],
+    work: fn(&mut T) -> Result<Sample>,
+    targets: &[Target],
+) -> Case<'a> {
+    let measure =
+        |side: usize| -> Measure<'a> { Box::new(move || work(&mut sides[side].borrow_mut())) };
+    Case {
+        path: Path::VersusControllers,
+        label: label.to_owned(),
+        sides: vec![(KAFKA, measure(0)), ("ottla", measure(1))],
+        targets: targets.to_vec(),
+    }
+}
+
+fn addresses() -> Result<Addresses> {
+    Ok([free_address()?, free_address()?, free_address()?])
+}
+
+/// With addresses of `brokers`, the nodes have both roles.
+fn kafka<'a>(
+    jars: &FilePath,
+    dir: &FilePath,
+    placement: Placement,
+    brokers: Option<Addresses>,
+) -> Result<Start<'a>> {
+    let voters = addresses()?;
+    let format = |index: usize| {
+        let dir = dir.join(index.to_string());
+        Kafka::broker(
+            jars,
+            &dir,
+            voters[index],
+            &properties(index, voters, brokers),
+        )
+    };
+    let formatted = [format(0)?, format(1)?, format(2)?];
+    Ok(Box::new(move |index| formatted[index].start(&placement)))
+}
+
+fn ottla(
+    program: &FilePath,
+    dir: PathBuf,
+    placement: Placement,
+    brokers: Option<Addresses>,
+) -> Result<Start<'_>> {
+    let voters = addresses()?;
     Ok(Box::new(move |index| {
-        let home = dir.join(format!("ottla-{index}"));
+        let home = dir.join(index.to_string());
         std::fs::create_dir_all(&home).context("creating a directory")?;
-        let mut properties = properties(index, &addresses);
+        let mut properties = properties(index, voters, brokers);
         properties.push(format!("ottla.cluster.id={CLUSTER_ID}"));
         Server::broker_with(
             properties,
-            addresses[index],
+            voters[index],
             program,
             &home.join("data"),
             &placement,
@@ -131,22 +199,40 @@ fn ottla<'a>(program: &'a FilePath, dir: &FilePath, placement: Placement) -> Res
     }))
 }
 
-fn properties(index: usize, addresses: &[SocketAddr]) -> Vec<String> {
-    let voters = (FIRST_ID..)
-        .zip(addresses)
+fn properties(index: usize, voters: Addresses, brokers: Option<Addresses>) -> Vec<String> {
+    let listed = (FIRST_ID..)
+        .zip(voters)
         .map(|(id, at)| format!("{id}@{at}"));
-    vec![
-        "process.roles=controller".into(),
+    let mut properties = vec![
         format!("node.id={}", FIRST_ID + index),
-        format!("listeners=CONTROLLER://{}", addresses[index]),
         "controller.listener.names=CONTROLLER".into(),
         format!(
             "controller.quorum.voters={}",
-            voters.collect::<Vec<_>>().join(",")
+            listed.collect::<Vec<_>>().join(",")
         ),
-        // The brokers send no heartbeats.
-        "broker.session.timeout.ms=86400000".into(),
-    ]
+    ];
+    let listeners = format!("listeners=CONTROLLER://{}", voters[index]);
+    properties.extend(match brokers {
+        Some(brokers) => vec![
+            "process.roles=broker,controller".into(),
+            format!("{listeners},PLAINTEXT://{}", brokers[index]),
+        ],
+        None => vec![
+            "process.roles=controller".into(),
+            listeners,
+            // The brokers send no heartbeats.
+            "broker.session.timeout.ms=86400000".into(),
+        ],
+    });
+    properties
+}
+
+/// A process that hangs is like a machine that has died: it does not close its connections.
+fn end(node: &Server, hangs: bool) -> Result<Option<Frozen>> {
+    match hangs {
+        true => node.freeze().map(Some),
+        false => node.terminate().map(|()| None),
+    }
 }
 
 impl<'a> Quorum<'a> {
@@ -255,15 +341,11 @@ impl<'a> Quorum<'a> {
         self.sample(wall, &topics)
     }
 
-    /// A process that hangs is like a machine that has died: it does not close its connections.
     fn fail_over(&mut self, hangs: bool) -> Result<Sample> {
         let (topics, (index, _)) = (self.new_names(1), self.leader()?);
         let old = self.nodes[index].take().expect("invariant: a leader runs");
         let start = now();
-        let frozen = match hangs {
-            true => Some(old.freeze()?),
-            false => old.terminate().map(|()| None)?,
-        };
+        let frozen = end(&old, hangs)?;
         self.at_leader(&mut |client| create(client, &topics[0], 1))?;
         let wall = now() - start;
         // The process that is stopping gets no second signal before it is done.

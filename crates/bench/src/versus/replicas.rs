@@ -4,8 +4,6 @@
 use std::net::SocketAddr;
 use std::path::Path as FilePath;
 
-use ottla_protocol::messages::MetadataRequest;
-
 use super::{BATCH_LEN, KAFKA, eventually};
 use crate::batch;
 use crate::case::{Case, Measure, Path};
@@ -25,7 +23,6 @@ use crate::tools::{self, ToolHost};
 /// run with fail-overs does not mainly wait.
 const SESSION_MS: u32 = 2000;
 const CONTROLLER_ID: i32 = 100;
-const METADATA_VERSION: i16 = 5;
 
 /// The brokers of both sides.
 pub(crate) struct Replicas {
@@ -85,8 +82,7 @@ impl Replicas {
         let ottla = [ottla(4)?, ottla(5)?, ottla(6)?];
         let mut client = Client::connect(kafka[0].address)?;
         eventually("six brokers in the cluster", || {
-            let response = client.call(METADATA_VERSION, &MetadataRequest::default())?;
-            Ok((response.brokers.len() == kafka.len() + ottla.len()).then_some(()))
+            Ok((client.count_brokers()? == kafka.len() + ottla.len()).then_some(()))
         })?;
         Ok(Self {
             kafka: Side::new(like, kafka, 1, &dir)?,
