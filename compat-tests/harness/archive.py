@@ -75,7 +75,11 @@ class Archive:
                 self.lines.append(line)
                 self.aborted |= set() if commits else {line}
                 self.write(mib)
+                end = self.offset(session.LATEST)
                 until_ok(coordinator, schema.END_TXN, 3, {**producer, "committed": commits})
+        # Searches by time find markers too, so later records must have later timestamps.
+        wait_until(lambda: self.offset(session.LATEST) > end, "the marker", PATIENCE_S)
+        time.sleep(0.002)
 
     def turn(self) -> None:
         """Some segments with an aborted and a committed transaction, which are then only in the tier."""

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -18,6 +18,7 @@ use ottla_tests::groups::{GroupMember, committed};
 use ottla_tests::records;
 use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 const LATEST: i64 = -1;

@@ -28,8 +28,9 @@ def fresh(context: Context, properties: dict[str, str] | None = None, release: s
     if context.brokers.external or context.options.broker == "kafka":
         raise Skip("is about ottla")
     context.brokers.close_fresh()
-    # Only Apache Kafka's controller has tiered topics and unstable features.
-    cluster = Cluster(context, 1, properties, ["--release-version", release] if release else [], kind="kafka" if properties else "")
+    # Only Apache Kafka's controller has unstable features.
+    kind = "kafka" if "unstable.feature.versions.enable" in (properties or {}) else ""
+    cluster = Cluster(context, 1, properties, ["--release-version", release] if release else [], kind=kind)
     return cluster, [cluster.broker(node, {**BROKER, **with_readiness()}) for node in (1, 2, 3)]
 
 

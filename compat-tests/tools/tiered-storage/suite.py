@@ -8,7 +8,7 @@ import urllib.request
 from pathlib import Path
 
 from harness import archive, kcat, schema, seaweed, session, tools, wire
-from harness.archive import EARLIEST_LOCAL, PATIENCE_S, TIERED, Archive, in_directory, isolated, only_with
+from harness.archive import EARLIEST_LOCAL, LATEST_TIERED, PATIENCE_S, TIERED, Archive, in_directory, isolated, only_with
 from harness.broker import ApacheKafka, Ottla, Started
 from harness.cluster import Cluster, wait_for_partitions, with_readiness
 from harness.context import Context
@@ -24,7 +24,7 @@ EXCHANGE = Suite("tiered-storage-exchange", "Apache Kafka 4.4.0", quick=False)
 CLUSTER = Suite("tiered-storage-cluster", "Apache Kafka 4.4.0", quick=False)
 SUITES = [DIRECTORY, S3, WIDE, EXCHANGE, CLUSTER]
 URL = f"s3://{BUCKET}/kafka"
-GROUP, ACCEPT = 32, 1
+BROKER, GROUP, ACCEPT = 4, 32, 1
 
 
 class State:
@@ -334,6 +334,25 @@ def empty_followers_copy_only_the_local_tail(_context: Context) -> None:
         move(topic, [follower])
         topic.check()
     delete(State.brokers[1], "joining")
+
+
+@CLUSTER.case
+def empty_follower_skips_all_that_is_tiered(_context: Context) -> None:
+    """With follower.fetch.last.tiered.offset.enable, also what its leader still has on the disk."""
+    alter(State.brokers[1], BROKER, "", {"follower.fetch.last.tiered.offset.enable": "true"})
+    for leader in (1, JAVA):
+        topic = create_on(f"skipping-{leader}", [leader])
+        topic.turn()
+        alter(State.brokers[1], 2, topic.topic, {"local.retention.bytes": "-2"})
+        topic.write(3)
+        wait_until(lambda: topic.offset(LATEST_TIERED) > len(topic.lines) - 1100, "all copies", PATIENCE_S, pause_s=0.2)  # noqa: B023
+        tiered = topic.offset(LATEST_TIERED)
+        assert topic.offset(EARLIEST_LOCAL) < tiered
+        move(topic, [leader, 2])
+        assert min(int(file.stem) for file in (State.brokers[2].data / f"{topic.topic}-0").glob("*.log")) == tiered + 1
+        move(topic, [2])
+        topic.check()
+    alter(State.brokers[1], BROKER, "", {"follower.fetch.last.tiered.offset.enable": "false"})
 
 
 @CLUSTER.case

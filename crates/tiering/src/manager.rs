@@ -9,7 +9,7 @@
 //! | delete the objects below it, and abandoned copies | the leader | `deletion.rs` |
 //! | copy the next segment | the leader | `copy.rs` |
 //! | delete local segments that are copied | each replica | `local_retention.rs` |
-//! | delete the objects of a deleted topic | the leader of its metadata partition | `deletion.rs` |
+//! | delete the objects of a deleted topic | the leader of its metadata partition, later any broker | `deletion.rs` |
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -18,6 +18,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_protocol::ids::LeaderEpoch;
 use ottla_storage::PartitionLog;
 
 use self::retention::FirstBatch;
@@ -70,6 +71,10 @@ pub struct RemoteLogManager {
 #[derive(Default)]
 struct Progress {
     has_turn: bool,
+    /// A pass has begun since its last turn.
+    is_due: bool,
+    /// The leader epoch in which its metadata was last read for a copy.
+    read_in: Option<LeaderEpoch>,
     /// This broker has seen its topic, so if that is missing, it was deleted.
     is_seen: bool,
     missing_since: Option<Duration>,
@@ -155,7 +160,7 @@ impl RemoteLogManager {
         self.tick();
         self.metadata.load(&self.tier, &*self.host);
         let turns = self.next_turns().into_iter();
-        let has_more = turns.fold(false, |more, partition| self.turn(partition, true) | more);
+        let has_more = turns.fold(false, |more, partition| self.turn(partition) | more);
         lock(&self.partitions)
             .values_mut()
             .for_each(|p| p.has_turn = false);
@@ -205,7 +210,7 @@ impl RemoteLogManager {
             if now >= next_pass {
                 next_pass = now.saturating_add(interval);
                 self.check_store();
-                (self.next_turns().into_iter()).for_each(|partition| self.queue(partition, true));
+                (self.next_turns().into_iter()).for_each(|partition| self.queue(partition));
             }
             if self.sleep(TICK.min(next_pass - now)).is_err() {
                 return;
@@ -255,18 +260,20 @@ impl RemoteLogManager {
         partitions.retain(|id, progress| progress.has_turn || all.contains(id));
         // The order of a new set is random, so no partition is always the last one.
         let take_turn = |id: &PartitionId| {
-            !std::mem::replace(&mut partitions.entry(*id).or_default().has_turn, true)
+            let progress = partitions.entry(*id).or_default();
+            progress.is_due = true;
+            !std::mem::replace(&mut progress.has_turn, true)
         };
         all.into_iter().filter(take_turn).collect()
     }
 
     /// Queue a turn, and further ones while there is more to copy.
-    fn queue(self: &Arc<Self>, partition: PartitionId, is_first: bool) {
+    fn queue(self: &Arc<Self>, partition: PartitionId) {
         let this = Arc::clone(self);
         let job = move || {
-            let turn = std::panic::AssertUnwindSafe(|| this.turn(partition, is_first));
+            let turn = std::panic::AssertUnwindSafe(|| this.turn(partition));
             match std::panic::catch_unwind(turn) {
-                Ok(true) => this.queue(partition, false),
+                Ok(true) => this.queue(partition),
                 _ => this.update(partition, |progress| progress.has_turn = false),
             }
         };
@@ -274,7 +281,8 @@ impl RemoteLogManager {
     }
 
     /// Do what is due in a partition; retention only in the first turn of a pass. True if there is more to copy.
-    fn turn(&self, partition: PartitionId, is_first: bool) -> bool {
+    fn turn(&self, partition: PartitionId) -> bool {
+        let is_first = self.update(partition, |progress| std::mem::take(&mut progress.is_due));
         let is_loaded = self.tier.known().of(partition).is_some();
         if !is_loaded || self.metadata.positions(&self.tier, &*self.host).is_err() {
             return false;
@@ -306,7 +314,7 @@ impl RemoteLogManager {
                 outcome = outcome.and(turn.delete());
             }
             outcome = outcome.and(turn.copy_next().map(|more| has_more = more));
-            outcome = outcome.and(turn.apply_local_retention());
+            outcome = outcome.and(turn.apply_local_retention(is_first));
             turn.measure_lag();
         }
         let name = turn.log.topic_partition().to_string();
@@ -336,6 +344,11 @@ impl RemoteLogManager {
 
     fn look<T>(&self, partition: PartitionId, at: impl FnOnce(&RemoteSegments) -> T) -> T {
         at(self.tier.known().catalog.of(partition))
+    }
+
+    /// Read the metadata of a partition to its end.
+    pub(crate) fn refresh(&self, partition: PartitionId) -> io::Result<()> {
+        self.metadata.refresh(&self.tier, &*self.host, partition)
     }
 
     fn write(&self, partition: PartitionId, records: &[MetadataRecord]) -> io::Result<()> {

@@ -52,15 +52,20 @@ impl Node {
     }
 
     /// An error if another copy of the node is the owner.
-    pub(crate) fn check_owner(&self, store: &dyn Store, prefix: &str) -> Result<(), StoreError> {
+    pub fn check_owner(&self, store: &dyn Store, prefix: &str) -> Result<(), StoreError> {
         let owner = match store.get_small(&self.key(prefix), MAX_ID as u64) {
-            Err(error) if error.may_be_absence() => return Ok(()),
+            Err(StoreError::NotFound(_)) => return Ok(()),
             owner => owner?,
         };
-        match self.dirs.iter().any(|dir| id_in(&OsFs, dir).as_ref() == Some(&owner)) {
+        match self
+            .dirs
+            .iter()
+            .any(|dir| id_in(&OsFs, dir).as_ref() == Some(&owner))
+        {
             true => Ok(()),
             false => Err(StoreError::Invalid(
-                "a restored copy of this node has adopted the tier, so this one deletes nothing there".into(),
+                "a restored copy of this node has adopted the tier, so this one must not change it"
+                    .into(),
             )),
         }
     }

@@ -243,7 +243,7 @@ impl Attempt<'_> {
             slice = read(room, true).map_err(|error| self.download(error, true))?;
         }
         let aborted = match request.is_read_committed {
-            true => self.aborted(span.from, slice.next_offset)?,
+            true => self.aborted(open, span.from, &slice)?,
             false => Vec::new(),
         };
         let sent = range_of(&slice).unwrap_or(first);
@@ -274,9 +274,14 @@ impl Attempt<'_> {
         (cache.request(object, *position..position + 1, need, self.waker)).into()
     }
 
-    /// The aborted transactions that overlap these offsets. Their markers may be in any later segment, remote or local.
-    fn aborted(&self, from: Offset, to: Offset) -> Result<Vec<AbortedTransaction>, Interrupt> {
-        let (mut found, mut local) = (Vec::new(), Vec::new());
+    /// The aborted transactions that overlap the batches. Their markers may be in any later segment, remote or local.
+    fn aborted(
+        &self,
+        first: &OpenSegment,
+        from: Offset,
+        slice: &LogSlice,
+    ) -> Result<Vec<AbortedTransaction>, Interrupt> {
+        let (to, mut found, mut local) = (slice.next_offset, Vec::new(), Vec::new());
         // The local segments first: one that leaves the disk afterwards is in the tier by then.
         let first_local = (self.log).collect_aborted(self.source, (from, to), &mut local)?;
         let (mut next, mut is_complete, mut used) = (from, false, Vec::new());
@@ -295,6 +300,11 @@ impl Attempt<'_> {
             used.push(open);
         }
         (used.iter()).for_each(|open| self.tier.cache.release(&open.objects.indexes));
+        self.check_no_gap(
+            first,
+            from..if is_complete { next } else { first_local },
+            slice,
+        )?;
         let mut aborted: Vec<AbortedTransaction> = Vec::new();
         for txn in found.iter().chain(&local) {
             // Segments that overlap repeat markers.
@@ -307,6 +317,32 @@ impl Attempt<'_> {
             }
         }
         Ok(aborted)
+    }
+
+    /// A segment that the metadata lacks may have the marker that aborts batches of `slice`, which is from `first`.
+    fn check_no_gap(
+        &self,
+        first: &OpenSegment,
+        searched: Range<Offset>,
+        slice: &LogSlice,
+    ) -> Result<(), Interrupt> {
+        let known = searched
+            .start
+            .max(Offset(first.copied_until.load(Ordering::Relaxed)));
+        if known >= searched.end {
+            return Ok(());
+        }
+        let gap = self.look(|segments| segments.copied_until(&self.history, known))?;
+        first.copied_until.store(gap.0, Ordering::Relaxed);
+        if gap >= searched.end {
+            return Ok(());
+        }
+        let batches = slice.batches_via(self.source, searched.start);
+        let batches = batches.map_err(|error| self.download(error, true))?;
+        match batches.iter().any(|batch| batch.header.is_transactional()) {
+            true => Err((self.tier.not_in_tier(self.log, self.request.partition, gap)).into()),
+            false => Ok(()),
+        }
     }
 
     /// Have `count` chunks after `position` downloaded, also those of the next segments.

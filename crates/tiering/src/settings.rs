@@ -264,6 +264,7 @@ impl S3Settings {
             let what = "the endpoint must be a URL such as https://HOST:PORT, without a user";
             return Err(SettingsError::Invalid(what.into()));
         }
+        let is_amazon = (endpoint.as_deref()).is_none_or(|url| url.contains(".amazonaws."));
         let is_path_style = flag(plugin, "storage.s3.path.style.access.enabled")?;
         let timeout = positive(plugin, "storage.s3.api.call.attempt.timeout")?;
         Ok(Self {
@@ -275,14 +276,14 @@ impl S3Settings {
             storage_class: plugin("storage.s3.storage.class").filter(|class| class != "STANDARD"),
             stores_checksums: flag(plugin, "storage.aws.checksum.check.enabled")? == Some(true),
             timeout: Duration::from_millis(timeout.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
-            credentials: Credentials::choose(plugin, env)?,
+            credentials: Credentials::choose(plugin, env, is_amazon)?,
         })
     }
 }
 
 impl Credentials {
     /// The first source that is configured, like the default chain of Amazon's SDKs without their profile files.
-    fn choose(plugin: Lookup<'_>, env: Lookup<'_>) -> Result<Self, SettingsError> {
+    fn choose(plugin: Lookup<'_>, env: Lookup<'_>, is_amazon: bool) -> Result<Self, SettingsError> {
         let keys = |lookup: Lookup<'_>, names: [&str; 3]| {
             let [id, secret, token] = names.map(|name| lookup(name).map(Secret));
             // They become parts of headers.
@@ -325,10 +326,18 @@ impl Credentials {
         let is_disabled = env("AWS_EC2_METADATA_DISABLED")
             .is_some_and(|value| !value.eq_ignore_ascii_case("false"));
         let instance = (!is_disabled).then_some(Self::Instance);
+        // Not where another source was meant, but is incomplete.
+        let others = [
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+            "AWS_ROLE_ARN",
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+        ];
+        let is_last_resort = is_amazon && others.iter().all(|name| env(name).is_none());
         let class = plugin("storage.aws.credentials.provider.class");
         let chosen = match class.as_deref().and_then(|class| class.rsplit('.').next()) {
             None | Some("DefaultCredentialsProvider") => {
-                (from_environment.or(web_identity).or(container)).or(instance)
+                (from_environment.or(web_identity).or(container))
+                    .or(instance.filter(|_| is_last_resort))
             }
             Some("EnvironmentVariableCredentialsProvider") => from_environment,
             Some("WebIdentityTokenFileCredentialsProvider") => web_identity,

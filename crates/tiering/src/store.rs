@@ -35,13 +35,6 @@ pub enum StoreError {
     Closed,
 }
 
-impl StoreError {
-    /// Whether a read may have failed only because there is no such object. S3 denies that to those who may not list.
-    pub(crate) fn may_be_absence(&self) -> bool {
-        matches!(self, Self::NotFound(_)) || s3::has_code(self, "AccessDenied")
-    }
-}
-
 /// Never of the kinds `NotFound` or `WouldBlock`, which mean something to the reader of a log.
 impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {

@@ -26,7 +26,7 @@ pub struct Tier {
     pub(crate) cache: Arc<ChunkCache>,
     pub(crate) open: Arc<OpenSegments>,
     pub(crate) counters: Arc<Counters>,
-    /// A follower has missed a segment that its leader knows.
+    /// A read has missed a segment.
     pub(crate) wants_metadata: AtomicBool,
     /// Each job of [`Self::submit`] has a clone until it starts.
     pub(crate) submitted: Arc<()>,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_storage::OsFs;
-use ottla_storage::backup::Backup;
+use ottla_storage::backup::{Backup, read_only_tier};
 use ottla_tiering::owner::{Node, OWN_FOLDER};
 use ottla_tiering::settings::{Location, Storage};
 use ottla_tiering::{Store, backup, store};
@@ -71,12 +71,13 @@ impl Bucket {
     ) -> io::Result<String> {
         let staged = Backup::at(&OsFs, path)?.ok_or(io::ErrorKind::NotFound)?;
         let (meta, partitions) = (staged.meta(&OsFs)?, staged.logs(&OsFs, None)?.len() - 1);
-        let tiered_bytes = leave_out_tiered(&staged, config)?;
         let node = Node {
             cluster: meta.cluster_id.to_string(),
             id: meta.node_id,
-            dirs: Vec::new(),
+            dirs: config.log_dirs(),
         };
+        check_is_live(&node, config)?;
+        let tiered_bytes = leave_out_tiered(&staged, config)?;
         let folder = node.folder(&self.storage.prefix);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let mut progress = Progress::new(true);
@@ -164,6 +165,20 @@ impl Bucket {
         let below = key.strip_prefix(&self.storage.prefix).unwrap_or(key);
         format!("{}{below}", self.storage)
     }
+}
+
+/// All copies of a node have the same folder, so only the one that owns the tier may add and remove backups.
+fn check_is_live(node: &Node, config: &BrokerConfig) -> io::Result<()> {
+    let Some(remote) = config.remote_storage() else {
+        return Ok(());
+    };
+    if (node.dirs.iter()).any(|dir| read_only_tier::is_marked(&OsFs, dir)) {
+        return Err(io::Error::other(
+            "this node runs on a backup, and writes nothing to a store before `ottla remote adopt`",
+        ));
+    }
+    let store = store::open(&remote.storage.location, || {});
+    Ok(node.check_owner(&*store, &remote.storage.prefix)?)
 }
 
 /// The records of a topic with a delay may not be due yet, so they have to stay local.

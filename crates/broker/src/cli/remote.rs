@@ -120,7 +120,7 @@ impl Remote {
     }
 
     fn verify(&self, rebuilds: bool, common: &Common) -> Result<Exit, Failure> {
-        if self.config.joins_cluster() {
+        if !self.config.is_single_node() {
             let what = "a broker of a cluster has only a part of the metadata of the remote tier";
             return Err((Exit::Config, what.into()));
         }

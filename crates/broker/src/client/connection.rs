@@ -186,7 +186,20 @@ impl Connection {
         R::Response: Send + 'static,
     {
         let version = self.version::<R>(newest)?;
-        let frame = self.send_raw(request, version, limit)?;
+        let frame = match R::KEY == ApiKey::ListOffsets as i16 {
+            // Its versions after those of the codec differ only in the timestamps that they allow.
+            true => {
+                let named = self.highest_version(R::KEY, version, newest)?;
+                let encode = |id| {
+                    Ok(with_version(
+                        &encode_request(version, id, CLIENT_ID, request)?,
+                        named,
+                    ))
+                };
+                self.send_frame(&encode, limit)?
+            }
+            false => self.send_raw(request, version, limit)?,
+        };
         let endpoint = self.endpoint.clone();
         Ok(Box::pin(async move {
             decode::<R>(&mut frame.await?, version, &endpoint)
@@ -310,6 +323,14 @@ impl Connection {
             (token, lifetime_ms) = (response.auth_bytes, response.session_lifetime_ms);
         }
     }
+}
+
+/// The frame of a request with another version in its header.
+fn with_version(frame: &[u8], version: i16) -> Bytes {
+    let mut frame = frame.to_vec();
+    // After length and API key.
+    frame[6..8].copy_from_slice(&version.to_be_bytes());
+    frame.into()
 }
 
 fn decode<R: Request>(

@@ -75,10 +75,17 @@ impl RemoteStorage {
                 });
                 return Some(found);
             }
-            Err(SettingsError::Unsupported(what)) if url.is_none() => (
-                Verdict::Unsupported,
-                format!("{what}, so tiered topics are offline"),
-            ),
+            // A controller needs no store.
+            Err(_) if url.is_none() && is_only_controller(settings) => return None,
+            // The file may be one for Apache Kafka, whose environment has what is missing here.
+            Err(SettingsError::Unsupported(what) | SettingsError::Invalid(what))
+                if url.is_none() =>
+            {
+                (
+                    Verdict::Unsupported,
+                    format!("{what}, so tiered topics are offline"),
+                )
+            }
             Err(error) => (Verdict::Invalid, error.to_string()),
         };
         findings.retain(|one| one.key != cause || one.verdict != Verdict::Applied);
@@ -140,6 +147,11 @@ impl RemoteStorage {
             },
         })
     }
+}
+
+fn is_only_controller(settings: &Settings) -> bool {
+    let roles = settings.get("process.roles").map(|set| &set.value);
+    matches!(roles, Some(Value::List(roles)) if *roles == ["controller"])
 }
 
 impl Texts<'_> {

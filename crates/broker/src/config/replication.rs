@@ -7,6 +7,8 @@ config_keys! {
     pub struct ReplicationSettings, keys KEYS {
         /// Number of fetcher threads per source broker.
         num_replica_fetchers: i32, "num.replica.fetchers" = 1, ClusterWide, AtLeast(1), Applied;
+        /// Whether a new follower of a tiered topic starts after the last tiered offset.
+        follower_fetch_last_tiered_offset_enable: bool, "follower.fetch.last.tiered.offset.enable" = false, ClusterWide, Any, Applied;
         /// Maximum bytes per partition in a follower fetch.
         replica_fetch_max_bytes: i32, "replica.fetch.max.bytes" = 1048576, ReadOnly, AtLeast(0), Applied;
         /// Maximum bytes in the response to a follower fetch.
@@ -41,7 +43,5 @@ config_keys! {
         Int "add.partitions.to.txn.retry.backoff.ms" = 20, ReadOnly, AtLeast(1), NoEffect;
         /// Maximum backoff before a transaction is verified again, ms.
         Int "add.partitions.to.txn.retry.backoff.max.ms" = 100, ReadOnly, AtLeast(0), NoEffect;
-        /// Whether a new follower of a tiered topic starts after the last tiered offset.
-        Boolean "follower.fetch.last.tiered.offset.enable" = false, ClusterWide, Any, NoEffect;
     }
 }

@@ -117,7 +117,9 @@ pub(crate) fn validate_change(
     layers: &Layers<'_>,
 ) -> Result<(), String> {
     let effective = topic_config(layers);
-    if layers.fixed.remote_storage().is_none() || !is_tiered(altered) {
+    let fixed = layers.fixed;
+    let is_for_others = !fixed.is_broker() && fixed.tiering.remote_log_storage_system_enable;
+    if !is_tiered(altered) || fixed.remote_storage().is_none() && !is_for_others {
         return validate_topic_change(current, altered, &effective);
     }
     let [current, altered] = [current, altered].map(|configs| {

@@ -102,10 +102,10 @@ impl Host for BrokerHost {
         {
             return Some(true);
         }
-        let is_sure = match self.metadata.config.joins_cluster() {
-            true => (self.metadata.cache.observed()).is_some_and(|quorum| quorum.is_answering),
+        let is_sure = match self.metadata.config.is_single_node() {
+            false => (self.metadata.cache.observed()).is_some_and(|quorum| quorum.is_answering),
             // A part of the trash may be on a disk that has failed.
-            false => self.partitions.dirs().offline() == 0,
+            true => self.partitions.dirs().offline() == 0,
         };
         is_sure.then_some(false)
     }

@@ -94,7 +94,9 @@ impl Partition {
                 return Ok(Ok(read));
             }
         }
-        let (max_bytes, whole_first) = (query.max_bytes, query.whole_first_batch);
+        // A follower that is Apache Kafka refuses an answer that does not fit in one segment.
+        let max_bytes = query.max_bytes.min(self.rules().log.segment_bytes);
+        let whole_first = query.whole_first_batch;
         let slice = (self.reader()).read_via(source, query.offset, end, max_bytes, whole_first);
         match slice {
             Ok(slice) => read.records = Some(slice),

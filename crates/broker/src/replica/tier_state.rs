@@ -2,9 +2,10 @@
 //! (`TierStateMachine`).
 //!
 //! The leader tells its two start offsets, and the epoch of the last record before the local one. The remote segment with
-//! that record has the leader epochs and the producer state at its end, from where the follower fetches the rest.
+//! that record has the leader epochs and the producer state at its end, from where the follower fetches the rest. With
+//! `follower.fetch.last.tiered.offset.enable` (KIP-1023), an empty follower also skips what the leader has in both tiers.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
@@ -18,12 +19,15 @@ use tokio::sync::oneshot;
 use super::fetcher::OutOfRange;
 use super::fetcher_task::{EARLIEST, FetcherTask};
 use crate::computation::spawn;
+use crate::config::dynamic::broker_config;
 use crate::lock::lock;
 use crate::partition::follower::FollowError;
 use crate::telemetry::log::Repeats;
 
 /// `ListOffsetsRequest.EARLIEST_LOCAL_TIMESTAMP`
 const EARLIEST_LOCAL: i64 = -4;
+/// `ListOffsetsRequest.EARLIEST_PENDING_UPLOAD_TIMESTAMP`
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 const EPOCH_VERSION: i16 = 4;
 
 /// A follower asks again after each backoff.
@@ -54,12 +58,23 @@ impl FetcherTask {
         }
         let log_starts = self.list_offsets(&moved, EARLIEST).await;
         let local_starts = self.list_offsets(&moved, EARLIEST_LOCAL).await;
+        let image = self.metadata.image();
+        let settings = broker_config(&self.metadata.layers(&image, &())).replication;
+        let uncopied = match settings.follower_fetch_last_tiered_offset_enable {
+            true => self.list_offsets(&moved, EARLIEST_PENDING_UPLOAD).await,
+            false => HashMap::new(),
+        };
         for asked in moved {
-            let id = &asked.partition.id;
-            let (Some(&Ok((log_start, _))), Some(&Ok((local_start, epoch)))) =
+            let (id, log) = (&asked.partition.id, asked.partition.reader());
+            let (Some(&Ok((log_start, _))), Some(&Ok(local))) =
                 (log_starts.get(id), local_starts.get(id))
             else {
                 continue;
+            };
+            let is_empty = log.log_start_offset() == log.log_end_offset();
+            let (local_start, epoch) = match uncopied.get(id) {
+                Some(&Ok(later)) if is_empty && later.0 > local.0 && later.1.0 >= 0 => later,
+                _ => local,
             };
             if log_start < local_start
                 && let Some(epoch) = self.epoch_before(&asked, local_start, epoch).await

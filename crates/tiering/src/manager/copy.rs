@@ -19,6 +19,8 @@ use crate::store::{Content, StoreError};
 /// No copy starts while this many earlier attempts of this broker are not deleted, so that an outage does not fill the
 /// metadata topic.
 const MAX_ABANDONED: usize = 3;
+/// A turn copies at most one in this many of the segments that wait.
+const TURNS_FOR_BACKLOG: usize = 16;
 
 impl Turn<'_> {
     /// The first offset that is not copied, and the local segments from the one that has it on.
@@ -46,17 +48,49 @@ impl Turn<'_> {
         (self.manager).update(self.partition, |progress| progress.lag = lag);
     }
 
-    /// Copy one segment. False if none is due.
+    /// Copy the next segment, or several of a long backlog, because a turn lists them all. False if no more are due.
     pub(super) fn copy_next(&self) -> io::Result<bool> {
-        let Some(epoch) = self.copies_in() else {
+        let (Some(epoch), manager) = (self.copies_in(), self.manager) else {
             return Ok(false);
         };
-        let ((next, segments), now) = (self.uncopied()?, self.tier.clock.now());
-        let [first, _, ..] = segments[..] else {
+        // Apache Kafka cannot read past a copy that ends within those of the previous leader.
+        if manager.update(self.partition, |progress| progress.read_in != Some(epoch)) {
+            manager.refresh(self.partition)?;
+            manager.update(self.partition, |progress| progress.read_in = Some(epoch));
+        }
+        let (mut next, segments) = self.uncopied()?;
+        let end = self.tier.clock.monotonic() + self.tier.settings.task_interval;
+        for _ in 0..segments.len().div_ceil(TURNS_FOR_BACKLOG) {
+            let copied = segments.partition_point(|segment| segment.end_offset <= next);
+            if !self.copy_first(&segments[copied..], next, epoch)? {
+                return Ok(false);
+            }
+            let (before, history) = (next, self.log.reader().leader_epochs());
+            next = self.look(|segments| segments.copied_until(&history, next));
+            if next == before {
+                return Err(io::Error::other(format!(
+                    "the copy of the segment at offset {next} does not count"
+                )));
+            }
+            if self.tier.clock.monotonic() >= end {
+                break;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Copy the first of the local `segments`, which has the offset `next`. False if it is not due.
+    fn copy_first(
+        &self,
+        segments: &[SegmentMeta],
+        next: Offset,
+        epoch: LeaderEpoch,
+    ) -> io::Result<bool> {
+        let ([first, _, ..], now) = (segments, self.tier.clock.now()) else {
             return Ok(false);
         };
         let is_stable = first.end_offset <= self.replica.last_stable_offset();
-        if !is_stable || !self.policy.is_due_for_copy(&segments, now) {
+        if !is_stable || !self.policy.is_due_for_copy(segments, now) {
             return Ok(false);
         }
         if self.log.reader().epoch_at(next).is_none() {
@@ -87,13 +121,7 @@ impl Turn<'_> {
             Ok(()) => (counters.copy_bytes).fetch_add(closed.meta.size, Ordering::Relaxed),
             Err(_) => counters.copy_errors.fetch_add(1, Ordering::Relaxed),
         };
-        copied?;
-        match self.uncopied()?.0 > next {
-            true => Ok(true),
-            false => Err(io::Error::other(format!(
-                "the copy of the segment at offset {next} does not count"
-            ))),
-        }
+        copied.map(|()| true)
     }
 
     fn copy(&self, closed: &ClosedSegment, epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {

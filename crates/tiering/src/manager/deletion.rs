@@ -12,6 +12,7 @@ use crate::catalog::{Entry, RemoteSegments};
 use crate::object_key::{ObjectKind, object_key};
 use crate::record::SegmentState;
 use crate::segment::{PartitionId, RemoteSegment};
+use crate::settings::Settings;
 
 /// Segments that are deleted together. S3 takes 1,000 keys at once.
 const BATCH: usize = 333;
@@ -27,8 +28,7 @@ impl Turn<'_> {
         let is_started = |entry: &Entry| entry.state == SegmentState::CopyStarted;
         if self.look(|segments| segments.unfinished().any(is_started)) {
             // The copy may have been finished since the topic was read.
-            let manager = self.manager;
-            (manager.metadata).refresh(self.tier, &*manager.host, self.partition)?;
+            self.manager.refresh(self.partition)?;
         }
         let reader = self.log.reader();
         let (start, history) = (reader.log_start_offset(), reader.leader_epochs());
@@ -68,19 +68,28 @@ impl RemoteLogManager {
             self.tier.clock.monotonic(),
             self.host.has_topic(partition.topic),
         );
-        let is_gone = self.update(partition, |progress| {
+        let gone_for = self.update(partition, |progress| {
             progress.is_seen |= exists == Some(true);
             // It has to be missing twice: a topic may be on its way out of the trash.
             let since = progress.missing_since.filter(|_| exists == Some(false));
             progress.missing_since = (exists == Some(false)).then(|| since.unwrap_or(now));
             let grace = self.tier.settings.unknown_topic_grace;
-            since.is_some_and(|since| progress.is_seen || now - since >= grace)
+            (since.map(|since| now - since)).filter(|time| progress.is_seen || *time >= grace)
         });
         let count = self.metadata.positions(&self.tier, &*self.host)?.len();
-        if !is_gone || count == 0 {
+        let Some(gone_for) = gone_for.filter(|_| count > 0) else {
             return Ok(());
-        }
-        if self.host.leads(partition.metadata_partition(count)) && !self.host.is_read_only() {
+        };
+        // Apache Kafka would not do it as the leader of the metadata. The others step in one after the other.
+        let Settings {
+            broker,
+            task_interval,
+            ..
+        } = self.tier.settings;
+        let is_overdue = gone_for >= task_interval * (3 + broker.0.unsigned_abs() % 8);
+        let is_own = is_overdue || self.host.leads(partition.metadata_partition(count));
+        if is_own && !self.host.is_read_only() {
+            self.refresh(partition)?;
             let all = self.look(partition, |segments: &RemoteSegments| {
                 let is_started = |entry: &&Entry| entry.state == SegmentState::CopyStarted;
                 let mut all = segments_of(segments.unfinished().filter(is_started));

@@ -14,7 +14,8 @@ use crate::store::StoreError;
 const MAX_CHECKED: usize = 256;
 
 impl Turn<'_> {
-    pub(super) fn apply_local_retention(&self) -> io::Result<()> {
+    /// With `may_roll` in each turn, a stream of old records would become a remote segment for each round trip.
+    pub(super) fn apply_local_retention(&self, may_roll: bool) -> io::Result<()> {
         if !self.policy.is_tiered || self.policy.is_copy_disabled {
             return Ok(());
         }
@@ -27,7 +28,7 @@ impl Turn<'_> {
             return Ok(());
         };
         // While earlier segments wait for their copy, another one would only be small.
-        if beyond > closed.len() && active.size > 0 && copied >= active.base_offset {
+        if may_roll && beyond > closed.len() && active.size > 0 && copied >= active.base_offset {
             self.replica.expire(Expiry {
                 start: reader.log_start_offset(),
                 roll: true,

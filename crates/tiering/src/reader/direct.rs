@@ -2,8 +2,8 @@
 //! which a follower starts. And what the metadata alone can answer.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_storage::fs::Source;
@@ -110,8 +110,10 @@ impl Tier {
         epoch: LeaderEpoch,
     ) -> Result<RemoteEnd, ReadError> {
         let find = |segments: &RemoteSegments| segments.with_record(offset, epoch).cloned();
+        if let Some(manager) = self.manager.get().and_then(Weak::upgrade) {
+            manager.refresh(partition)?;
+        }
         let Some(segment) = self.look_now(partition, find)? else {
-            self.wants_metadata.store(true, Ordering::Relaxed);
             let what =
                 format!("no remote segment is known yet for offset {offset} in epoch {epoch}");
             return Err(io::Error::other(what).into());

@@ -1,6 +1,7 @@
 //! The remote segments that consumers read, each with its manifest and the positions where its readers have stopped.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
@@ -22,6 +23,8 @@ const MAX_OPEN: usize = 4096;
 pub(super) struct OpenSegment {
     pub(super) objects: SegmentObjects,
     pub(super) segment: DetachedSegment,
+    /// The segments after it were seen to have no gap below this offset.
+    pub(super) copied_until: AtomicI64,
 }
 
 /// The segments by id, with the time of their last use.
@@ -73,7 +76,11 @@ impl Tier {
         let job = move || {
             let opened = SegmentObjects::find(&store, &prefix, &segment).and_then(|objects| {
                 let segment = objects.open(&segment, Some(&cache))?;
-                Ok(Arc::new(OpenSegment { objects, segment }))
+                Ok(Arc::new(OpenSegment {
+                    objects,
+                    segment,
+                    copied_until: AtomicI64::new(0),
+                }))
             });
             let now = clock.monotonic();
             counters.count_fetch(opened.as_ref().err(), now);

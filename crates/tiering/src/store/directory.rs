@@ -22,7 +22,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The store in `root`, which the first upload creates.
+    /// The store in `root`. That is never created: it may be a volume that is not mounted.
     pub fn new(root: &Path) -> Self {
         let root = root.to_owned();
         Self { root }
@@ -81,16 +81,12 @@ impl Directory {
 
 impl Store for Directory {
     fn check(&self, _prefix: &str) -> Result<(), StoreError> {
-        match fs::read_dir(&self.root) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(failed(&self.root, &error))
-            }
-            _ => Ok(()),
-        }
+        (fs::read_dir(&self.root).map(drop)).map_err(|error| failed(&self.root, &error))
     }
 
     fn put(&self, key: &str, content: Content<'_>, pace: &Pace<'_>) -> Result<(), StoreError> {
         let path = self.path(key)?;
+        self.check("")?;
         let failed = |error: io::Error| failed(&path, &error);
         let mut file = self.create(&path).map_err(failed)?;
         for part in content.parts() {
@@ -126,6 +122,7 @@ impl Store for Directory {
     }
 
     fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        self.check("")?;
         let mut changed: Vec<PathBuf> = Vec::new();
         for key in keys {
             let path = self.path(key)?;

@@ -239,8 +239,8 @@ impl Store for S3 {
     fn check(&self, prefix: &str) -> Outcome<()> {
         let key = format!("{prefix}{OWN_FOLDER}check");
         match self.get(&key, 0..1, &mut Sink::Memory(&mut Vec::new())) {
-            Err(error) if !error.may_be_absence() => Err(error),
-            _ => Ok(()),
+            Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -343,7 +343,7 @@ fn path(key: &str) -> Outcome<Path> {
 }
 
 /// Whether the store has answered with this error code; see [`http`].
-pub(super) fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
+fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
     error.to_string().contains(&format!(": {code}"))
 }
 

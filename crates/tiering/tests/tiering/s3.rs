@@ -61,6 +61,10 @@ fn a_directory_and_a_bucket_do_the_same() {
     let (dir, (_fake, bucket)) = (tempfile::tempdir().unwrap(), bucket());
     let (root, source, bytes) = (dir.path().join("root"), dir.path().join("source"), large(2));
     std::fs::write(&source, &bytes).unwrap();
+    let unmounted = store::open(&Location::Directory(root.clone()), || {});
+    assert!(unmounted.check("").is_err() && put(&*unmounted, "a/b", b"x").is_err());
+    assert!(unmounted.delete(&["a/b".into()]).is_err());
+    std::fs::create_dir(&root).unwrap();
     let (file, size) = (
         OsFs.open(&source, OpenMode::Read).unwrap(),
         bytes.len() as u64,

@@ -105,7 +105,7 @@ async fn only_the_chosen_source_of_keys_is_asked() {
 #[test]
 fn without_keys_and_without_the_metadata_service_there_is_no_tier() {
     let class = "storage.aws.credentials.provider.class";
-    let table: [(Pairs<'_>, Pairs<'_>); 6] = [
+    let table: [(Pairs<'_>, Pairs<'_>); 8] = [
         (&[], &[DISABLED]),
         (&[], &[("AWS_EC2_METADATA_DISABLED", "TRUE")]),
         (&[], &KEYS[..1]),
@@ -115,6 +115,8 @@ fn without_keys_and_without_the_metadata_service_there_is_no_tier() {
             &[DISABLED],
         ),
         (&[(class, "a.EnvironmentVariableCredentialsProvider")], &[]),
+        (&[], &[("AWS_WEB_IDENTITY_TOKEN_FILE", "token")]),
+        (&[], &[("AWS_ENDPOINT_URL", "http://127.0.0.1:1")]),
     ];
     for (plugin, environment) in table {
         let error = s3(plugin, environment).unwrap_err();

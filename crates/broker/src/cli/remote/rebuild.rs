@@ -37,7 +37,8 @@ pub(super) fn run(
         }
         let count = create_topic(&client, topic).await?;
         let broker = client.any().await?;
-        for (segment, started) in segments {
+        // The newest first, so that no reader gets records before the markers that abort them are known.
+        for (segment, started) in segments.iter().rev() {
             // In one batch, so that the broker never takes the copy for an abandoned one.
             let (now, mut batch) = (SystemClock.now(), BatchBuilder::new());
             let finished = segment.update(SegmentState::CopyFinished, segment.broker, now);

@@ -1,6 +1,6 @@
 //! What a fetch finds out about a partition, apart from its records.
 //!
-//! The response's `PartitionData` is four times as large and has four maps to drop, so one is only made for a partition
+//! The response's `PartitionData` is much larger and has maps to drop, so one is only made for a partition
 //! that gets into the response.
 
 use ottla_protocol::ResponseError;

@@ -58,9 +58,9 @@ pub(super) fn open(
         max_pending_searches: number("remote.log.reader.max.pending.tasks") as usize,
         task_interval: Duration::from_millis(number("remote.log.manager.task.interval.ms")),
         delete_delay_ms: broker_number("ottla.remote.delete.delay.ms", &layers),
-        unknown_topic_grace: match config.joins_cluster() {
-            true => UNKNOWN_TOPIC_GRACE,
-            false => Duration::ZERO,
+        unknown_topic_grace: match config.is_single_node() {
+            true => Duration::ZERO,
+            false => UNKNOWN_TOPIC_GRACE,
         },
         prepare_thread: || platform::current().lower_thread_priority(),
     };
