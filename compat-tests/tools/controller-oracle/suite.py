@@ -11,6 +11,10 @@ what differs on purpose:
   when the remaining replicas are in sync.
 - When a change of `min.insync.replicas` has cleared an ELR, Apache Kafka still counts the partition for its former members, and may
   later write the same change twice.
+- If a reassignment removes the last known leader of a partition without one, Apache Kafka's controller fails at the next election.
+  Such a topic is deleted. It also fails when a directory does that had a deleted partition with an empty ISR.
+- For the size of an ELR, Apache Kafka limits `min.insync.replicas` to the replicas of partition 0, and ours to those of the partition.
+- When the last directory of a broker fails, ours does not change its registration.
 """
 
 import collections
@@ -77,6 +81,7 @@ RECORDS: dict[int, tuple[str, list]] = {
     5: ("PartitionChange", [("index", "int32"), ("topic_id", "uuid"), ("leader", Tagged(1, "int32")), ("recovery_state", Tagged(5, "int8")),
                             *((name, Tagged(tag, "int32_array")) for tag, name in enumerate(_LISTS) if name),
                             ("directories", Tagged(8, "uuid_array"))]),
+    9: ("RemoveTopic", [("topic_id", "uuid")]),
     12: ("FeatureLevel", [("name", "string"), ("level", "int16")]),
     15: ("ProducerIds", [*_BROKER, ("next", "int64")]),
     17: ("BrokerRegistrationChange", [*_BROKER, ("fenced", Tagged(0, "int8")), ("in_controlled_shutdown", Tagged(1, "int8")),
@@ -124,7 +129,7 @@ class Side:
         answer = self.connection.call(schema.FETCH, 13, {
             "replica_id": -1, "max_bytes": 1 << 20, "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [partition]}]})
         fetched = answer["topics"][0]["partitions"][0]
-        assert fetched["error_code"] == 0, fetched
+        assert fetched["error_code"] == 0, f"{fetched}\n{self.node.log.read_text()[-6000:]}"
         records = []
         for offset, _, key, value in read_batches(fetched["records"]):
             self.end = offset + 1
@@ -164,6 +169,7 @@ class History:
         self.brokers: dict[int, Record] = {}
         # By topic: each has one partition.
         self.partitions: dict[str, Record] = {}
+        self.never_fail: set[bytes] = set()
         self.counts: collections.Counter[str] = collections.Counter()
 
     def call(self, api: Api, version: int, body: Callable[[Side], dict]) -> Any:
@@ -202,6 +208,9 @@ class History:
             broker.update({key: record[key] for key in ("in_controlled_shutdown", "log_dirs") if key in record})
         elif kind == "Partition":
             self.partitions[record["topic_id"]] = {"elr": [], "last_known_elr": [], **record}
+        elif kind == "RemoveTopic":
+            deleted = self.partitions.pop(record["topic_id"])
+            self.never_fail.update(() if deleted["isr"] else deleted["directories"])
         elif kind == "PartitionChange":
             partition = self.partitions[record["topic_id"]]
             partition.update(record, leader_epoch=partition["leader_epoch"] + ("leader" in record),
@@ -215,8 +224,12 @@ class History:
     def step(self) -> None:
         weights: dict[Callable[[], None], int] = {
             self.run: 30, self.fence: 5, self.shut_down: 3, self.replace: 4, self.fail_directory: 1, self.cordon: 2, self.create_topic: 3,
-            self.alter_partition: 40, self.assign: 8, self.elect: 6, self.reassign: 6, self.configure: 4, self.allocate: 1}
+            self.alter_partition: 40, self.assign: 8, self.elect: 6, self.reassign: 6, self.configure: 4, self.allocate: 1,
+            lambda: self.delete_topic(self.topic()): 1}
         self.rng.choices(list(weights), list(weights.values()))[0]()
+        for name, partition in list(self.partitions.items()):
+            if not set(partition["last_known_elr"]) <= set(partition["replicas"]):
+                self.delete_topic(name)
 
     def broker(self) -> int:
         return self.rng.choice(BROKERS)
@@ -280,7 +293,7 @@ class History:
 
     def fail_directory(self) -> None:
         if self.is_active(broker := self.broker()) and len(self.brokers[broker]["log_dirs"]) > 1:
-            self.heartbeat(broker, offline=[directory(broker, self.rng.randrange(2))])
+            self.heartbeat(broker, offline=list({directory(broker, self.rng.randrange(2))} - self.never_fail))
 
     def cordon(self) -> None:
         if self.is_active(broker := self.broker()):
@@ -290,6 +303,9 @@ class History:
         topic = {"name": self.topic(), "num_partitions": -1, "replication_factor": -1, "assignments": [{"broker_ids": self.replicas()}],
                  "configs": [{"name": "min.insync.replicas", "value": self.rng.choice("123")}]}
         self.call(schema.CREATE_TOPICS, 5, lambda _: {"timeout_ms": 30000, "topics": [topic]})
+
+    def delete_topic(self, name: str) -> None:
+        self.call(schema.DELETE_TOPICS, 4, lambda _: {"timeout_ms": 30000, "topic_names": [name]})
 
     def alter_partition(self) -> None:
         """Mostly with the brokers that run; sometimes with another one, or with an old epoch."""

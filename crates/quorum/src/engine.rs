@@ -13,7 +13,7 @@ pub(crate) mod peers;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -66,6 +66,8 @@ pub(crate) struct Engine {
     since_snapshot: Arc<AtomicU64>,
     /// The last term in which this member was seen to lead, and since when.
     leading_since: Mutex<Option<(u64, Instant)>>,
+    /// See [`Self::send_heartbeats`].
+    is_silent: Arc<AtomicBool>,
 }
 
 impl Engine {
@@ -80,7 +82,9 @@ impl Engine {
         let since_snapshot = Arc::new(AtomicU64::new(0));
         let applier = Applier::load(disk.clone(), Arc::clone(&since_snapshot)).await?;
         let config = config(&settings).validate().map_err(io::Error::other)?;
+        let is_silent = Arc::new(AtomicBool::new(false));
         let network = Network {
+            is_silent: Arc::clone(&is_silent),
             group: group.clone(),
             peers,
         };
@@ -95,6 +99,7 @@ impl Engine {
             disk,
             since_snapshot,
             leading_since: Mutex::default(),
+            is_silent,
         })
     }
 
@@ -118,18 +123,35 @@ impl Engine {
     /// As the leader, send heartbeats. One that has resigned is silent for half of the time, so that those who still hear
     /// it can elect another. openraft would begin that silence when its lease ends, which a short stall is enough for.
     pub(crate) async fn send_heartbeats(&self) -> Infallible {
-        let (period, mut resigned_at) = (self.settings.resign_after(), None);
+        let period = self.settings.resign_after().as_millis();
         loop {
-            let is_leader = self.raft.metrics().borrow_watched().state == ServerState::Leader;
-            let has_resigned = is_leader && self.view().leader.is_none();
-            resigned_at = has_resigned.then(|| resigned_at.unwrap_or_else(Instant::now));
-            let phase = resigned_at.map(|at| at.elapsed().as_millis() / period.as_millis());
-            if is_leader && phase.is_none_or(|phase| phase % 2 == 1) {
+            let unheard = self.without_quorum_for();
+            let is_silent = unheard.is_some_and(|time| time.as_millis() / period % 2 == 1);
+            self.is_silent.store(is_silent, Ordering::Relaxed);
+            if unheard.is_some() && !is_silent {
                 // An error means that Raft has stopped, which `follow` reports.
                 let _ = self.raft.trigger().heartbeat().await;
             }
             tokio::time::sleep(self.settings.interval()).await;
         }
+    }
+
+    /// How long ago a quorum has answered this leader; `None` if this member does not lead.
+    fn without_quorum_for(&self) -> Option<Duration> {
+        let receiver = self.raft.metrics();
+        let metrics = receiver.borrow_watched();
+        (metrics.state == ServerState::Leader).then(|| match metrics.last_quorum_acked {
+            _ if metrics.membership_config.voter_ids().eq([self.id]) => Duration::ZERO,
+            Some(at) => at.into_inner().elapsed(),
+            None => self.leading_for(metrics.current_term),
+        })
+    }
+
+    fn leading_for(&self, term: u64) -> Duration {
+        let mut since = lock(&self.leading_since);
+        since.take_if(|(seen, _)| *seen != term);
+        let (_, at) = since.get_or_insert_with(|| (term, Instant::now()));
+        at.elapsed()
     }
 
     /// Stop Raft. Its last calls to the disk may still be running.
@@ -179,12 +201,7 @@ impl Engine {
     }
 
     fn progress(&self, metrics: &RaftMetrics<Types>) -> BTreeMap<MemberId, Progress> {
-        let leading_for = {
-            let mut since = lock(&self.leading_since);
-            since.take_if(|(term, _)| *term != metrics.current_term);
-            let (_, at) = since.get_or_insert_with(|| (metrics.current_term, Instant::now()));
-            at.elapsed()
-        };
+        let leading_for = self.leading_for(metrics.current_term);
         let of_member = |(id, matched): (&MemberId, &Option<LogId>)| {
             let heard_at = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
             let last_heard = match *id == self.id {

@@ -175,7 +175,11 @@ async fn install(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, St
         entries: Vec::new(),
         leader_commit: None,
     };
-    raft.append_entries(heartbeat).await.map_err(text)?;
+    let answer = raft.append_entries(heartbeat).await.map_err(text)?;
+    // The log has all that the snapshot has. openraft would lose track of what it has applied from there.
+    if matches!(answer, AppendEntriesResponse::Success) {
+        return Ok(vote);
+    }
     let response = raft.install_full_snapshot(vote, snapshot).await;
     Ok(response.map_err(text)?.vote)
 }

@@ -5,6 +5,7 @@
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
@@ -33,6 +34,8 @@ use crate::transport::{CallError, Lane};
 pub(super) struct Network {
     pub(super) group: Group,
     pub(super) peers: Arc<Peers>,
+    /// The leader has resigned, and must not keep its followers from electing another.
+    pub(super) is_silent: Arc<AtomicBool>,
 }
 
 /// Sends to one member.
@@ -41,6 +44,7 @@ pub(super) struct Client {
     peers: Arc<Peers>,
     receiver: Arc<(Group, MemberId, String)>,
     is_for_heartbeats: bool,
+    is_silent: Arc<AtomicBool>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -51,6 +55,7 @@ impl RaftNetworkFactory<Types> for Network {
             peers: Arc::clone(&self.peers),
             receiver: Arc::new((self.group.clone(), id, seat.contact.address.clone())),
             is_for_heartbeats: false,
+            is_silent: Arc::clone(&self.is_silent),
         }
     }
 
@@ -65,6 +70,10 @@ impl RaftNetworkFactory<Types> for Network {
 impl Client {
     /// Send a message for which the receiver has to store `len` bytes.
     async fn send(&self, lane: Lane, message: Message, len: u64) -> Result<Response, CallError> {
+        let is_of_leader = matches!(message, Message::Append(_) | Message::Snapshot(_));
+        if is_of_leader && self.is_silent.load(Ordering::Relaxed) {
+            return Err(CallError::Failed("the leader has resigned".to_owned()));
+        }
         let timeout = self.peers.settings().call_timeout(len);
         let response = self.peers.send(&self.receiver, lane, message, timeout);
         response.await
@@ -138,9 +147,12 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        // This version of openraft can pair the vote of a former leadership with a commit of a later one.
+        let leader = request.vote.leader_id;
+        (request.leader_commit).take_if(|commit| commit.leader_id > leader);
         let can_conflict = request.prev_log_id.is_some();
         let len = request.entries.iter().map(weight).sum::<usize>() as u64;
         let message = Message::Append(request);

@@ -86,6 +86,29 @@ fn a_leader_that_can_send_but_not_receive_is_replaced() {
 }
 
 #[test]
+fn a_leader_outlives_a_stall_of_more_than_half_the_fetch_timeout() {
+    let mut cluster = Cluster::formed(1, 3);
+    let before = leader_with_mandate(&cluster);
+    cluster.pause(before.0);
+    cluster.run(FETCH_TIMEOUT * 3 / 5);
+    cluster.resume(before.0);
+    cluster.run(FETCH_TIMEOUT * 5);
+    assert_eq!(leader_with_mandate(&cluster), before);
+}
+
+#[test]
+fn a_transfer_to_a_voter_that_has_just_died_ends_with_a_leader() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::formed(seed, 3);
+        let (leader, _) = leader_with_mandate(&cluster);
+        cluster.kill((leader + seed as i32 % 2) % 3 + 1);
+        let _outcome = cluster.call(leader, |it| it.transfer_leadership());
+        wait_for_other_leader(&mut cluster, leader);
+        cluster.commit(0);
+    }
+}
+
+#[test]
 fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     let mut cluster = Cluster::formed(1, 3);
     let (before, follower) = (leader_with_mandate(&cluster), cluster.follower());

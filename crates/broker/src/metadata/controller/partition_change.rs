@@ -318,7 +318,8 @@ impl Controller<'_> {
                 let directory = partition.directory(*broker);
                 directory.unwrap_or_else(|| self.default_directory(*broker))
             };
-            record.directories = Some(target.replicas.iter().map(directory).collect());
+            let directories: Vec<_> = target.replicas.iter().map(directory).collect();
+            record.directories = Some(directories).filter(|new| *new != partition.directories);
             record.replicas = Some(target.replicas);
         }
         if target.removing != partition.removing_replicas {

@@ -52,6 +52,7 @@ pub(super) fn elect(
     }
     let use_last_known = rules.has_elr && isr.is_empty() && elr.is_empty();
     if let ([last], true) = (&partition.last_known_elr[..], use_last_known)
+        && replicas.contains(last)
         && is_available(*last)
     {
         return unclean(*last);
