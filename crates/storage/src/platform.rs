@@ -6,6 +6,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -95,6 +96,17 @@ pub trait Platform: Sync {
     /// call [`sync_data`].
     fn open_direct(&self, _options: &OpenOptions, _path: &Path) -> io::Result<Option<File>> {
         Ok(None)
+    }
+
+    /// Write as much of a `range` of `from` at the position of `to` as the disk takes straight from the page cache, without
+    /// a copy. Returns the number of bytes; the caller copies the rest, and syncs.
+    fn write_from_page_cache(
+        &self,
+        _from: BorrowedFd<'_>,
+        _range: Range<u64>,
+        _to: &File,
+    ) -> io::Result<u64> {
+        Ok(0)
     }
 
     /// A short path to the directory `dir`, for a socket in it.

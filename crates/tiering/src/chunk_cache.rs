@@ -1,13 +1,15 @@
 //! The cache from which remote batches are sent: ranges of objects, each in an unnamed file of its own.
 //!
 //! Closing a file evicts it, and a crash leaves nothing behind. A file is never changed or used again, because `sendfile`
-//! may still refer to its pages. A chunk begins where a reader needs it, and the chunks of an object do not overlap.
+//! may still refer to its pages. A chunk begins where a reader needs it, and the chunks of an object do not overlap. An
+//! object on a local disk needs no other file: its chunks are ranges of it in the page cache.
 //!
 //! Room is reserved before a download. A chunk is *busy*, and cannot be evicted, while it is downloaded or sent, and until
 //! the read that asked for it has come back. A read may need several chunks, so the further it has got, the more of the
 //! cache it may make busy ([`Need`]): reads that have begun can always end, however many others wait.
 
 use std::collections::HashMap;
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -15,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
-use ottla_storage::File;
+use ottla_storage::{File, platform};
 use uuid::Uuid;
 
 use crate::host::Clock;
@@ -84,6 +86,8 @@ pub(crate) enum Blocked {
 pub(crate) struct Chunk {
     pub(crate) range: Range<u64>,
     pub(crate) file: Arc<dyn File>,
+    /// The position in the object at which the file begins.
+    pub(crate) file_start: u64,
 }
 
 /// The cache, with the threads that fill it.
@@ -112,6 +116,8 @@ struct Entry {
     used_at: Duration,
     wanted_until: Duration,
     is_passed: bool,
+    /// Its file is the whole object.
+    is_in_place: bool,
     /// How many chunks to download ahead of its reader.
     read_ahead: u8,
 }
@@ -163,7 +169,22 @@ impl Entry {
             return None;
         };
         let (range, file) = (self.range.clone(), Arc::clone(file));
-        Some(Chunk { range, file })
+        let file_start = if self.is_in_place { 0 } else { range.start };
+        Some(Chunk {
+            range,
+            file,
+            file_start,
+        })
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if let (Content::Ready(file), true) = (&self.content, self.is_in_place)
+            && let Some(fd) = file.fd()
+        {
+            platform::current().drop_pages(fd, self.range.start, NonZeroU64::new(self.len()));
+        }
     }
 }
 
@@ -424,6 +445,7 @@ impl ChunkCache {
             used_at: now,
             wanted_until: Duration::ZERO,
             is_passed: false,
+            is_in_place: false,
             read_ahead,
         };
         entries.insert(place, entry);
@@ -436,24 +458,32 @@ impl ChunkCache {
         Ok(())
     }
 
-    fn download(&self, object: &RemoteObject, range: Range<u64>) {
+    fn download_to_file(
+        &self,
+        object: &RemoteObject,
+        range: Range<u64>,
+    ) -> Result<std::fs::File, StoreError> {
         let file = tempfile::tempfile_in(&self.dir).map_err(|error| {
             let dir = self.dir.display();
             StoreError::Failed(format!(
                 "cannot create a file of the cache in {dir}: {error}"
             ))
-        });
-        let file = file.and_then(|file| {
-            object.download(range.clone(), &mut Sink::File(&file))?;
-            Ok(ottla_storage::fs::os::from_std(file))
-        });
+        })?;
+        object.download(range, &mut Sink::File(&file))?;
+        Ok(file)
+    }
+
+    fn download(&self, object: &RemoteObject, range: Range<u64>) {
+        let in_place = object.load_in_place(range.clone());
+        let is_in_place = in_place.is_some();
+        let file = in_place.map_or_else(|| self.download_to_file(object, range.clone()), Ok);
         let now = self.clock.monotonic();
         self.counters.count_fetch(file.as_ref().err(), now);
         let content = match file {
             Ok(file) => {
                 let len = range.end - range.start;
                 self.counters.fetch_bytes.fetch_add(len, Ordering::Relaxed);
-                Content::Ready(file)
+                Content::Ready(ottla_storage::fs::os::from_std(file))
             }
             Err(error) => Content::Failed(error, now + FAILED_FOR),
         };
@@ -462,6 +492,7 @@ impl ChunkCache {
             return;
         };
         (entry.used_at, entry.wanted_until) = (now, now + WANTED_FOR);
+        entry.is_in_place = is_in_place;
         let before = std::mem::replace(&mut entry.content, content);
         drop(state);
         if let Content::Downloading(wakers) = before {

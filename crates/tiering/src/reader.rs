@@ -82,7 +82,7 @@ impl Chunks {
                 if from < to {
                     resolved.push(FileRange {
                         file: Arc::clone(&chunk.file),
-                        position: from - chunk.range.start,
+                        position: from - chunk.file_start,
                         len: (to - from) as u32,
                         recently_written: true,
                         is_newest: false,

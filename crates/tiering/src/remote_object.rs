@@ -43,6 +43,13 @@ impl RemoteObject {
         chunk.map_or(wanted.start..wanted.end.min(self.size), |(plain, _)| plain)
     }
 
+    /// See [`Store::load_in_place`].
+    pub(crate) fn load_in_place(&self, range: Range<u64>) -> Option<std::fs::File> {
+        let is_plain = self.compressed.is_none() && self.id.1 == ObjectKind::Log;
+        let file = is_plain.then(|| self.store.load_in_place(&self.key, range))??;
+        (file.metadata().ok()?.len() >= self.size).then_some(file)
+    }
+
     /// Download a result of [`Self::align`].
     pub(crate) fn download(&self, range: Range<u64>, to: &mut Sink<'_>) -> Result<(), StoreError> {
         let Some(chunks) = &self.compressed else {
@@ -198,8 +205,8 @@ impl RemoteFile {
             return Err(io::Error::other(Missing { object, position }));
         };
         match source {
-            Source::Disk => chunk.file.read_at(buf, position - chunk.range.start),
-            Source::PageCache => chunk.file.read_cached_at(buf, position - chunk.range.start),
+            Source::Disk => chunk.file.read_at(buf, position - chunk.file_start),
+            Source::PageCache => chunk.file.read_cached_at(buf, position - chunk.file_start),
         }
     }
 

@@ -54,6 +54,11 @@ pub trait Store: Send + Sync {
     /// Read the bytes of `range`, which must not be empty, or those up to the end of the object. Returns the size of the
     /// object.
     fn get(&self, key: &str, range: Range<u64>, to: &mut Sink<'_>) -> Result<u64, StoreError>;
+    /// The object itself, with `range` in the page cache, if it is a file on a local disk. `None` also after any error, which
+    /// [`Self::get`] then reports.
+    fn load_in_place(&self, _key: &str, _range: Range<u64>) -> Option<std::fs::File> {
+        None
+    }
     /// Delete objects. Those that do not exist are no error.
     fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
     /// Visit key and size of each object whose key begins with `prefix`, in no particular order.

@@ -3,15 +3,22 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use nix::fcntl::{FcntlArg, SpliceFFlags, fcntl, splice};
 use nix::libc::{EINVAL, O_DIRECT, O_DSYNC};
-use rustix::fs::{Advice, FallocateFlags};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
 use super::{FileSystem, Platform, ShortPath};
+
+/// Direct writes are multiples of this.
+const PAGE: u64 = 4096;
+/// The largest pipe that needs no privilege, and so the size of a direct write.
+const PIPE_LEN: i32 = 1 << 20;
 
 pub(super) struct Linux;
 
@@ -59,6 +66,24 @@ impl Platform for Linux {
         }
     }
 
+    fn write_from_page_cache(
+        &self,
+        from: BorrowedFd<'_>,
+        range: Range<u64>,
+        to: &File,
+    ) -> io::Result<u64> {
+        let flags = fcntl_getfl(to)?;
+        let len = (range.end - range.start) / PAGE * PAGE;
+        if len == 0 || fcntl_setfl(to, flags | OFlags::DIRECT).is_err() {
+            return Ok(0);
+        }
+        let mut done = 0;
+        // What is not just a refusal of direct I/O fails again in the caller's copy.
+        let _stopped = splice_all(from, range.start..range.start + len, to, &mut done);
+        fcntl_setfl(to, flags)?;
+        Ok(done)
+    }
+
     fn short_path(&self, dir: &Path) -> io::Result<ShortPath> {
         let dir = File::open(dir)?;
         Ok(ShortPath {
@@ -66,6 +91,31 @@ impl Platform for Linux {
             dir: Some(dir),
         })
     }
+}
+
+/// Move bytes through a pipe, which holds references to their pages. `done` counts those that `to` has taken.
+fn splice_all(
+    from: BorrowedFd<'_>,
+    range: Range<u64>,
+    to: &File,
+    done: &mut u64,
+) -> io::Result<()> {
+    let ((reader, writer), flags) = (io::pipe()?, SpliceFFlags::empty());
+    fcntl(&writer, FcntlArg::F_SETPIPE_SZ(PIPE_LEN))?;
+    let mut at = range.start as i64;
+    while let left @ 1.. = (range.end - at as u64) as usize {
+        let piped = splice(from, Some(&mut at), &writer, None, left, flags)?;
+        let written = if piped > 0 {
+            splice(&reader, None, to, None, piped, flags)?
+        } else {
+            0
+        };
+        *done += written as u64;
+        if written == 0 || written < piped {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Since Linux 5.8, `syncfs` returns an error if a write to the file system has failed since the descriptor was opened.

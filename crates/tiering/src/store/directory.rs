@@ -1,5 +1,5 @@
-//! A directory as a store, like `FileSystemStorage` of Aiven's plugin: a key is the path of a file. The kernel copies the
-//! bytes.
+//! A directory as a store, like `FileSystemStorage` of Aiven's plugin: a key is the path of a file. On a local disk, bytes are
+//! copied neither on their way there nor on their way to a consumer.
 //!
 //! Objects are written under their final names. Nobody reads one before the metadata says that it is complete, and a crash
 //! leaves no file that the metadata does not know.
@@ -11,7 +11,8 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use ottla_storage::{Fs, OsFs, platform};
+use ottla_storage::platform::{self, FileSystem};
+use ottla_storage::{Fs, OsFs};
 
 use super::{ColdPages, Content, Pace, Sink, Store, StoreError, check_key};
 
@@ -121,6 +122,19 @@ impl Store for Directory {
         })
     }
 
+    fn load_in_place(&self, key: &str, range: Range<u64>) -> Option<File> {
+        let mut file = File::open(self.path(key).ok()?).ok()?;
+        // A network file system that hangs must not hold up the threads that send.
+        (platform::current().file_system(&file) == FileSystem::Local).then_some(())?;
+        file.seek(SeekFrom::Start(range.start)).ok()?;
+        let (len, null) = (
+            range.end - range.start,
+            File::options().write(true).open("/dev/null"),
+        );
+        let loaded = io::copy(&mut (&file).take(len), &mut null.ok()?).ok()?;
+        (loaded == len).then_some(file)
+    }
+
     fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
         self.check("")?;
         let mut changed: Vec<PathBuf> = Vec::new();
@@ -154,10 +168,11 @@ fn write_part(content: Content<'_>, part: Range<u64>, to: &mut File) -> io::Resu
         return to.write_all(&content.read(part)?);
     };
     let _cold = ColdPages::of(source, &part);
+    let start = part.start + platform::current().write_from_page_cache(fd, part.clone(), to)?;
     // All others who use the descriptor name the position in each call.
     let mut from = File::from(fd.try_clone_to_owned()?);
-    from.seek(SeekFrom::Start(part.start))?;
-    let len = part.end - part.start;
+    from.seek(SeekFrom::Start(start))?;
+    let len = part.end - start;
     match io::copy(&mut from.take(len), to)? == len {
         true => Ok(()),
         false => Err(io::ErrorKind::UnexpectedEof.into()),
