@@ -11,6 +11,7 @@ pub mod delta;
 pub mod dump;
 pub mod format;
 pub mod image;
+pub(crate) mod lease;
 pub mod loader;
 pub mod offline;
 pub mod producer_id_manager;

@@ -56,6 +56,9 @@ pub(super) use max_bytes::of_response as max_response_bytes;
 /// First version whose responses name the current leader.
 const CURRENT_LEADER_FROM: i16 = 16;
 
+/// Whatever a follower says, its next fetch is expected within this time.
+const MAX_FOLLOWER_WAIT: Duration = Duration::from_secs(1);
+
 /// The entry in [`super::APIS`].
 pub(super) const API: Api = Api {
     key: ApiKey::Fetch as i16,
@@ -89,6 +92,13 @@ async fn fetch(
             Fetcher::Consumer => FetchedBy::Consumer,
             Fetcher::Follower(_) => FetchedBy::Follower,
         });
+        if let Fetcher::Follower(_) = fetch.fetcher {
+            let lease = broker.metadata().broker_epoch.lease();
+            lease.renew(
+                broker.clock().monotonic(),
+                fetch.max_wait.min(MAX_FOLLOWER_WAIT),
+            );
+        }
     }
     let mut fetched = match FetchContext::new(&fetch, request) {
         Ok(FetchContext::Full(update)) => {

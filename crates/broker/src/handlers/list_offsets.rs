@@ -211,7 +211,9 @@ async fn find(
     };
     let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
     match query.timestamp {
-        LATEST if is_behind => Err(ResponseError::OffsetNotAvailable),
+        LATEST if is_behind || may_be_deposed(broker, partition) => {
+            Err(ResponseError::OffsetNotAvailable)
+        }
         LATEST => Ok(Some((Timestamp::NONE, end, partition.leader_epoch()))),
         EARLIEST => Ok(at(visible.offsets.log_start)),
         EARLIEST_LOCAL => Ok(at(partition.reader().local_start_offset())),
@@ -224,6 +226,15 @@ async fn find(
             found => found,
         },
     }
+}
+
+/// Whether another broker may lead the partition by now, and have more of it. That is only worth a refusal where
+/// applications rebuild their state by reading to the end: other topics stay readable on the last broker that is left.
+fn may_be_deposed(broker: &Broker, partition: &Partition) -> bool {
+    let lease = broker.metadata().broker_epoch.lease();
+    partition.rules().compact
+        && lease.has_expired(broker.clock().monotonic())
+        && partition.leader_state().is_some()
 }
 
 /// Whether a version supports a special timestamp. As in Kafka, this is checked first

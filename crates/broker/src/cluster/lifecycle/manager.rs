@@ -209,7 +209,7 @@ impl Session {
             cordoned_log_dirs: directories.map(|_| cordoned),
         };
         // A heartbeat that takes longer than this is of no use, and a new one may reach the next controller.
-        let limit = self.with.session / 2;
+        let (limit, sent) = (self.with.session / 2, self.now());
         let response = self.with.channel.call(
             HEARTBEAT,
             limit,
@@ -232,6 +232,9 @@ impl Session {
         let event = match ResponseError::try_from_code(response.error_code) {
             None => {
                 self.answered();
+                if !response.is_fenced {
+                    self.with.epoch.lease().renew(sent, self.with.interval);
+                }
                 let status = Status {
                     is_caught_up: response.is_caught_up,
                     is_fenced: response.is_fenced,
