@@ -104,14 +104,14 @@ groups:
           summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within a day"
           description: "Based on its growth in the last six hours."
       - alert: OttlaRemoteCopyStalls
-        expr: kafka_server_brokertopicmetrics_remotecopylagbytes > 0 and rate(kafka_server_brokertopicmetrics_remotecopybytes_total[10m]) == 0
+        expr: kafka_server_brokertopicmetrics_remotecopylagbytes{topic=""} > 0 and rate(kafka_server_brokertopicmetrics_remotecopybytes_total{topic=""}[10m]) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} copies no segments to the remote tier"
           description: "They stay on its disk, which can fill. Its status page has the reason."
       - alert: OttlaRemoteReadsFail
-        expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[5m]) > 0
+        expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{topic=""}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -255,6 +255,7 @@ mod tests {
         for other in [
             "rsm.config.encryption.enabled=true",
             "rsm.config.segment.format=iceberg",
+            "rsm.config.storage.aws.access.key.id=with space",
             "rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.gcs.GcsStorage",
             "remote.log.storage.manager.class.name=com.example.Other",
             "remote.log.metadata.manager.class.name=com.example.Other",
@@ -269,7 +270,7 @@ mod tests {
     fn wrong_settings_stop_the_start() {
         let url = "ottla.remote.storage.url=file:///tier";
         for (parts, reason) in [
-            (&[PLUGIN][..], "no keys"),
+            (&["ottla.remote.storage.url=s3://bucket"][..], "no keys"),
             (&["ottla.remote.storage.url=gs://bucket"], "the URL must be"),
             (&[url, "rsm.config.encryption.enabled=true"], "encryption"),
             (&[url, "remote.log.storage.system.enable=false"], "is false"),

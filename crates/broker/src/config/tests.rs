@@ -191,6 +191,8 @@ fn source_code() -> String {
                     "listener.rs",
                     "connection_limits.rs",
                     "ssl.rs",
+                    "remote_storage.rs",
+                    "tiered_topic.rs",
                 ]
                 .iter()
                 .any(|name| path.ends_with(name));
@@ -231,7 +233,10 @@ fn applied_keys_are_used() {
     {
         let field = key.name.replace('.', "_");
         // Keys that differ by listener are read by name.
-        let is_read_by_name = text.contains(&format!("{}\"", key.name));
+        // `tiered_topic.rs` adds the unit to the name.
+        let is_read_by_name = text.contains(&format!("{}\"", key.name))
+            || (key.name.rsplit_once('.'))
+                .is_some_and(|(stem, _)| text.contains(&format!("number(\"{stem}\")")));
         assert!(
             words.contains(field.as_str()) || is_read_by_name,
             "{}: {field} is not used; should its class be NoEffect?",

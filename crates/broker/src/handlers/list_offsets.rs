@@ -211,9 +211,9 @@ async fn find(
     };
     let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
     match query.timestamp {
-        LATEST if is_behind || may_be_deposed(broker, partition) => {
-            Err(ResponseError::OffsetNotAvailable)
-        }
+        // After this error, clients look for the leader again.
+        LATEST if may_be_deposed(broker, partition) => Err(ResponseError::LeaderNotAvailable),
+        LATEST if is_behind => Err(ResponseError::OffsetNotAvailable),
         LATEST => Ok(Some((Timestamp::NONE, end, partition.leader_epoch()))),
         EARLIEST => Ok(at(visible.offsets.log_start)),
         EARLIEST_LOCAL => Ok(at(partition.reader().local_start_offset())),

@@ -180,7 +180,7 @@ fn after_a_lost_majority_the_survivor_is_recovered_and_the_others_join_with_empt
     cluster.commit(0);
     assert_eq!(cluster.applied(4), 3);
     let text = cluster.wait_for_problem(5, |it| matches!(it, Problem::TwoGroups(..)));
-    assert!(text.ends_with("delete its directory `raft`"));
+    assert!(text.ends_with("run `ottla quorum leave` there"));
     cluster.kill(5);
     cluster.nodes[&5].fs.remove_dir(&dir.join("raft")).unwrap();
     cluster.start(5);

@@ -49,12 +49,16 @@ pub(super) struct Metadata {
 impl Metadata {
     /// A cluster in which `brokers` run. Each has a replica of the only partition.
     pub(super) fn new(brokers: &[BrokerId], min_isr: u64) -> Self {
-        let mut config = BrokerConfig::default();
-        (config.node.node_id, config.node.process_roles) = (100, vec!["controller".to_owned()]);
+        let config = BrokerConfig::with_overrides([
+            ("process.roles", "controller"),
+            ("node.id", "100"),
+            ("listeners", "CONTROLLER://localhost:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+        ]);
         let mut metadata = Self {
             records: Vec::new(),
             image: MetadataImage::default(),
-            config,
+            config: config.unwrap(),
             heartbeats: Arc::new(BrokerHeartbeatManager::new(SESSION)),
             last_id: Cell::new(1_000),
             incarnations: 0,
