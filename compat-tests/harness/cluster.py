@@ -101,6 +101,10 @@ class Cluster:
             context.brokers.adopt(controller)
             controller.start()
 
+    def controllers_of_kafka(self) -> list[Controller]:
+        """Those that are Apache Kafka's."""
+        return [one for one in self.controllers if isinstance(one, Controller)]
+
     def host(self, node: int) -> Host:
         """Where the node with this id runs."""
         if node not in self.hosts:

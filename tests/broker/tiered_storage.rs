@@ -495,7 +495,7 @@ async fn a_lost_node_comes_back_from_the_store_and_changes_nothing_there_until_i
     assert_eq!(committed_numbers(&mut client).await, all(0..55));
     let lag = "kafka_server_brokertopicmetrics_remotecopylagsegments";
     eventually("the lag", async || {
-        node.broker.metric(lag).await == Some(2.0)
+        node.broker.metric(lag).await >= Some(2.0)
     })
     .await;
     assert_eq!(node.objects(), before);

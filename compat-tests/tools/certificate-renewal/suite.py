@@ -48,7 +48,7 @@ def new_authority(context: Context) -> None:
         alter(node, broker, stores(new_key, new.certificate))
     wait_until(lambda: all("read the certificates again" in broker.log.read_text() for broker in brokers.values()),
                "the new certificates", PATIENCE_S)
-    controller = cluster.controllers[0]
+    controller = cluster.controllers_of_kafka()[0]
     controller.kill()
     controller.settings |= stores(new_key, new.certificate)
     controller.start()

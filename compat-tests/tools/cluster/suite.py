@@ -54,7 +54,7 @@ def run(tool: str, line: str) -> str:
 
 
 def has_class(name: str) -> bool:
-    controller = State.cluster.controllers[0]
+    controller = State.cluster.controllers_of_kafka()[0]
     done = subprocess.run(["javap", "-cp", controller.class_path, name], capture_output=True, check=False)
     return done.returncode == 0
 

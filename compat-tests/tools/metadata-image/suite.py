@@ -197,7 +197,7 @@ def images_are_equal(context: Context) -> None:
     if context.brokers.external:
         raise Skip("starts brokers of its own")
     cluster, secured = Cluster(context, 1, {**NODE, "metadata.log.max.snapshot.interval.ms": "20000"}, kind="kafka"), f"127.0.0.1:{free_port()}"
-    [controller] = cluster.controllers
+    [controller] = cluster.controllers_of_kafka()
     # Only who has logged in gets delegation tokens.
     steady = cluster.broker(2, {
         **BROKER, "listeners": f"PLAINTEXT://127.0.0.1:{free_port()},SASL_PLAINTEXT://{secured}", "sasl.enabled.mechanisms": "PLAIN",

@@ -153,6 +153,7 @@ fn refusals_name_their_cause_and_no_key() {
         (404, "NoSuchBucket", "the bucket does not exist"),
         (403, "InvalidAccessKeyId", "does not know the access key"),
         (403, "SignatureDoesNotMatch", "the secret key is wrong"),
+        (403, "AccessDenied", "AccessDenied"),
         (301, "PermanentRedirect", "in the region eu-north-1"),
     ] {
         fake.state().faults = [Fault::Status(status, code)].into();
@@ -161,12 +162,6 @@ fn refusals_name_their_cause_and_no_key() {
         };
         assert!(text.contains(cause) && !text.contains("THE-"), "{text}");
     }
-    fake.state().faults = [Fault::Status(403, "AccessDenied")].into();
-    assert_eq!(
-        store.check(""),
-        Ok(()),
-        "the keys need no permission to list"
-    );
     fake.state().locked = vec!["b".into()];
     assert!(store.delete(&["a".into(), "b".into()]).is_err());
 }
