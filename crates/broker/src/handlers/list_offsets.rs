@@ -234,7 +234,7 @@ fn may_be_deposed(broker: &Broker, partition: &Partition) -> bool {
     let lease = broker.metadata().broker_epoch.lease();
     partition.rules().compact
         && lease.has_expired(broker.clock().monotonic())
-        && partition.leader_state().is_some()
+        && partition.has_followers()
 }
 
 /// Whether a version supports a special timestamp. As in Kafka, this is checked first

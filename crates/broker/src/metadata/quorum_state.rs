@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// Maximum size of the file, in bytes.
-pub(super) const MAX_LEN: usize = 64 * 1024;
+const MAX_LEN: usize = 64 * 1024;
 const NAME: &str = "quorum-state";
 /// The `data_version` of our voters, which Apache Kafka refuses. Such a file has no election state.
 pub(super) const OF_VOTER: i32 = 1000;
@@ -79,11 +79,11 @@ impl QuorumState {
             .map_err(|reason| QuorumStateError::Malformed { path, reason })
     }
 
-    /// Whether the file in `dir` is that of one of our voters.
-    pub(super) fn is_of_voter(fs: &dyn Fs, dir: &Path) -> bool {
-        let bytes = fs::read_small(fs, &Self::path(dir), MAX_LEN).ok().flatten();
+    /// The content of the file in `dir`, if it is that of one of our voters.
+    pub(super) fn of_voter(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
+        let bytes = fs::read_small(fs, &Self::path(dir), MAX_LEN)?;
         let json = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        json.is_some_and(|json| json["data_version"] == OF_VOTER)
+        Ok(json.filter(|json| json["data_version"] == OF_VOTER))
     }
 
     /// Replace the file in `dir`. The change is durable when this returns.

@@ -212,7 +212,7 @@ impl LogReplay {
             .ok_or(MetadataLogError::EpochsExhausted(last_epoch))?;
         let voters = (log.quorum.kraft_version == 0).then(|| vec![self.identity.node_id]);
         // A voter comes here to found a quorum, and its file may have the mark of a recovery.
-        if !QuorumState::is_of_voter(&*log.fs, &log.dir) {
+        if !matches!(QuorumState::of_voter(&*log.fs, &log.dir), Ok(Some(_))) {
             QuorumState {
                 leader: Some(self.identity.node_id),
                 epoch: log.epoch,

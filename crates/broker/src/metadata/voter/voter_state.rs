@@ -7,10 +7,10 @@ use std::io;
 use std::path::Path;
 
 use ottla_protocol::ids::BrokerId;
-use ottla_storage::fs::{Fs, read_small, write_atomically};
-use serde_json::{Value, json};
+use ottla_storage::fs::{Fs, write_atomically};
+use serde_json::json;
 
-use crate::metadata::quorum_state::{MAX_LEN, OF_VOTER, QuorumState};
+use crate::metadata::quorum_state::{OF_VOTER, QuorumState};
 
 /// The content of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,10 +24,7 @@ pub(crate) struct VoterState {
 impl VoterState {
     /// Read the file in the directory `dir` of a metadata log; `None` if that is not a voter's.
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
-        let bytes = read_small(fs, &QuorumState::path(dir), MAX_LEN)?;
-        let json = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        let json = json.filter(|json| json["data_version"] == OF_VOTER);
-        Ok(json.map(|json| {
+        Ok(QuorumState::of_voter(fs, dir)?.map(|json| {
             let leader = json["leaderId"].as_u64().and_then(|id| id.try_into().ok());
             Self {
                 last_leader: leader.map(BrokerId),
