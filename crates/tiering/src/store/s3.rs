@@ -9,7 +9,9 @@ use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::HttpConnector;
 use object_store::multipart::{MultipartStore, PartId};
@@ -33,7 +35,11 @@ mod http;
 const PARTS_IN_MEMORY: usize = 4;
 /// How long a failed upload may take to give up its parts.
 const ABORT_LIMIT: Duration = Duration::from_secs(2);
+/// A download goes to its sink in multiples of this. The thread that waits for it is woken less often than for each packet,
+/// and a file gets large pages.
+const PIECE: usize = 512 << 10;
 
+type Body = BoxStream<'static, object_store::Result<Bytes>>;
 type Outcome<T> = Result<T, StoreError>;
 type Part = JoinHandle<object_store::Result<PartId>>;
 
@@ -275,14 +281,19 @@ impl Store for S3 {
             let answer = client.bucket.get_opts(&path, options).await;
             let answer = answer.map_err(|error| self.error(&error))?;
             let (size, expected) = (answer.meta.size, answer.range.end - answer.range.start);
-            let (mut body, mut received) = (answer.into_stream(), 0);
-            while let Some(bytes) = body.next().await {
-                let bytes = bytes.map_err(|error| self.error(&error))?;
-                received += bytes.len() as u64;
+            let (mut body, mut received) = (Some(answer.into_stream()), 0);
+            let mut bytes = Vec::with_capacity(expected.min(2 * PIECE as u64) as usize);
+            while let Some(rest) = body.take() {
+                let gathered = client.runtime().spawn(gather(rest, bytes)).await;
+                let gathered = gathered.map_err(|error| failed(&self.settings, &error))?;
+                (body, bytes) = gathered.map_err(|error| self.error(&error))?;
+                let len = bytes.len() - body.as_ref().map_or(0, |_| bytes.len() % PIECE);
+                received += len as u64;
                 if received > expected {
                     break;
                 }
-                to.put(&bytes)?;
+                to.put(&bytes[..len])?;
+                bytes.drain(..len);
             }
             match received == expected {
                 true => Ok(size),
@@ -335,6 +346,20 @@ impl Store for S3 {
     fn close(&self) {
         self.is_closed.send_replace(true);
     }
+}
+
+/// Add to `bytes` until they are a [`PIECE`] at least. Returns them, and the body unless it has ended.
+async fn gather(
+    mut body: Body,
+    mut bytes: Vec<u8>,
+) -> object_store::Result<(Option<Body>, Vec<u8>)> {
+    while bytes.len() < PIECE {
+        match body.next().await {
+            Some(more) => bytes.extend_from_slice(&more?),
+            None => return Ok((None, bytes)),
+        }
+    }
+    Ok((Some(body), bytes))
 }
 
 fn path(key: &str) -> Outcome<Path> {
