@@ -95,7 +95,7 @@ tests:
           - exp_labels: {job: kafka, cluster_id: A, severity: warning}
             exp_annotations:
               summary: The controllers of cluster A keep electing a new leader
-              description: Check their disks, their heap and the network between them.
+              description: Check their disks, their memory and the network between them.
   - name: a voter is without a leader, first for an election and then for long
     interval: 1m
     input_series:
@@ -234,7 +234,18 @@ tests:
         values: 5000x60
       - series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="lost"}'
         values: 0+10x60
+      - series: 'ottla_remote_failing_partitions{job="ottla", instance="behind"}'
+        values: 1x10 0x50
+      - series: 'ottla_remote_failing_partitions{job="ottla", instance="lost"}'
+        values: 2x60
     alert_rule_test:
+      - eval_time: 30m
+        alertname: OttlaRemoteTierFails
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: lost, severity: warning}
+            exp_annotations:
+              summary: Tiered storage keeps failing for 2 partitions of lost
+              description: Their segments or objects are not removed. Its status page has the reason.
       - eval_time: 30m
         alertname: OttlaRemoteCopyStalls
         exp_alerts:

@@ -69,7 +69,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The controllers of cluster {{ $labels.cluster_id }} keep electing a new leader"
-          description: "Check their disks, their heap and the network between them."
+          description: "Check their disks, their memory and the network between them."
       - alert: OttlaVoterWithoutLeader
         expr: kafka_server_raftmetrics_current_state{current_state="unattached"} == 1
         for: 2m
@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} copies no segments to the remote tier"
           description: "They stay on its disk, which can fill. Its status page has the reason."
+      - alert: OttlaRemoteTierFails
+        expr: ottla_remote_failing_partitions > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tiered storage keeps failing for {{ $value }} partitions of {{ $labels.instance }}"
+          description: "Their segments or objects are not removed. Its status page has the reason."
       - alert: OttlaRemoteReadsFail
         expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{topic=""}[5m]) > 0
         for: 10m

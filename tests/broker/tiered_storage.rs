@@ -424,6 +424,60 @@ async fn a_missing_object_is_an_alarm_and_never_out_of_range() {
 }
 
 #[tokio::test]
+async fn a_volume_that_is_not_mounted_takes_no_segments() {
+    let node = Node::start(&[]).await;
+    node.write(0..15).await;
+    node.wait_for(EARLIEST_LOCAL, 10).await;
+    let (root, volume) = (node.tier.path(), TempDir::new().unwrap());
+    let folder = std::fs::read_dir(root).unwrap().next().unwrap().unwrap();
+    let elsewhere = volume.path().join("folder");
+    std::fs::rename(folder.path(), &elsewhere).unwrap();
+    node.write(15..25).await;
+    eventually("the problem", async || {
+        node.broker.warnings().contains("mount its volume")
+    })
+    .await;
+    assert_eq!(node.offset(EARLIEST_LOCAL).await, Some(10));
+    assert!(node.objects().is_empty());
+    std::fs::rename(elsewhere, folder.path()).unwrap();
+    node.wait_for(EARLIEST_LOCAL, 20).await;
+    assert_eq!(node.read(0).await, all(0..25));
+}
+
+#[tokio::test]
+async fn a_segment_of_many_chunks_is_read_from_anywhere() {
+    let node = Node::start(&[]).await;
+    let large = [("segment.bytes", "20010000")];
+    let configs = [&TIERED[..1], &TIERED[2..], &large].concat();
+    node.broker.client().await.alter_topic("t", &configs).await;
+    node.write(0..205).await;
+    eventually("a segment in the tier", async || {
+        node.offset(EARLIEST_LOCAL).await > Some(190)
+    })
+    .await;
+    for from in [123, 41, 0] {
+        assert_eq!(node.read(from).await, all(from..205));
+    }
+}
+
+#[tokio::test]
+async fn a_damaged_backup_in_a_store_replaces_no_good_one() {
+    let mut node = Node::start(&[]).await;
+    let url = node.url();
+    node.write(0..5).await;
+    node.broker.stop().await;
+    node.run(&["backup", &url]).await;
+    let segment = node.broker.data_dir().join(format!("t-0/{:020}.log", 0));
+    let mut bytes = std::fs::read(&segment).unwrap();
+    bytes[RECORD_SIZE / 2] ^= 1;
+    std::fs::write(segment, bytes).unwrap();
+    let (has_succeeded, printed) = node.command(&["backup", &url, "--keep", "1"]).await;
+    assert!(!has_succeeded && printed.contains("damaged"), "{printed}");
+    let (_, listed) = ottla(&["backup", "list", &url]).await;
+    assert_eq!(listed.lines().count(), 2, "{listed}");
+}
+
+#[tokio::test]
 async fn lost_metadata_is_rebuilt_from_the_manifests() {
     let mut node = Node::start(&[]).await;
     node.write(0..25).await;

@@ -19,12 +19,13 @@ from harness.waiting import wait_until
 
 DIRECTORY = Suite("tiered-storage", "kcat")
 S3 = Suite("tiered-storage-s3", f"SeaweedFS {seaweed.VERSION}")
-WIDE = Suite("tiered-storage-wide", "kcat", quick=False)
+WIDE = Suite("tiered-storage-wide", f"SeaweedFS {seaweed.VERSION}", quick=False)
 EXCHANGE = Suite("tiered-storage-exchange", "Apache Kafka 4.4.0", quick=False)
 CLUSTER = Suite("tiered-storage-cluster", "Apache Kafka 4.4.0", quick=False)
 SUITES = [DIRECTORY, S3, WIDE, EXCHANGE, CLUSTER]
 URL = f"s3://{BUCKET}/kafka"
 BROKER, GROUP, ACCEPT = 4, 32, 1
+COPY_RATE = "remote.log.manager.copy.max.bytes.per.second"
 
 
 class State:
@@ -130,12 +131,13 @@ def share_group(_context: Context) -> None:
     assert offsets == list(range(len(topic.lines)))
 
 
-def with_s3(context: Context) -> None:
+def with_s3(context: Context, properties: dict[str, str] | None = None) -> None:
     needs_ottla(context)
     State.store = Seaweed(context.temp() / "seaweed")
     context.on_close(State.store.kill)
     State.store.start()
-    State.broker = start(context, archive.BROKER | with_readiness() | {"ottla.remote.storage.url": URL}, State.store.variables())
+    State.broker = start(context, archive.BROKER | with_readiness() | {"ottla.remote.storage.url": URL} | (properties or {}),
+                         State.store.variables())
 
 
 S3.prepare = with_s3
@@ -237,9 +239,9 @@ def wrong_settings_are_named(context: Context) -> None:
 
 @WIDE.case
 def thousand_partitions_through_a_small_cache(context: Context) -> None:
-    """One consumer reads 128 MiB from 1,000 partitions through a cache of 64 MiB."""
-    needs_ottla(context)
-    broker = start(context, in_directory(new_root(context), False) | {"ottla.remote.cache.bytes": str(64 << 20)})
+    """One consumer reads 128 MiB from 1,000 partitions in S3 through a cache of 64 MiB."""
+    with_s3(context, {"ottla.remote.cache.bytes": str(64 << 20)})
+    broker = State.broker
     with wire.Connection(broker.bootstrap, PATIENCE_S) as connection:
         session.create_topic(connection, "wide", 1000, TIERED)
     lines = [(b"%d" % number).ljust(4096, b".") for number in range(32_768)]
@@ -310,12 +312,17 @@ def move(topic: Archive, replicas: list[int]) -> None:
 
 @CLUSTER.case
 def leadership_moves_during_uploads(_context: Context) -> None:
-    """Each leader leaves segments that are not copied yet, and each reads what all have copied."""
+    """A quota keeps each leader from finishing its copies before the next one takes over, and each reads what all have copied."""
     topic = create_on("moving", [1, 2, JAVA])
     topic.turn()
+    alter(State.brokers[1], BROKER, "", {COPY_RATE: str(128 << 10)})
+    behind = 0
     for leader in [JAVA, 2, 1, JAVA, 1, 2]:
         topic.transact(False, 4.5)
+        behind += topic.offset(LATEST_TIERED) < len(topic.lines) - 1100
         move(topic, [leader, *(node for node in State.brokers if node != leader)])
+    assert behind >= 4, f"only {behind} leaders had copies to make"
+    alter(State.brokers[1], BROKER, "", {COPY_RATE: str((1 << 63) - 1)})
     topic.turn()
     for leader in State.brokers:
         move(topic, [leader, *(node for node in State.brokers if node != leader)])

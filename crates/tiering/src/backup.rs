@@ -92,7 +92,6 @@ pub fn upload(
         }
         let (sha256, size) = (hex(digest), content.size());
         let key = format!("{folder}{FILES}{sha256}");
-        // A directory may have a part of an object after a crash.
         if existing.insert((key.clone(), size)) {
             store.put(&key, content, &|_| Ok(()))?;
             uploaded.new_bytes += size;

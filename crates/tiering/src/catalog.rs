@@ -74,6 +74,11 @@ impl Catalog {
         self.partitions.iter().map(|(id, segments)| (*id, segments))
     }
 
+    /// Whether any segment can be read.
+    pub fn has_copies(&self) -> bool {
+        (self.partitions.values()).any(|segments| !segments.copied.is_empty())
+    }
+
     /// Forget a partition if it has no segments.
     pub fn forget_if_empty(&mut self, partition: PartitionId) {
         if self.of(partition).is_empty() {

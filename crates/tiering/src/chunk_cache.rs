@@ -306,8 +306,11 @@ impl ChunkCache {
             false => self.max_bytes,
         };
         let mut evicted = Vec::new();
-        let is_stale =
-            |entry: &mut Entry| !entry.is_busy(now) && entry.used_at + 10 * READ_FOR < now;
+        let is_stale = |entry: &mut Entry| {
+            // An open object keeps all its disk space after its deletion, and is cheap to open again.
+            let kept_for = READ_FOR * if entry.is_in_place { 1 } else { 10 };
+            !entry.is_busy(now) && entry.used_at + kept_for < now
+        };
         for entries in state.objects.values_mut() {
             evicted.extend(entries.extract_if(.., is_stale));
         }

@@ -95,7 +95,7 @@ pub struct Status {
     pub segments: u64,
     /// Their size.
     pub bytes: u64,
-    /// Partitions whose last turn has failed.
+    /// Partitions whose last turn has failed, or whose metadata cannot be loaded.
     pub failing_partitions: u64,
 }
 
@@ -177,6 +177,12 @@ impl RemoteLogManager {
             status.failing_partitions += u64::from(progress.error.is_some());
             own.push(*partition);
         }
+        let known = self.tier.known();
+        if known.error.is_some() {
+            let stuck = own.iter().filter(|id| known.of(**id).is_none()).count();
+            status.failing_partitions += stuck as u64;
+        }
+        drop(known);
         own.retain(|partition| self.host.replica(*partition).is_some());
         for (segments, bytes) in own.into_iter().filter_map(|id| self.tier.size_of(id)) {
             status.segments += segments as u64;
@@ -378,7 +384,11 @@ impl RemoteLogManager {
     /// Use the store, unless it is left alone.
     fn with_store(&self, call: &dyn Fn() -> Result<(), StoreError>) -> Result<(), StoreError> {
         self.check_pause()?;
-        let outcome = call();
+        let has_copies = self.tier.known().catalog.has_copies();
+        let outcome = match has_copies {
+            true => self.tier.store.check_not_empty().and_then(|()| call()),
+            false => call(),
+        };
         self.observe(match &outcome {
             Err(StoreError::Failed(failure)) => Some(failure.clone()),
             _ => None,

@@ -49,6 +49,10 @@ pub type Pace<'a> = dyn Fn(u64) -> Result<(), StoreError> + 'a;
 pub trait Store: Send + Sync {
     /// Find out whether the store can be reached, with nothing but reads.
     fn check(&self, prefix: &str) -> Result<(), StoreError>;
+    /// An error if the store has no segment at all, and that may be for a while only: a volume that is not mounted.
+    fn check_not_empty(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
     /// Write an object durably. After an error, a part of it may be there.
     fn put(&self, key: &str, content: Content<'_>, pace: &Pace<'_>) -> Result<(), StoreError>;
     /// Read the bytes of `range`, which must not be empty, or those up to the end of the object. Returns the size of the

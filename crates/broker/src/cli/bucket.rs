@@ -93,9 +93,12 @@ impl Bucket {
             },
         ) = uploaded?;
         let url = self.url(&key);
-        let removed = keep
-            .map(|keep| backup::prune(&*self.store, &folder, keep))
-            .transpose();
+        let prune = |keep| {
+            let damaged = |error| io::Error::other(format!("the new backup is damaged: {error}"));
+            staged.check_batches(&OsFs).map_err(damaged)?;
+            backup::prune(&*self.store, &folder, keep)
+        };
+        let removed = keep.map(prune).transpose();
         let stay =
             |error| io::Error::other(format!("{url} is written, but older backups stay: {error}"));
         let removed = removed.map_err(stay)?.unwrap_or_default();

@@ -189,7 +189,7 @@ catalogue! {
     ActiveBrokerCount Gauge "kafka_controller_kafkacontroller_activebrokercount" [] "Unfenced brokers";
     FencedBrokerCount Gauge "kafka_controller_kafkacontroller_fencedbrokercount" [] "Fenced brokers";
     MetadataErrorCount Gauge "kafka_controller_kafkacontroller_metadataerrorcount" [] "Metadata records that could not be applied; always 0, as the broker stops at the first";
-    ControllerLastAppliedLag Gauge "kafka_controller_kafkacontroller_lastappliedrecordlagms" [] "Time that the controller is behind the metadata log, ms; always 0 on the active controller";
+    ControllerLastAppliedLag Gauge "kafka_controller_kafkacontroller_lastappliedrecordlagms" [] "Time that the controller is behind the metadata log, ms; always 0 here";
     ControllerLastAppliedOffset Gauge "kafka_controller_kafkacontroller_lastappliedrecordoffset" [] "Last metadata offset applied by the controller";
 
     UncleanLeaderElections Counter "kafka_controller_controllerstats_uncleanleaderelections_total" | "kafka_controller_controllerstats_uncleanleaderelectionspersec" [] "Leader elections in which the new leader was not in sync, so that records may be lost";
@@ -353,7 +353,7 @@ catalogue! {
     LogMetadataCount Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" [] "Remote segments of the partitions on this broker";
     CacheBytes Gauge "ottla_remote_cache_bytes" [] "Size of the cache of remote segments, bytes";
     CacheFiles Gauge "ottla_remote_cache_files" [] "Open files of the cache of remote segments";
-    FailingPartitions Gauge "ottla_remote_failing_partitions" [] "Partitions whose last copy, deletion or retention in the remote tier has failed";
+    FailingPartitions Gauge "ottla_remote_failing_partitions" [] "Partitions whose last copy, deletion or retention in the remote tier has failed, or whose remote metadata cannot be loaded";
     InvalidRecords Counter "ottla_remote_invalid_records_total" [] "Records of __remote_log_metadata that were skipped because they cannot be understood";
 }
 

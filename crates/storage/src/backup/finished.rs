@@ -157,6 +157,16 @@ impl Backup {
         Ok(())
     }
 
+    /// Check the batches of all segments.
+    ///
+    /// # Errors
+    /// Names the first one that is damaged.
+    pub fn check_batches(&self, fs: &dyn Fs) -> io::Result<()> {
+        let logs = self.logs(fs, None)?;
+        let mut segments = logs.iter().flat_map(|log| &log.segments);
+        segments.try_for_each(|(base, path)| check_segment(fs, path, *base))
+    }
+
     /// Check the batches of all segments that the backup does not share with an `older` one. If they are intact, it is
     /// at least as good as that one.
     pub(super) fn check_since(&self, fs: &dyn Fs, older: &Self) -> io::Result<()> {

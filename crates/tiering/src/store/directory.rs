@@ -1,8 +1,9 @@
 //! A directory as a store, like `FileSystemStorage` of Aiven's plugin: a key is the path of a file. On a local disk, bytes are
 //! copied neither on their way there nor on their way to a consumer.
 //!
-//! Objects are written under their final names. Nobody reads one before the metadata says that it is complete, and a crash
-//! leaves no file that the metadata does not know.
+//! The objects of segments are written under their final names. Nobody reads one before the metadata says that it is
+//! complete, and a crash leaves no file that the metadata does not know. All others count as soon as they exist, so they get
+//! their name once they are on disk.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -15,6 +16,10 @@ use ottla_storage::platform::{self, FileSystem};
 use ottla_storage::{Fs, OsFs};
 
 use super::{ColdPages, Content, Pace, Sink, Store, StoreError, check_key};
+use crate::owner::OWN_FOLDER;
+
+/// The name of an object below [`OWN_FOLDER`] while it is written. The next one replaces what a crash has left.
+const UNFINISHED: &str = "unfinished";
 
 /// A directory.
 #[derive(Debug)]
@@ -85,17 +90,36 @@ impl Store for Directory {
         (fs::read_dir(&self.root).map(drop)).map_err(|error| failed(&self.root, &error))
     }
 
+    fn check_not_empty(&self) -> Result<(), StoreError> {
+        let mut entries = fs::read_dir(&self.root).map_err(|error| failed(&self.root, &error))?;
+        let own = OWN_FOLDER.trim_end_matches('/');
+        match entries.any(|entry| entry.is_ok_and(|entry| entry.file_name() != own)) {
+            true => Ok(()),
+            false => Err(StoreError::Failed(format!(
+                "{} is empty, although segments were copied there: mount its volume, or create any file in it if they \
+                 are lost",
+                self.root.display()
+            ))),
+        }
+    }
+
     fn put(&self, key: &str, content: Content<'_>, pace: &Pace<'_>) -> Result<(), StoreError> {
         let path = self.path(key)?;
         self.check("")?;
         let failed = |error: io::Error| failed(&path, &error);
-        let mut file = self.create(&path).map_err(failed)?;
+        let is_own = key.starts_with(OWN_FOLDER) || key.contains(&format!("/{OWN_FOLDER}"));
+        let unfinished = is_own.then(|| path.with_file_name(UNFINISHED));
+        let created = self.create(unfinished.as_ref().unwrap_or(&path));
+        let mut file = created.map_err(failed)?;
         for part in content.parts() {
             pace(part.end - part.start)?;
             write_part(content, part, &mut file).map_err(failed)?;
         }
         platform::sync_data(&file).map_err(failed)?;
         platform::current().drop_pages(file.as_fd(), 0, None);
+        if let Some(unfinished) = unfinished {
+            fs::rename(unfinished, &path).map_err(failed)?;
+        }
         let mut dirs = self.dirs_of(&path).chain([&*self.root]);
         dirs.try_for_each(|dir| OsFs.sync_dir(dir)).map_err(failed)
     }
@@ -168,7 +192,10 @@ fn write_part(content: Content<'_>, part: Range<u64>, to: &mut File) -> io::Resu
         return to.write_all(&content.read(part)?);
     };
     let _cold = ColdPages::of(source, &part);
-    let start = part.start + platform::current().write_from_page_cache(fd, part.clone(), to)?;
+    let mut start = part.start;
+    if platform::current().file_system(to) == FileSystem::Local {
+        start += platform::current().write_from_page_cache(fd, part.clone(), to)?;
+    }
     // All others who use the descriptor name the position in each call.
     let mut from = File::from(fd.try_clone_to_owned()?);
     from.seek(SeekFrom::Start(start))?;

@@ -57,6 +57,22 @@ fn large(parts: u64) -> Vec<u8> {
 }
 
 #[test]
+fn an_interrupted_backup_in_a_directory_is_not_listed() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store::open(&Location::Directory(dir.path().to_owned()), || {});
+    let key = "p/_ottla/cluster-1/2026-12-22T22-50-00Z";
+    let stopped = store.put(key, Content::Bytes(b"{}"), &|_| Err(StoreError::Closed));
+    assert_eq!(stopped, Err(StoreError::Closed));
+    let listed = || ottla_tiering::backup::list(&*store, "p/").unwrap();
+    assert!(listed().is_empty());
+    put(&*store, key, b"{}").unwrap();
+    assert_eq!(
+        (listed(), keys(&*store, "")),
+        (vec![key.into()], vec![key.into()])
+    );
+}
+
+#[test]
 fn a_directory_and_a_bucket_do_the_same() {
     let (dir, (_fake, bucket)) = (tempfile::tempdir().unwrap(), bucket());
     let (root, source, bytes) = (dir.path().join("root"), dir.path().join("source"), large(2));
