@@ -47,7 +47,8 @@ pub(crate) struct Tiers<'a> {
     program: &'a FilePath,
     ottla: Tiered,
     kafka: Option<Tiered>,
-    s3: Option<(Tiered, Seaweed)>,
+    /// One for throughput, and one for latency.
+    s3: Option<[(Tiered, Seaweed); 2]>,
 }
 
 /// A broker with a tier.
@@ -60,7 +61,7 @@ struct Tiered {
 }
 
 impl<'a> Tiers<'a> {
-    /// Starts Ottla, with `jars` also Apache Kafka, and with the program `weed` a store and a second Ottla.
+    /// Starts Ottla, with `jars` also Apache Kafka, and with the program `weed` two stores, each with another Ottla.
     pub(crate) fn start(
         like: &'a Testbed,
         program: &'a FilePath,
@@ -82,10 +83,17 @@ impl<'a> Tiers<'a> {
             let kafka = Kafka::format_with(jars, &dir, None, &local_tiered_storage(&root))?;
             Tiered::new(like, kafka.start(&like.placement)?, kafka.data(), root)
         };
-        let on_s3 = |weed| {
-            let root = new_dir("seaweed")?;
-            let store = Seaweed::start(weed, &root)?;
+        let on_s3 = |weed, name, gives_way| {
+            let root = new_dir(name)?;
+            let store = Seaweed::start(weed, &root, gives_way)?;
             Ok::<_, BenchError>((on_ottla(root, store.properties())?, store))
+        };
+        let on_two_stores = |weed| {
+            let stores = [
+                on_s3(weed, "store", false)?,
+                on_s3(weed, "idle-store", true)?,
+            ];
+            Ok::<_, BenchError>(stores)
         };
         let root = new_dir("tier")?;
         Ok(Self {
@@ -93,7 +101,7 @@ impl<'a> Tiers<'a> {
             program,
             ottla: on_ottla(root.clone(), in_directory(&root))?,
             kafka: jars.map(on_kafka).transpose()?,
-            s3: weed.map(on_s3).transpose()?,
+            s3: weed.map(on_two_stores).transpose()?,
         })
     }
 
@@ -116,14 +124,14 @@ impl<'a> Tiers<'a> {
                 broker.with_remote_topic(&|topic| broker.backfill(topic))
             }));
         }
-        if let Some((broker, store)) = &self.s3 {
+        if let Some([(broker, store), (unhindered, _)]) = &self.s3 {
             let bare: Measure<'_> = Box::new(|| broker.with_remote_topic(&|it| store.get_all(it)));
             let ours: Measure<'_> =
                 Box::new(|| broker.with_remote_topic(&|it| broker.backfill(it)));
             let sides = [("ranged GETs", bare), ("ottla", ours)];
             let targets = vec![Target::ThroughputTimesRaw(0.8)];
             cases.push(case("backfill from S3", sides, targets));
-            cases.push(broker.tail_case("tail, backfill from S3"));
+            cases.push(unhindered.tail_case("tail, backfill from S3"));
         }
         cases
     }

@@ -14,7 +14,7 @@ use super::{LATEST_TIERED, in_directory, ottla};
 use crate::case::{Case, Measure};
 use crate::clock::now;
 use crate::drive::Conversation;
-use crate::error::{BenchError, Result};
+use crate::error::{BenchError, Context, Result};
 use crate::produce::ToBroker;
 use crate::request::{Template, unencodable};
 use crate::sample::{Metric, Sample, Target};
@@ -32,16 +32,17 @@ pub(super) fn case<'a>(like: &'a Testbed, program: &'a FilePath) -> Case<'a> {
     let side = |segments: usize| -> Measure<'a> {
         let data = like.scratch.join(format!("segments-{segments}"));
         Box::new(move || {
+            let end = (segments / PARTITIONS) as i64 * OFFSETS_IN_SEGMENT;
             if !data.exists() {
                 describe(&start(like, program, &data)?, segments / PARTITIONS)?;
+                begin_logs_at(&data, end).context("moving the local start of the logs")?;
             }
             let began = now();
             let broker = start(like, program, &data)?;
             let mut client = crate::client::Client::connect(broker.address)?;
-            let last = (segments / PARTITIONS) as i64 * OFFSETS_IN_SEGMENT - 1;
             eventually("all remote segments", || {
                 let found = client.offsets(NAME, PARTITIONS, LATEST_TIERED)?;
-                Ok((found == [last; PARTITIONS]).then_some(()))
+                Ok((found == [end - 1; PARTITIONS]).then_some(()))
             })?;
             broker.with_usage(Sample {
                 wall: now() - began,
@@ -91,6 +92,22 @@ fn describe(broker: &Server, count: usize) -> Result<()> {
         }
     }
     producer.map_or(Ok(()), |mut it| it.finish())
+}
+
+/// Makes the empty logs of a stopped broker look as if all their records before `offset` had left the local disk.
+fn begin_logs_at(data: &FilePath, offset: i64) -> std::io::Result<()> {
+    for index in 0..PARTITIONS {
+        let dir = data.join(format!("{NAME}-{index}"));
+        for entry in std::fs::read_dir(&dir)? {
+            let path = entry?.path();
+            if !path.ends_with("partition.metadata") {
+                std::fs::remove_file(path)?;
+            }
+        }
+        std::fs::write(dir.join(format!("{offset:020}.log")), "")?;
+        std::fs::write(dir.join("leader-epoch-checkpoint"), "0\n1\n0 0\n")?;
+    }
+    Ok(())
 }
 
 fn segment(partition: PartitionId, number: i64, time: Timestamp) -> RemoteSegment {

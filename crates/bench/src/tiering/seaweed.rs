@@ -27,9 +27,12 @@ pub(super) struct Seaweed {
 }
 
 impl Seaweed {
-    /// Starts `program` in `dir`, and waits until its bucket takes objects.
-    pub(super) fn start(program: &Path, dir: &Path) -> Result<Self> {
-        let (address, mut command) = (free_address()?, Command::new(program));
+    /// Starts `program` in `dir`, and waits until its bucket takes objects. If it `gives_way`, it only gets the CPU time that
+    /// nobody else wants: a store is on another machine, and delays no request of the broker.
+    pub(super) fn start(program: &Path, dir: &Path, gives_way: bool) -> Result<Self> {
+        let (address, mut command) = (free_address()?, Command::new("chrt"));
+        let policy = if gives_way { "--idle" } else { "--other" };
+        command.args([policy, "0"]).arg(program);
         let options = "server -dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none \
             -master.volumeSizeLimitMB=1024 -volume.max=64 -filer -filer.localSocket=filer.sock \
             -s3 -s3.localSocket=s3.sock -s3.port.iceberg=0 -s3.iam=false";
@@ -47,7 +50,10 @@ impl Seaweed {
         command.current_dir(dir).env_clear();
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.stdin(Stdio::null()).stdout(Stdio::null());
-        let process = command.stderr(output).spawn().context("starting weed")?;
+        let process = command
+            .stderr(output)
+            .spawn()
+            .context("starting weed with chrt")?;
         let store = Self { address, process };
         let put = |path: &str| request(&mut store.connect()?, "PUT", path, "", &mut Vec::new());
         eventually("a bucket", || {

@@ -109,3 +109,12 @@ impl<'a> Combined<'a> {
         successor.expect("invariant: all run").with_usage(sample)
     }
 }
+
+impl Drop for Combined<'_> {
+    /// After SIGTERM, the last broker of Apache Kafka would wait minutes for a controller.
+    fn drop(&mut self) {
+        for node in self.nodes.drain(..).flatten() {
+            node.kill().ok();
+        }
+    }
+}
