@@ -108,7 +108,6 @@ fn three_nodes_found_a_cluster_in_any_order_and_outlive_the_kill_of_each() {
     }
     nodes[0].start();
     nodes.iter().for_each(Node::ready);
-    nodes[0].says("preview");
     let status = nodes[2].ask("quorum status", "").unwrap();
     assert!(
         status.ends_with(", voters 1 2 3, survives 1 failure\n"),
@@ -211,8 +210,11 @@ fn all_voters_are_killed_at_once_and_lose_nothing() {
     }
     nodes[0].start();
     nodes[0].says("the quorum has no leader: no answer from 2");
+    let unattached = r#"kafka_server_raftmetrics_current_state{current_state="unattached"}"#;
+    assert_eq!(metric(&nodes[0], unattached).as_deref(), Some("1"));
     start(&mut nodes[1..]);
     nodes[0].ready();
+    assert_eq!(metric(&nodes[0], unattached), None);
     nodes.iter().for_each(|node| lists(node, &topics));
     has(&nodes[2], &["a"]);
 }
@@ -422,7 +424,17 @@ fn the_survivor_of_a_lost_majority_starts_a_new_quorum() {
     nodes[1].says("belong to different quorums");
     nodes[1].stop();
     nodes[1].offline("quorum leave").unwrap();
-    start(&mut nodes[..2]);
+    // Node 1 is given up, so it needs to be added when it comes back after all.
+    nodes[2].ask("quorum remove 1", "").unwrap();
+    let again = nodes[2].ask("quorum remove 1", "").unwrap_err();
+    assert!(again.contains("node 1 is not a voter"), "{again}");
+    start(&mut nodes[1..2]);
+    has_voters(&nodes[1], &[2, 3]);
+    nodes[0].start();
+    nodes[0].says("node 1 is not a voter");
+    let add = format!("quorum add 1@{}", nodes[0].controller);
+    eventually(|| nodes[2].ask(&add, ""));
+    nodes[0].ready();
     has_voters(&nodes[0], &[1, 2, 3]);
     has(&nodes[0], &["a"]);
     let status: Value =

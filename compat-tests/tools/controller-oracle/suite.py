@@ -13,8 +13,10 @@ what differs on purpose:
   later write the same change twice.
 - If a reassignment removes the last known leader of a partition without one, Apache Kafka's controller fails at the next election.
   Such a topic is deleted. It also fails when a directory does that had a deleted partition with an empty ISR.
-- For the size of an ELR, Apache Kafka limits `min.insync.replicas` to the replicas of partition 0, and ours to those of the partition.
-- When the last directory of a broker fails, ours does not change its registration.
+- For the size of an ELR, Apache Kafka limits `min.insync.replicas` to the replicas of partition 0, and ours to those of the partition,
+  as its leader does.
+- When the last directory of a broker fails, ours does not change its registration: Apache Kafka's record would have an empty list,
+  which means "no change" when it is replayed.
 """
 
 import collections

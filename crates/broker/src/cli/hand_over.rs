@@ -95,8 +95,8 @@ pub(super) fn standalone(args: &ConfigArgs) -> Exit {
         Ok(format!(
             "cluster {} is a single node again: topics {}\n\n\
              1. Remove the data directories of its controllers and other brokers: they must not run again.\n\
-             2. Set process.roles=broker,controller in the settings of this node, remove controller.quorum.bootstrap.servers, \
-             and start it.\n",
+             2. Set process.roles=broker,controller in the settings of this node, remove controller.quorum.bootstrap.servers \
+             and controller.quorum.voters, and start it.\n",
             done.cluster_id, done.topics
         ))
     })

@@ -169,12 +169,16 @@ async fn remove(
         .current_voters
         .iter()
         .find(|voter| voter.replica_id.0 == id);
-    let voter = voter.ok_or_else(|| CommandError::Failed(format!("node {id} is not a voter")))?;
+    // Our controllers also give up the seat that a recovery has kept for a lost voter, whatever its directory was.
+    let directory = voter.map_or(Uuid::max(), |voter| voter.replica_directory_id);
     let request = RemoveRaftVoterRequest::default()
         .with_cluster_id(None)
         .with_voter_id(id)
-        .with_voter_directory_id(voter.replica_directory_id);
+        .with_voter_directory_id(directory);
     let response = client.to_controller(&request, 0).await?;
+    if voter.is_none() && response.error_code != 0 {
+        return Err(CommandError::Failed(format!("node {id} is not a voter")));
+    }
     let what = format!("voter {id}");
     check(response.error_code, response.error_message.as_ref(), &what)?;
     report(

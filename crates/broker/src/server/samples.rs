@@ -20,6 +20,18 @@ use crate::telemetry::sample::{
 };
 use crate::telemetry::{Collect, Name, Page};
 
+/// The state of a voter that has not found a leader since its start, for as long as the value in it exists. Its other
+/// metrics begin afterwards, so without this no alert would show a quorum that does not come up.
+pub(super) struct Unattached(pub(super) Weak<()>);
+
+impl Collect for Unattached {
+    fn collect(&self, page: &mut Page) {
+        if self.0.strong_count() > 0 {
+            page.integer(Name::RaftCurrentState, &["unattached"], 1);
+        }
+    }
+}
+
 /// Collects the state of the broker at each scrape.
 pub(super) struct BrokerSamples {
     node_id: BrokerId,

@@ -19,7 +19,7 @@ use super::embedded_controller::{advertised, failed, limits};
 use super::formation::{self, Formation, SharedDirs};
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::metadata_source::Opening;
-use super::samples::BrokerSamples;
+use super::samples::{BrokerSamples, Unattached};
 use super::{StartError, startup};
 use crate::broker::{Broker, Role};
 use crate::client::ClientConfig;
@@ -183,7 +183,7 @@ impl RunningVoter {
         };
         voter.report_health();
         for (listener, address, _) in &voter.addresses {
-            tracing::info!(%listener, %address, "this node is a voter; Ottla's own controllers are a preview");
+            tracing::info!(%listener, %address, "this node is a voter");
         }
         network.signing_keys.watch(&voter.handlers.shutdown).await;
         let _on_own_threads = handle.enter();
@@ -218,7 +218,9 @@ impl RunningVoter {
 
     /// Wait until this node has the metadata of a leader. That takes as long as there is none.
     pub(super) async fn joined(&self) -> Result<Arc<str>, StartError> {
-        let mut leadership = self.server.leadership();
+        let (mut leadership, waiting) = (self.server.leadership(), Arc::new(()));
+        let unattached = Unattached(Arc::downgrade(&waiting));
+        self.handlers.telemetry.add(Arc::new(unattached));
         tokio::select! {
             _ = leadership.wait_for(|known| known.leader.is_some()) => {}
             () = self.node_shutdown.requested() => {}

@@ -128,14 +128,21 @@ async fn remove(
     };
     let (server, applied) = leading(broker, context, &wanted, "Remove")?;
     let node_id = BrokerId(wanted.id);
-    let voter = applied.voter(node_id);
-    if voter.is_none_or(|voter| voter.voter_directory_id != wanted.directory) {
-        let (key, voters) = (wanted.key(), keys(&applied));
-        let message = format!("Cannot remove voter {key} from the set of voters [{voters}]");
-        return Err((ResponseError::VoterNotFound, message));
-    }
-    let removed = server.quorum.remove_voter(node_id, MAX_WAIT).await;
-    removed.map_err(|error| refusal(&error))?;
+    let removed = match applied.voter(node_id) {
+        Some(voter) if voter.voter_directory_id != wanted.directory => {
+            Err(ChangeError::NotFound(node_id))
+        }
+        // A node that is no voter may have a seat, which a recovery has kept for it.
+        _ => server.quorum.remove_voter(node_id, MAX_WAIT).await,
+    };
+    removed.map_err(|error| match error {
+        ChangeError::NotFound(_) => {
+            let (key, voters) = (wanted.key(), keys(&applied));
+            let message = format!("Cannot remove voter {key} from the set of voters [{voters}]");
+            (ResponseError::VoterNotFound, message)
+        }
+        error => refusal(&error),
+    })?;
     tracing::info!(voter = %node_id, "removed a voter");
     if node_id != broker.config().node_id() {
         recorded(server, node_id, false).await;
