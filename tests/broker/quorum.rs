@@ -488,8 +488,9 @@ fn backups_leave_the_raft_files_out_and_bring_a_cluster_back() {
 fn only_the_last_leader_hands_over_and_any_voter_can_be_a_single_node_again() {
     let mut nodes = Node::voters(OTTLA, 3);
     start(&mut nodes);
-    nodes[0].ask("cluster drain 2 3 --execute", "").unwrap();
     create(&nodes[0], "t", 1);
+    nodes.iter().for_each(|node| lists(node, &["t"]));
+    nodes[0].ask("cluster drain 2 3 --execute", "").unwrap();
     write(&nodes[0], "a");
     let leader = has_voters(&nodes[0], &[1, 2, 3]);
     let (killed, other) = ((leader + 1) % 3, (leader + 2) % 3);

@@ -495,7 +495,13 @@ async fn lost_metadata_is_rebuilt_from_the_manifests() {
         .run(&["remote", "verify", "--rebuild", "-b", &address])
         .await;
     assert!(rebuilt.contains("; 0 orphans"), "{rebuilt}");
-    node.wait_for(LATEST_TIERED, 19).await;
+    let mut client = node.broker.client().await;
+    for offset in [0, 10] {
+        eventually("the metadata of a segment", async || {
+            client.fetch("t", 0, offset, 1).await.error_code == 0
+        })
+        .await;
+    }
     assert_eq!(node.read(0).await, all(0..25));
 }
 

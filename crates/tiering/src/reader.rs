@@ -1,6 +1,6 @@
 //! Reads batches below the local start offset for consumers (`RemoteLogManager.read`).
 //!
-//! A read never waits for the store. It finds whole batches in the [cache](crate::chunk_cache), or has what is missing
+//! A read never waits for the store. It finds whole batches in the chunk cache, or has what is missing
 //! downloaded and is repeated afterwards, so it delays no other partition of a fetch. Only an offset below the log start
 //! offset is out of range. Whatever else goes wrong is an I/O error, after which consumers ask for the same offset again.
 

@@ -99,8 +99,7 @@ impl Counters {
 }
 
 impl Tier {
-    /// The tier in `store`. It knows no segments until a [`RemoteLogManager`](crate::RemoteLogManager) has read the
-    /// metadata.
+    /// The tier in `store`. It knows no segments until a [`RemoteLogManager`] has read the metadata.
     pub fn new(settings: Settings, store: Arc<dyn Store>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let counters = Arc::<Counters>::default();
         let cache = ChunkCache::new(&settings, Arc::clone(&clock), Arc::clone(&counters));
