@@ -97,6 +97,17 @@ fn every_change_bumps_the_partition_epoch_but_only_elections_bump_the_leader_epo
 }
 
 #[test]
+fn other_replicas_without_directories_keep_the_list() {
+    let moved = PartitionChangeRecord {
+        replicas: Some(vec![BrokerId(2)]),
+        ..change(1, 0)
+    };
+    let image = image_of(&[topic(1, "a"), partition(1, 0), moved.into()]);
+    let partition = image.topics.partition(id(1), PartitionIndex(0)).unwrap();
+    assert_eq!(partition.directory(BrokerId(2)), Some(Uuid::from_u128(9)));
+}
+
+#[test]
 fn clearing_eligible_replicas_is_a_change_of_the_partitions_that_have_some() {
     let eligible = PartitionChangeRecord {
         eligible_leader_replicas: Some(vec![BrokerId(2)]),

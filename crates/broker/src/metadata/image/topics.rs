@@ -165,7 +165,8 @@ impl PartitionRegistration {
         let replicas = or_same(&change.replicas, &self.replicas);
         let new_directories = match &change.directories {
             Some(new) => directories(new, replicas.len())?,
-            None if change.replicas.is_none() => self.directories.clone(),
+            // A controller also leaves them out when other replicas have the same list of directories.
+            None if replicas.len() == self.directories.len() => self.directories.clone(),
             None => directories(&[], replicas.len())?,
         };
         let (leader, leader_epoch) = match change.leader {
