@@ -375,6 +375,12 @@ impl TopicProduce<'_> {
         if !is_retriable(refusal) {
             return code.into();
         }
+        // If this broker is cut off, it has been replaced. Only after this error do clients look for the leader again.
+        let lease = self.broker.metadata().broker_epoch.lease();
+        let code = match lease.has_expired(self.broker.clock().monotonic()) {
+            true => ResponseError::LeaderNotAvailable,
+            false => code,
+        };
         let reason = match refusal {
             ResponseError::ConcurrentTransactions => "a transaction of the producer is just ending",
             _ => "the transaction coordinator is not available",
