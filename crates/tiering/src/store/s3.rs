@@ -359,6 +359,8 @@ async fn gather(
             None => return Ok((None, bytes)),
         }
     }
+    // With several downloads this thread never waits, and a request on its CPU would wait for the end of its time slice.
+    std::thread::yield_now();
     Ok((Some(body), bytes))
 }
 
