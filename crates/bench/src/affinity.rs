@@ -78,6 +78,12 @@ impl Placement {
         started
     }
 
+    /// Runs `start` on a single CPU, which the started process inherits.
+    pub(crate) fn on_one_cpu<T>(&self, start: impl FnOnce() -> Result<T>) -> Result<T> {
+        let server = only(self.server_cpu)?;
+        Self { server, ..*self }.as_server(start)
+    }
+
     /// Sets the affinity of all threads of a running server.
     pub(crate) fn pin_running_server(&self, pid: Pid) -> Result<()> {
         let tasks = format!("/proc/{pid}/task");

@@ -140,7 +140,7 @@ struct RunArgs {
     #[arg(long, value_name = "PATH")]
     seaweed: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
-    /// main ones to the README.md above it; takes about 18 minutes
+    /// main ones to the README.md above it; takes about 20 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
     #[arg(conflicts_with_all = ["quick", "only", "case", "slice_ms", "pin"])]
     readme: Option<PathBuf>,

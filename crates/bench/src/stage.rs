@@ -47,9 +47,9 @@ impl Stage {
     /// Time limits of its warm-up and of its repeats in a run for the published figures.
     pub(crate) fn published_limits(self) -> (Duration, Duration) {
         let (warm_up, repeats) = match self {
-            Self::Single => (210, 380),
-            Self::Cluster => (110, 75),
-            Self::Raw => (0, 70),
+            Self::Single => (420, 400),
+            Self::Cluster => (110, 90),
+            Self::Raw => (0, 80),
         };
         (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }

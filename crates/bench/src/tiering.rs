@@ -85,7 +85,8 @@ impl<'a> Tiers<'a> {
         };
         let on_s3 = |weed, name, gives_way| {
             let root = new_dir(name)?;
-            let store = Seaweed::start(weed, &root, gives_way)?;
+            // With all CPUs, it would be slower by whatever the broker and the consumer take from it.
+            let store = (like.placement).on_one_cpu(|| Seaweed::start(weed, &root, gives_way))?;
             Ok::<_, BenchError>((on_ottla(root, store.properties())?, store))
         };
         let on_two_stores = |weed| {
