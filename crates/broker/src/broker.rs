@@ -73,6 +73,12 @@ impl Broker {
         self.clock.now()
     }
 
+    /// Whether neither the controller nor a follower has been heard for so long that other brokers may lead its partitions.
+    pub(crate) fn may_be_cut_off(&self) -> bool {
+        let lease = self.metadata().broker_epoch.lease();
+        lease.has_expired(self.clock().monotonic())
+    }
+
     /// The clock.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock

@@ -231,10 +231,7 @@ async fn find(
 /// Whether another broker may lead the partition by now, and have more of it. That is only worth a refusal where
 /// applications rebuild their state by reading to the end: other topics stay readable on the last broker that is left.
 fn may_be_deposed(broker: &Broker, partition: &Partition) -> bool {
-    let lease = broker.metadata().broker_epoch.lease();
-    partition.rules().compact
-        && lease.has_expired(broker.clock().monotonic())
-        && partition.has_followers()
+    partition.rules().compact && broker.may_be_cut_off() && partition.has_followers()
 }
 
 /// Whether a version supports a special timestamp. As in Kafka, this is checked first

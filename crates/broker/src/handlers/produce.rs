@@ -376,8 +376,7 @@ impl TopicProduce<'_> {
             return code.into();
         }
         // If this broker is cut off, it has been replaced. Only after this error do clients look for the leader again.
-        let lease = self.broker.metadata().broker_epoch.lease();
-        let code = match lease.has_expired(self.broker.clock().monotonic()) {
+        let code = match self.broker.may_be_cut_off() {
             true => ResponseError::LeaderNotAvailable,
             false => code,
         };
