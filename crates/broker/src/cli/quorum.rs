@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Subcommand;
+use ottla_protocol::ResponseError;
 use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, Listener};
 use ottla_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_protocol::messages::{DescribeQuorumResponse, RemoveRaftVoterRequest};
@@ -176,7 +177,7 @@ async fn remove(
         .with_voter_id(id)
         .with_voter_directory_id(directory);
     let response = client.to_controller(&request, 0).await?;
-    if voter.is_none() && response.error_code != 0 {
+    if voter.is_none() && response.error_code == ResponseError::VoterNotFound.code() {
         return Err(CommandError::Failed(format!("node {id} is not a voter")));
     }
     let what = format!("voter {id}");
