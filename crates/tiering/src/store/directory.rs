@@ -107,7 +107,7 @@ impl Store for Directory {
         let path = self.path(key)?;
         self.check("")?;
         let failed = |error: io::Error| failed(&path, &error);
-        let is_own = key.starts_with(OWN_FOLDER) || key.contains(&format!("/{OWN_FOLDER}"));
+        let is_own = key.contains(OWN_FOLDER);
         let unfinished = is_own.then(|| path.with_file_name(UNFINISHED));
         let created = self.create(unfinished.as_ref().unwrap_or(&path));
         let mut file = created.map_err(failed)?;
