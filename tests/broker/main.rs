@@ -36,6 +36,7 @@ mod response_size;
 mod restart;
 mod restore;
 mod retention;
+mod returning_nodes;
 mod sasl;
 mod soak;
 mod start;

@@ -95,6 +95,11 @@ impl Node {
         self.settings.push(setting.to_owned());
     }
 
+    /// Leave the timeouts of heartbeats and sessions at their defaults, with which failed brokers are fenced early.
+    pub fn default_timeouts(&mut self) {
+        self.settings.retain(|it| !it.starts_with("broker."));
+    }
+
     /// Give the node the single role `controller`.
     pub fn only_controller(&mut self) {
         self.set("process.roles=controller");

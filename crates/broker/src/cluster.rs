@@ -2,7 +2,8 @@
 //!
 //! Brokers connect to the controllers, never the other way round. The `observer` reads the metadata log and publishes the
 //! images, `lifecycle` registers the broker and sends its heartbeats, and `remote_controller` passes on what the
-//! controller has to decide. [`ClusterMember`] does for a member what `EmbeddedController` does for a single node. The
+//! controller has to decide. `presence` tells the voters of Ottla that the broker runs.
+//! [`ClusterMember`] does for a member what `EmbeddedController` does for a single node. The
 //! broker of a voter is a member like any other, except that `local_reader` takes the metadata from that voter.
 
 mod controller_channel;
@@ -13,6 +14,7 @@ mod lifecycle;
 mod local_reader;
 mod member;
 mod observer;
+mod presence;
 mod raft_transport;
 mod reader;
 mod registration;

@@ -44,6 +44,7 @@ pub mod follower;
 pub mod follower_fetch;
 pub mod in_sync_replicas;
 mod invariants;
+pub(crate) mod kept_tail;
 mod last_stable_offset;
 mod leader_epoch_fencing;
 pub mod leader_state;

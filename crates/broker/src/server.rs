@@ -398,6 +398,12 @@ fn load(
         if !broker.shutdown.is_requested() {
             housekeeping::cleaner::start(&broker);
             if let Some(membership) = membership {
+                // Weak, because the signs of life end after the partitions.
+                let partitions = Arc::downgrade(&broker.parts().partitions);
+                membership.report_logs(Box::new(move || {
+                    let partitions = partitions.upgrade();
+                    partitions.map_or_else(Vec::new, |it| it.leaderless_logs())
+                }));
                 let directories = directory_states::of(&broker);
                 tokio::select! {
                     () = membership.unfence(directories) => {}

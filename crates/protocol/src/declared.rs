@@ -17,6 +17,7 @@ pub mod describe_share_group_offsets;
 pub mod initialize_share_group_state;
 pub mod offset_commit;
 pub mod offset_fetch;
+pub mod ottla_presence;
 pub mod ottla_raft;
 pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
@@ -77,8 +78,11 @@ pub static ALL: &[DeclaredApi] = &[
     api::<delete_share_group_offsets::DeleteShareGroupOffsetsRequest>(),
 ];
 
-/// The API that only Ottla has. It is not in [`ALL`], because Kafka has no file to compare it with.
-static OWN: [DeclaredApi; 1] = [api::<ottla_raft::OttlaRaftRequest>().large()];
+/// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
+static OWN: [DeclaredApi; 2] = [
+    api::<ottla_raft::OttlaRaftRequest>().large(),
+    api::<ottla_presence::OttlaPresenceRequest>().large(),
+];
 
 impl DeclaredApi {
     /// The API key.

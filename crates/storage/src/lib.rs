@@ -28,6 +28,7 @@ pub use fs::{File, Fs, OsFs};
 pub use log::append::{AppendInfo, AppendOrigin};
 pub use log::closed_segment::{ClosedSegment, SegmentFiles};
 pub use log::flush::FlushPlan;
+pub use log::kept_tail::TailKind;
 pub use log::leader_epoch::{EpochEntry, LeaderEpochs};
 pub use log::local_start::RemoteEnd;
 pub use log::log_config::LogConfig;

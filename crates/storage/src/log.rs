@@ -15,6 +15,7 @@ pub(crate) mod flush;
 mod follower_append;
 mod invariants;
 pub(crate) mod journal_mark;
+pub(crate) mod kept_tail;
 pub mod leader_epoch;
 pub(crate) mod local_start;
 pub mod log_config;

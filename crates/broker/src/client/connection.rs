@@ -134,8 +134,12 @@ impl Connection {
     /// Whether new requests need another connection, because this one has ended or its login is about to. Responses that are
     /// due still arrive in the latter case.
     pub fn is_closed(&self) -> bool {
-        let is_outdated = self.outdated.is_some_and(|at| at <= Instant::now());
-        is_outdated || self.fault.get().is_some() || self.requests.is_closed()
+        self.is_outdated() || self.fault.get().is_some() || self.requests.is_closed()
+    }
+
+    /// Whether its login is about to end.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.outdated.is_some_and(|at| at <= Instant::now())
     }
 
     /// The version to use for a request: the highest that both sides know, and `newest` at most.

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_presence::OttlaPresenceRequest;
 use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::messages::{
     BrokerRegistrationRequest, DescribeClusterRequest, DescribeClusterResponse,
@@ -27,6 +28,7 @@ use super::fetch::Reader;
 use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories};
 use super::local_reader::LocalReader;
 use super::observer::{self, Observer};
+use super::presence::{self, ReadLogs};
 use super::reader::MetadataReader;
 use super::registration_tracker::RegistrationTracker;
 use super::remote_controller::RemoteController;
@@ -151,6 +153,7 @@ pub struct ClusterMember {
 pub struct Membership {
     lifecycle: LifecycleManager,
     epoch: BrokerEpoch,
+    logs: Arc<OnceLock<ReadLogs>>,
 }
 
 impl fmt::Debug for ClusterMember {
@@ -232,7 +235,22 @@ impl ClusterMember {
         let channel = || ControllerChannel::new(Arc::clone(&client), current_leader.clone());
         let epoch = BrokerEpoch::default();
         let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+        let logs = Arc::default();
+        let presence = presence::Sender {
+            request: OttlaPresenceRequest {
+                broker_id: config.node_id(),
+                incarnation_id: joining.registration.incarnation_id,
+                replicas: Vec::new(),
+            },
+            client: Arc::clone(&client),
+            leader: current_leader.clone(),
+            epoch: epoch.clone(),
+            clock: Arc::clone(clock),
+            logs: Arc::clone(&logs),
+        };
         let lifecycle = LifecycleManager::start(manager::Dependencies {
+            is_flushing: config.ottla.ottla_flush_on_acks_all,
+            _presence: presence.start().map_err(MetadataError::Thread)?,
             channel: channel(),
             registration: joining.registration,
             epoch: epoch.clone(),
@@ -245,7 +263,11 @@ impl ClusterMember {
         let member = Self {
             reader,
             client: Arc::clone(&client),
-            membership: Membership { lifecycle, epoch },
+            membership: Membership {
+                lifecycle,
+                epoch,
+                logs,
+            },
             forwarding: channel(),
             own: channel(),
             node_id: config.node_id(),
@@ -357,6 +379,12 @@ impl Membership {
     /// leaves the cluster.
     pub async fn unfence(&self, directories: ReadDirectories) {
         self.lifecycle.unfence(directories).await;
+    }
+
+    /// All logs are open: from now on the controller gets those of partitions without a leader.
+    pub(crate) fn report_logs(&self, read: ReadLogs) {
+        // It is set once.
+        let _ = self.logs.set(read);
     }
 
     /// Register again, because the registration lacks something that the cluster now needs.

@@ -26,12 +26,14 @@ mod describe_controllers;
 mod describe_voters;
 mod envelope;
 mod fetch_metadata;
+mod ottla_presence;
 mod ottla_raft;
 mod registration;
 
 /// All APIs of the controller listeners.
 pub static CONTROLLER_APIS: &[Api] = &[
     api::<ottla_raft::OttlaRaft>(),
+    api::<ottla_presence::OttlaPresence>(),
     api::<fetch_metadata::Fetch>(),
     api::<broker_heartbeat::BrokerHeartbeat>(),
     api::<alter_partition::AlterPartition>(),

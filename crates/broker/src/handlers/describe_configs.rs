@@ -25,12 +25,14 @@ use crate::metadata::controller::error_text;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
+use crate::partition::kept_tail;
 use crate::partition::trash::LISTING;
 use crate::request::RequestContext;
 use crate::response_budget::{self, ResponseBudget};
 use crate::security::Operation;
 use crate::telemetry::log::loggers;
 
+mod kept_tails;
 mod trash;
 
 /// The source of a log level (`ConfigSource`).
@@ -78,6 +80,9 @@ impl Handler for DescribeConfigs {
                 let configs = match are_types_valid {
                     true if key == (ConfigResourceType::TOPIC.0, LISTING) => {
                         trash::list(broker, context)
+                    }
+                    true if key == (ConfigResourceType::TOPIC.0, kept_tail::LISTING) => {
+                        Ok(kept_tails::list(broker, context))
                     }
                     true => match denied::config_resource(
                         broker,

@@ -13,10 +13,15 @@ use crate::metadata::controller_server::ControllerServer;
 const UNCLEAN_PERIOD: Duration = Duration::from_secs(300);
 /// Number of checks for expired sessions within `broker.session.timeout.ms`.
 const CHECKS_PER_SESSION: u32 = 8;
+/// The longest time between two checks for brokers that have failed.
+const MAX_CHECK_PERIOD: Duration = Duration::from_millis(100);
+/// The shortest time between two comparisons of the logs that brokers report.
+const COMPARISON_PERIOD: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
     FenceStaleBrokers,
+    ElectByLogs,
     ElectPreferred,
     ElectUnclean,
     /// Brokers measure their lag by the age of the last record.
@@ -32,9 +37,11 @@ pub(super) fn start(broker: &Broker) {
     let config = broker.config();
     let snapshot_ms = config.quorum.metadata_log_max_snapshot_interval_ms;
     let snapshots = (snapshot_ms > 0).then(|| Duration::from_millis(snapshot_ms.unsigned_abs()));
-    let check = (server.session_timeout() / CHECKS_PER_SESSION).max(Duration::from_millis(1));
+    let check = server.session_timeout() / CHECKS_PER_SESSION;
+    let check = check.clamp(Duration::from_millis(1), MAX_CHECK_PERIOD);
     let tasks = [
         (Task::FenceStaleBrokers, Some(check)),
+        (Task::ElectByLogs, Some(COMPARISON_PERIOD)),
         (
             Task::ElectPreferred,
             config.leader_imbalance_check_interval(),
@@ -69,11 +76,12 @@ impl Task {
             sleep(expiry.map_or(period, |expiry| expiry.min(period))).await;
             match self {
                 Self::Snapshot => server.quorum.request_snapshot(),
+                // Only the active controller gets reports.
+                Self::ElectByLogs => server.elect_by_logs().await,
                 _ if !server.is_active() => {}
                 Self::FenceStaleBrokers => server.fence_stale_brokers().await,
                 Self::ElectPreferred => {
-                    let elected = server.decide(|it| it.elect_preferred_leaders());
-                    if let Ok(partitions @ 1..) = elected.await {
+                    if let Ok(partitions @ 1..) = server.elect_preferred_leaders().await {
                         tracing::info!(
                             partitions,
                             "gave leaderships back to the preferred replicas"

@@ -3,15 +3,17 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaPresenceResponse};
 use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
 use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use ottla_quorum::Quorum;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use uuid::Uuid;
 
 use super::cache::ObservedQuorum;
@@ -34,6 +36,11 @@ const OBSERVER_TIMEOUT_MS: i64 = 300_000;
 const MAX_OBSERVERS: usize = 10_000;
 /// Events that wait for the controller; further ones wait for a free slot.
 const MAX_EVENTS: usize = 1024;
+/// How often and how long the registration of a restarted broker waits until its previous process is fenced.
+const SUCCESSION_ATTEMPTS: usize = 20;
+const SUCCESSION_PAUSE: Duration = Duration::from_millis(50);
+/// The number of partitions that a log line names.
+const NAMED_PARTITIONS: usize = 10;
 
 /// Rate-limits the log line, because brokers retry.
 static REFUSALS: Repeats = Repeats::new(10_000);
@@ -65,6 +72,8 @@ pub(crate) struct ControllerServer {
     leadership: watch::Sender<Leadership>,
     events: mpsc::Sender<Event>,
     heartbeats: Arc<BrokerHeartbeatManager>,
+    /// Notified when a broker has reported logs.
+    reported: Notify,
     observers: Mutex<HashMap<BrokerId, Observer>>,
 }
 
@@ -88,7 +97,8 @@ impl ControllerServer {
     ) -> (Arc<Self>, impl Future<Output = ()> + Send) {
         let session_ms = u64::try_from(config.quorum.broker_session_timeout_ms);
         let session = Duration::from_millis(session_ms.unwrap_or(0));
-        let heartbeats = Arc::new(BrokerHeartbeatManager::new(session));
+        let is_default = config.setting("broker.session.timeout.ms").is_none();
+        let heartbeats = Arc::new(BrokerHeartbeatManager::new(session).fencing_early(is_default));
         let (events, waiting) = mpsc::channel(MAX_EVENTS);
         let tenure = watch::Sender::new(None);
         let server = Self {
@@ -101,6 +111,7 @@ impl ControllerServer {
             leadership: watch::Sender::new(Leadership::UNKNOWN),
             events,
             heartbeats: Arc::clone(&heartbeats),
+            reported: Notify::new(),
             observers: Mutex::default(),
         };
         let controller = ActiveController {
@@ -218,6 +229,9 @@ impl ControllerServer {
     ) -> BrokerRegistrationResponse {
         let broker = request.broker_id.0;
         let cluster_id = self.cluster_id().cloned().unwrap_or_default();
+        if *request.cluster_id == *cluster_id {
+            self.make_way_for(&request).await;
+        }
         let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
         let admitted =
             self.decide(move |it| it.admit_broker(&request, &cluster_id, &heartbeats, now));
@@ -236,6 +250,82 @@ impl ControllerServer {
             }
             Err(_) => response.with_error_code(ResponseError::NotController.code()),
         }
+    }
+
+    /// If the request is from the next process of a registered broker, fence the previous one. That may have to wait for
+    /// the other brokers, so that all that have failed together are fenced together.
+    async fn make_way_for(&self, request: &BrokerRegistrationRequest) {
+        let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
+        let (broker, request) = (BrokerId(request.broker_id.0), request.clone());
+        let is_successor = self.decide(move |controller| {
+            Decision::without_records(controller.note_successor(&request, &heartbeats, now))
+        });
+        let attempts = match is_successor.await {
+            Ok(true) => SUCCESSION_ATTEMPTS,
+            Ok(false) | Err(_) => 0,
+        };
+        for _ in 0..attempts {
+            self.fence_stale_brokers().await;
+            let image = self.replica.cache.image();
+            if (image.cluster.broker(broker)).is_none_or(|known| known.record().fenced) {
+                return;
+            }
+            tokio::time::sleep(SUCCESSION_PAUSE).await;
+        }
+    }
+
+    /// Take a sign of life that has arrived on the connection from `peer`. This does not wait for the controller.
+    pub(crate) fn presence(
+        &self,
+        request: OttlaPresenceRequest,
+        peer: SocketAddr,
+    ) -> OttlaPresenceResponse {
+        let image = self.replica.cache.image();
+        let registered = image
+            .cluster
+            .broker(request.broker_id)
+            .map(|it| it.record());
+        let is_unfenced =
+            registered.is_some_and(|it| it.incarnation_id == request.incarnation_id && !it.fenced);
+        let has_logs = !request.replicas.is_empty();
+        self.heartbeats.heard(request, peer, self.clock.monotonic());
+        if has_logs {
+            self.reported.notify_one();
+        }
+        OttlaPresenceResponse {
+            error_code: 0,
+            is_active: self.is_active(),
+            fences_early: self.heartbeats.fences_early(),
+            is_unfenced,
+        }
+    }
+
+    /// The connection from `peer` to a controller listener has closed.
+    pub(crate) fn connection_closed(&self, peer: SocketAddr) {
+        (self.heartbeats).connection_closed(peer, self.clock.monotonic());
+    }
+
+    /// Wait until a broker reports logs, and hold the elections that all reports allow.
+    pub(crate) async fn elect_by_logs(&self) {
+        self.reported.notified().await;
+        let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
+        let elected = self.decide(move |controller| controller.elect_by_logs(&heartbeats, now));
+        if let Some(mut unclean) = elected.await.ok().filter(|names| !names.is_empty()) {
+            let partitions = unclean.len();
+            unclean.truncate(NAMED_PARTITIONS);
+            tracing::warn!(
+                partitions,
+                such_as = unclean.join(", "),
+                "no replica is known to have all committed records: elected the one with the longest log"
+            );
+        }
+    }
+
+    /// Give the leaderships back to the preferred replicas, except to brokers that keep failing. Returns their number.
+    pub(crate) async fn elect_preferred_leaders(&self) -> Result<usize, ControllerStopped> {
+        let excluded = self.heartbeats.on_probation(self.clock.monotonic());
+        let elect = move |it: &Controller<'_>| it.elect_preferred_leaders_except(&excluded);
+        self.decide(elect).await
     }
 
     /// Handle a heartbeat. It counts from now, however long it waits for the controller.
@@ -257,15 +347,21 @@ impl ControllerServer {
         })
     }
 
-    /// Fence the brokers whose sessions have expired.
+    /// Fence the brokers that have failed. As long as there are none, this costs no round of the controller.
     pub(crate) async fn fence_stale_brokers(&self) {
-        let now = self.clock.monotonic();
-        let fence = || {
-            let heartbeats = Arc::clone(&self.heartbeats);
-            self.decide(move |controller| controller.fence_stale_broker(&heartbeats, now))
-        };
-        while let Ok(Some(broker)) = fence().await {
-            tracing::warn!(%broker, "fenced a broker that has sent no heartbeat for broker.session.timeout.ms");
+        loop {
+            let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
+            if !heartbeats.has_failed_brokers(&self.replica.cache.image().cluster, now) {
+                return;
+            }
+            let fenced = self.decide(move |it| it.fence_failed_brokers(&heartbeats, now));
+            let Some(fenced) = fenced.await.ok().filter(|brokers| !brokers.is_empty()) else {
+                return;
+            };
+            for (broker, failure) in fenced {
+                self.heartbeats.note_failure(broker, now);
+                tracing::warn!(%broker, "fenced a broker that {failure}");
+            }
         }
     }
 

@@ -7,12 +7,19 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Renewed by the controller's answers to heartbeats, and by the fetches of followers, so either of them may fail. All
-/// times are those of the monotonic clock.
+use super::controller::SILENCE_LIMIT;
+
+/// How long a sign of life counts that the active controller has answered. The controller waits twice as long for the next.
+const PRESENCE_LEASE: Duration = Duration::from_millis(SILENCE_LIMIT.as_millis() as u64 / 2);
+
+/// Renewed by the answers of the controller, and by the fetches of followers, so either of them may fail. All times are
+/// those of the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct Lease {
     /// 0 until it is first renewed.
     end_ms: AtomicU64,
+    /// Until then the controller may fence this broker before its session has expired, so heartbeats promise nothing.
+    watched_until_ms: AtomicU64,
 }
 
 impl Lease {
@@ -20,6 +27,28 @@ impl Lease {
     pub(crate) fn renew(&self, now: Duration, interval: Duration) {
         let end = (now + 2 * interval).as_millis() as u64;
         self.end_ms.fetch_max(end, Ordering::Relaxed);
+    }
+
+    /// The controller has answered a heartbeat that was sent at `sent`.
+    pub(crate) fn renew_by_heartbeat(&self, sent: Duration, interval: Duration) {
+        if sent.as_millis() as u64 >= self.watched_until_ms.load(Ordering::Relaxed) {
+            self.renew(sent, interval);
+        }
+    }
+
+    /// A controller that fences early has answered a sign of life that was sent at `sent`.
+    pub(crate) fn renew_by_presence(&self, sent: Duration, is_unfenced: bool) {
+        let until = (sent + SILENCE_LIMIT).as_millis() as u64;
+        self.watched_until_ms.fetch_max(until, Ordering::Relaxed);
+        if is_unfenced {
+            self.renew(sent, PRESENCE_LEASE / 2);
+        }
+    }
+
+    /// The connection to such a controller has closed, which it takes for the end of this broker.
+    pub(crate) fn revoke(&self, now: Duration) {
+        let end = (now.as_millis() as u64).saturating_sub(1).max(1);
+        self.end_ms.fetch_min(end, Ordering::Relaxed);
     }
 
     /// Whether other brokers may lead its partitions by now.
@@ -40,5 +69,20 @@ mod tests {
         lease.renew(seconds(101), seconds(1));
         assert!(!lease.has_expired(seconds(104)));
         assert!(lease.has_expired(seconds(105)));
+    }
+
+    #[test]
+    fn it_ends_before_a_controller_that_fences_early_elects_other_leaders() {
+        let (lease, seconds) = (Lease::default(), Duration::from_secs);
+        lease.renew_by_presence(seconds(100), true);
+        lease.renew_by_heartbeat(seconds(100), seconds(2));
+        assert!(!lease.has_expired(seconds(101)));
+        assert!(lease.has_expired(seconds(100) + SILENCE_LIMIT - seconds(1)));
+        lease.renew_by_presence(seconds(110), true);
+        lease.revoke(seconds(110));
+        assert!(lease.has_expired(seconds(110)));
+        // Without signs of life, the controller waits for the session.
+        lease.renew_by_heartbeat(seconds(120), seconds(2));
+        assert!(!lease.has_expired(seconds(124)));
     }
 }

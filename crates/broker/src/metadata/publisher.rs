@@ -285,6 +285,7 @@ impl<L: RecordLog> EmbeddedController<L> {
             epoch: self.log.epoch(),
             end_offset: self.log.end_offset(),
             kraft_version: self.cache.kraft_version(),
+            heartbeats: None,
         });
         let mut next = Some(first);
         while let Some(call) = next {

@@ -5,8 +5,8 @@
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
-use super::controller::{Controller, Decision};
-use super::controller_client::ControllerCall;
+use super::controller::{BrokerHeartbeatManager, Controller, Decision};
+use super::controller_client::{ControllerCall, ControllerRequest, ControllerResponse};
 use super::image::MetadataProvenance;
 use super::loader::MetadataLoader;
 use super::publisher::{MetadataError, invariants, new_id};
@@ -35,6 +35,8 @@ pub(super) struct Basis<'a> {
     pub(super) epoch: LeaderEpoch,
     pub(super) end_offset: Offset,
     pub(super) kraft_version: i16,
+    /// What the brokers have told a voter; `None` on a single node.
+    pub(super) heartbeats: Option<&'a BrokerHeartbeatManager>,
 }
 
 /// What the controller has decided, and not yet committed.
@@ -73,7 +75,12 @@ impl<'a> Round<'a> {
             partition_change_allowed: &is_allowed,
             ..self.controller()
         };
-        let decision = controller.decide(call.request);
+        let decision = match call.request {
+            ControllerRequest::ElectLeaders(request) => controller
+                .elect_leaders_with(&request, self.basis.heartbeats)
+                .map(ControllerResponse::ElectLeaders),
+            request => controller.decide(request),
+        };
         let decision = limit.admit(self.basis.loader.latest(), decision);
         // The caller may no longer wait for it.
         self.add(decision.map(|response| Box::new(|| drop(reply.send(response))) as Reply))

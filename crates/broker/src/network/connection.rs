@@ -558,6 +558,9 @@ impl Drop for Connection {
         if let Some(connection) = self.context.share_sessions.get() {
             self.broker.share_partitions().disconnected(*connection);
         }
+        if let Some(server) = self.broker.controller_server() {
+            server.connection_closed(self.context.peer_addr);
+        }
         let waiting = &self.broker.telemetry().waiting;
         waiting.produces_ended(self.parked.len());
         let behind = self

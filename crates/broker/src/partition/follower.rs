@@ -206,15 +206,11 @@ impl Partition {
     }
 
     /// Lower everything that was beyond the end of a truncated log.
-    fn after_truncation(&self, log: &mut Log, truncation: Truncation) {
+    fn after_truncation(&self, log: &mut Log) {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         self.flushed_offset.truncate(log.durable_offset());
         let before = Offset(self.high_watermark.load(Ordering::Acquire));
         let high_watermark = before.clamp(start, end.max(start));
-        // If the log begins again, it did not overlap with the leader's, which was reported then.
-        if high_watermark < before && matches!(truncation, Truncation::To(_)) {
-            tracing::warn!(partition = %self.id, from = %before, to = %high_watermark, "removed committed records, because the leader does not have them after an unclean election");
-        }
         self.high_watermark
             .store(high_watermark.0, Ordering::Release);
         log.on_high_watermark(high_watermark);
@@ -295,7 +291,7 @@ impl PartitionManager {
         }
         (self.logs()).continue_after_remote(log, log_start, remote, self.now())?;
         let mut log = log.lock();
-        partition.after_truncation(&mut log, Truncation::Fully(remote.offset));
+        partition.after_truncation(&mut log);
         // Only committed records are copied to the tier.
         partition.raise_high_watermark(&mut log, remote.offset);
         drop(log);
@@ -319,10 +315,10 @@ impl PartitionManager {
         }
         let (log, now) = (partition.log(), self.now());
         match truncation {
-            Truncation::To(offset) => self.logs().truncate_to(log, offset, now)?,
+            Truncation::To(offset) => self.truncate_tail(partition, epoch, offset)?,
             Truncation::Fully(offset) => self.logs().truncate_fully(log, offset, now)?,
         }
-        partition.after_truncation(&mut log.lock(), truncation);
+        partition.after_truncation(&mut log.lock());
         partition.waiters().wake_all();
         Ok(())
     }

@@ -31,6 +31,7 @@ use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, 
 use crate::metadata::publisher::MetadataPublisher;
 use crate::metadata::topic_name;
 use crate::partition::flusher::Flusher;
+use crate::partition::kept_tail::KeptTails;
 use crate::partition::log_dirs::{Fatal, LogDirs};
 use crate::partition::offline::OfflinePartitions;
 use crate::partition::replication::{ReplicaContext, ReplicaEvent};
@@ -42,9 +43,11 @@ use crate::telemetry::Telemetry;
 
 mod directories;
 mod kept_markers;
+mod kept_tails;
 mod moves;
 mod open_logs;
 mod replicas;
+mod returned_replicas;
 mod tiering;
 mod trash;
 mod unsupported_configs;
@@ -52,6 +55,7 @@ mod unsupported_configs;
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use moves::{AssignReplica, PaceMove};
+use returned_replicas::ReturnedReplicas;
 
 /// Number of offline partitions that [`PartitionManager::offline_summary`] lists.
 const LISTED_OFFLINE: usize = 3;
@@ -79,6 +83,8 @@ pub struct PartitionManager {
     topics: RwLock<Topics>,
     offline: OfflinePartitions,
     unchecked: UncheckedTopics,
+    returned: ReturnedReplicas,
+    kept_tails: KeptTails,
     trash: Trash,
     tier: Option<Arc<Tier>>,
 }
@@ -91,6 +97,8 @@ struct Topics {
     flushed_by_time: HashMap<TopicId, Arc<Topic>>,
     /// Compacted topics. The log cleaner iterates over them for each log that it cleans.
     compacted: HashMap<TopicId, Arc<Topic>>,
+    /// Topics with a partition without a leader, usually none. They are reported several times a second.
+    leaderless: HashMap<TopicId, Arc<Topic>>,
 }
 
 impl Topics {
@@ -101,6 +109,7 @@ impl Topics {
             (&mut self.by_id, true),
             (&mut self.flushed_by_time, rules.log.flush_ms < i64::MAX),
             (&mut self.compacted, rules.compact),
+            (&mut self.leaderless, topic.lacks_a_leader()),
         ];
         for (topics, belongs) in maps {
             match belongs {
@@ -116,6 +125,7 @@ impl Topics {
     fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         self.flushed_by_time.remove(&id);
         self.compacted.remove(&id);
+        self.leaderless.remove(&id);
         let removed = self.by_id.remove(&id)?;
         if (self.by_name.get(&removed.name)).is_some_and(|topic| topic.id == id) {
             self.by_name.remove(&removed.name);
@@ -178,11 +188,14 @@ impl PartitionManager {
             topics: RwLock::default(),
             offline: OfflinePartitions::default(),
             unchecked: UncheckedTopics::default(),
+            returned: ReturnedReplicas::default(),
+            kept_tails: KeptTails::default(),
             trash,
         };
         manager.cordon(image);
         manager.limit_replication(image);
         manager.find_trash(image);
+        manager.note_returned_replicas(image);
         for topic in image.topics.iter() {
             let topic = Arc::new(manager.build(topic, image, None));
             manager.write().put(&topic);
@@ -389,6 +402,7 @@ impl PartitionManager {
         let mut slots = Vec::with_capacity(topic.partition_count());
         for (index, registration) in topic.partitions() {
             let assignment = Assignment::of(registration, self.config.node_id());
+            self.note_registration(topic.name(), index, Some(registration));
             let known = existing.and_then(|topic| topic.slot(index));
             slots.push(match known {
                 Some(known) if refusal_changed && assignment.role != Role::None => {
@@ -449,6 +463,7 @@ impl PartitionManager {
                 };
                 slot.apply(assignment, None);
             }
+            self.note_registration(&topic.name, index, None);
             self.delete_log(&topic.name, index);
         }
         self.logs.set_tiered(&topic.name, false);

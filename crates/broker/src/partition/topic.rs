@@ -143,6 +143,12 @@ impl Topic {
         slots.filter_map(|slot| slot.partition.get())
     }
 
+    /// Whether a partition has no leader that has a replica on this broker, and others.
+    pub(super) fn lacks_a_leader(&self) -> bool {
+        let lacks = |slot: &Arc<Slot>| slot.registration().is_some_and(|it| !it.has_leader());
+        self.slots.iter().any(lacks)
+    }
+
     /// Whether a log could not be opened of a partition that has replicas on other brokers, too.
     pub(super) fn has_offline_replica(&self) -> bool {
         (self.slots.iter()).any(|slot| slot.is_offline() && slot.has_other_replicas())

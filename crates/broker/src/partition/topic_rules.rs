@@ -32,6 +32,8 @@ pub struct TopicRules {
     pub throttled_leaders: ThrottledReplicas,
     /// The partitions that this broker fetches at a throttled rate (`follower.replication.throttled.replicas`).
     pub throttled_followers: ThrottledReplicas,
+    /// `unclean.leader.election.enable`.
+    pub(super) allows_unclean_election: bool,
     /// Why the logs of the topic are neither opened nor created; `None` if they are.
     pub(super) refusal: Option<String>,
     /// Set if the broker has a remote tier.
@@ -57,6 +59,7 @@ impl TopicRules {
             min_in_sync_replicas: u64::try_from(topic.min_insync_replicas).unwrap_or(0),
             throttled_leaders: throttled(&topic.leader_replication_throttled_replicas),
             throttled_followers: throttled(&topic.follower_replication_throttled_replicas),
+            allows_unclean_election: topic.unclean_leader_election_enable,
             refusal: None,
             remote: None,
             max_message_bytes: bytes(topic.max_message_bytes) as usize,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::metadata::delta::{ChangedTopic, MetadataDelta};
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
+use crate::metadata::image::{LeaderRecoveryState, MetadataImage, PartitionRegistration};
 use crate::metadata::publisher::MetadataPublisher;
 
 /// The number of unclean leader elections since the start.
@@ -34,9 +34,15 @@ fn count_unclean(topic: &ChangedTopic<'_>) -> u64 {
     changed.count() as u64
 }
 
-/// The opposite of `PartitionRegistration.electionWasClean`.
+/// The opposite of `PartitionRegistration.electionWasClean`. A leader that is elected in place of an eligible replica because
+/// it has all records of that one is clean, too. It has nothing to recover from.
 fn is_unclean(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
+    let had_eligible = !(before.isr.is_empty() && before.eligible_leader_replicas.is_empty());
+    let has_longer_log = !before.has_leader()
+        && had_eligible
+        && after.leader_recovery_state == LeaderRecoveryState::Recovered;
     after.has_leader()
+        && !has_longer_log
         && !before.isr.contains(&after.leader)
         && !before.eligible_leader_replicas.contains(&after.leader)
 }

@@ -13,6 +13,10 @@ pub(super) fn register(broker: &Broker) {
             partitions.offline_summary()
         }),
     );
+    if !broker.config.is_single_node() {
+        let truncated = check(&broker.parts().partitions, |it| it.truncation_summary());
+        health.add_warning("replicas", truncated);
+    }
     health.add_warning(
         "groups",
         check(&broker.parts().groups, |groups| groups.failure()),

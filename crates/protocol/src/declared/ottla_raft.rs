@@ -1,4 +1,4 @@
-//! OttlaRaft, the only API that Apache Kafka does not have: a message from one voter of Ottla to another.
+//! OttlaRaft, which Apache Kafka does not have: a message from one voter of Ottla to another.
 
 use crate::schema::{Blob, apis, messages};
 

@@ -27,6 +27,7 @@ mod inspect;
 #[cfg(test)]
 mod journal;
 #[cfg(test)]
+mod kept_tail;
 mod layout;
 #[cfg(test)]
 mod legacy;

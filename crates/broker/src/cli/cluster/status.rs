@@ -9,6 +9,7 @@ use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use ottla_protocol::messages::{
     DescribeClusterRequest, DescribeQuorumRequest, DescribeQuorumResponse, MetadataResponse,
 };
+use ottla_storage::TailKind;
 use serde_json::{Value, json};
 
 use super::layout::{self, Layout};
@@ -21,6 +22,7 @@ use crate::cli::printable::printable;
 use crate::cli::table::Table;
 use crate::client::{Client, ClientError, Move, check, topic_name};
 use crate::metadata::topic_name::CLUSTER_METADATA;
+use crate::partition::kept_tail::LISTING;
 
 /// How long the active controller may take to answer. Brokers hold the request while there is none.
 const QUORUM_LIMIT: Duration = Duration::from_secs(10);
@@ -195,12 +197,42 @@ impl Status {
             let what = format!("directory {} of broker {id} is offline", dir.log_dir);
             self.problems.push(what);
         }
+        if let Err(error) = self.add_kept_tails(client, id).await {
+            (self.notes).push(format!("not checked: truncations on broker {id}: {error}"));
+        }
         let mut total = 0;
         layout::sizes(&dirs, &mut |_, bytes| total += bytes);
         match layout::are_cordoned(&dirs) {
             true => ("cordoned", Some(total)),
             false => ("running", Some(total)),
         }
+    }
+
+    /// Name the replicas of a broker that have kept truncated records in files. Apache Kafka lists none.
+    async fn add_kept_tails(&mut self, client: &Client, id: i32) -> Result<(), ClientError> {
+        const NAMED: usize = 10;
+        let connection = client.open(id.into()).await?;
+        let listed = configs::describe(&connection, TOPIC, &[LISTING.to_owned()], &[]).await?;
+        for kind in [TailKind::Committed, TailKind::Doubtful] {
+            let suffix = kind.suffix();
+            let entries = listed.iter().flat_map(|result| &result.configs);
+            let entries = entries.filter(|entry| entry.value.as_deref() == Some(suffix.as_str()));
+            let names: Vec<&str> = entries.map(|entry| &*entry.name).collect();
+            let partitions = match names.len() {
+                0 => continue,
+                ..=NAMED => names.join(", "),
+                all => format!("{} and {} more", names[..NAMED].join(", "), all - NAMED),
+            };
+            let (lines, what) = match kind {
+                TailKind::Committed => (&mut self.problems, "committed records"),
+                TailKind::Doubtful => (&mut self.notes, "records that may have been committed"),
+            };
+            lines.push(format!(
+                "broker {id} has removed {what} from {partitions}, because the leader did not have them. They are in the \
+                 files *{suffix} of these replicas; delete the files when you no longer need them"
+            ));
+        }
+        Ok(())
     }
 
     /// Returns whether one is active.

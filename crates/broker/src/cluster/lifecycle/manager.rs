@@ -15,6 +15,7 @@ use super::{Event, Lifecycle, Message, Phase, Status};
 use crate::client::ClientError;
 use crate::clock::Clock;
 use crate::cluster::controller_channel::ControllerChannel;
+use crate::cluster::presence::{Sending, registration_for};
 use crate::cluster::registration::explain;
 use crate::cluster::status::MemberStatus;
 use crate::computation::spawn;
@@ -57,6 +58,10 @@ pub(in crate::cluster) struct LifecycleManager {
 pub(in crate::cluster) struct Dependencies {
     pub(in crate::cluster) channel: ControllerChannel,
     pub(in crate::cluster) registration: BrokerRegistrationRequest,
+    /// `ottla.flush.on.acks.all`.
+    pub(in crate::cluster) is_flushing: bool,
+    /// The signs of life end with the heartbeats.
+    pub(in crate::cluster) _presence: Sending,
     pub(in crate::cluster) epoch: BrokerEpoch,
     /// The last metadata offset that all parts of this broker have applied.
     pub(in crate::cluster) applied: watch::Receiver<Offset>,
@@ -169,11 +174,11 @@ impl Session {
 
     async fn register(&mut self) {
         let request = self.with.registration.clone();
-        let limit = self.with.session / 2;
+        let (limit, is_flushing) = (self.with.session / 2, self.with.is_flushing);
         let response = self.with.channel.call(
             REGISTRATION,
             limit,
-            |_| Ok(request.clone()),
+            |connection| Ok(registration_for(connection, &request, is_flushing)),
             |response| response.error_code == ResponseError::NotController.code(),
         );
         let response = match response.await {
@@ -233,7 +238,7 @@ impl Session {
             None => {
                 self.answered();
                 if !response.is_fenced {
-                    self.with.epoch.lease().renew(sent, self.with.interval);
+                    (self.with.epoch.lease()).renew_by_heartbeat(sent, self.with.interval);
                 }
                 let status = Status {
                     is_caught_up: response.is_caught_up,
@@ -300,7 +305,7 @@ fn log(event: Event) {
         Event::CaughtUp => tracing::info!("caught up with the cluster metadata"),
         Event::Unfenced => tracing::info!("unfenced: the broker takes part in the cluster"),
         Event::Fenced => tracing::warn!(
-            "fenced by the controller, which has not heard of this broker for broker.session.timeout.ms; waiting to be unfenced"
+            "fenced by the controller, which has not heard of this broker for too long; waiting to be unfenced"
         ),
         Event::Unregistered => tracing::warn!(
             "the controller does not know this registration any more, registering again: was the broker unregistered, or is there another one with its node.id?"

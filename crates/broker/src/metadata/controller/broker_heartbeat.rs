@@ -1,9 +1,8 @@
-//! BrokerHeartbeat, and the fencing of brokers whose heartbeats are missing
-//! (`ReplicationControlManager.processBrokerHeartbeat`, `maybeFenceOneStaleBroker`).
+//! BrokerHeartbeat (`ReplicationControlManager.processBrokerHeartbeat`).
 //!
 //! ```text
 //! Fenced      -> Unfenced            it asks for that, and has applied its own registration
-//! Unfenced    -> Fenced              it asks for that, or its session has expired
+//! Unfenced    -> Fenced              it asks for that, or it has failed (`fencing.rs`)
 //! Unfenced    -> ControlledShutdown  it wants to shut down, and leads partitions
 //! Unfenced    -> ShutdownNow         it wants to shut down, and leads none; so does a fenced one
 //! ControlledShutdown -> ShutdownNow  all running brokers have applied the records that moved its leaderships
@@ -99,6 +98,7 @@ impl Controller<'_> {
         let last_offset = self.last_offset_of(&records);
         heartbeats.update(id, broker.epoch(), &|session| {
             session.metadata_offset = Offset(request.current_metadata_offset);
+            session.last_heartbeat = session.last_heartbeat.max(Some(arrived));
             session.last_contact = match next {
                 // Its next process can register at once. Apache Kafka lets it wait for the session timeout.
                 ShutdownNow => None,
@@ -115,24 +115,6 @@ impl Controller<'_> {
             ..Default::default()
         };
         Decision { records, response }
-    }
-
-    /// Fence one broker whose session has expired, and return it. The elections for the next one depend on these records,
-    /// so the caller asks again until there is none.
-    pub fn fence_stale_broker(
-        &self,
-        heartbeats: &BrokerHeartbeatManager,
-        now: Duration,
-    ) -> Decision<Option<BrokerId>> {
-        heartbeats.retain_registered(&self.image.cluster);
-        let brokers = self.image.cluster.brokers();
-        let stale = brokers
-            .filter(|broker| !broker.record().fenced && !heartbeats.has_valid_session(broker, now));
-        // The one that was heard of last stays in the ISRs longest, because it has most records.
-        match stale.min_by_key(|broker| heartbeats.session(broker).last_contact) {
-            Some(broker) => self.fence_broker(broker.id()).map(|()| Some(broker.id())),
-            None => Decision::without_records(None),
-        }
     }
 
     fn has_leaderships(&self, broker: BrokerId) -> bool {

@@ -9,7 +9,10 @@ use uuid::Uuid;
 use super::Controller;
 use super::partition_change::BrokerEvent;
 use crate::metadata::image::{BrokerRegistration, PartitionRegistration};
-use crate::metadata::record::{BrokerRegistrationChangeRecord, MetadataRecord, MetadataVersion};
+use crate::metadata::record::{
+    BrokerRegistrationChangeRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord,
+    is_directory_id,
+};
 
 impl Controller<'_> {
     /// Whether the directory of a replica allows it to lead.
@@ -57,6 +60,34 @@ impl Controller<'_> {
             records.push(change.into());
         }
         records
+    }
+
+    /// A broker that does not report its logs registers with these directories. Where it was the last leader and its
+    /// directory is gone, another replica that still has its own takes that place, so that an empty log is not elected.
+    pub(super) fn replace_last_leader(
+        &self,
+        broker: BrokerId,
+        directories: &[Uuid],
+    ) -> Vec<MetadataRecord> {
+        let is_gone = |id: Uuid| is_directory_id(id) && !directories.contains(&id);
+        if directories.is_empty() || self.config.is_single_node() {
+            return Vec::new();
+        }
+        self.changes_by(&|(topic_id, partition_id), partition, _| {
+            let has_lost = partition.last_known_elr == [broker]
+                && partition.directory(broker).is_some_and(is_gone);
+            let mut others = partition
+                .replicas
+                .iter()
+                .filter(|id| has_lost && **id != broker);
+            let other = others.find(|id| self.is_in_online_directory(partition, **id))?;
+            Some(PartitionChangeRecord {
+                topic_id,
+                partition_id,
+                last_known_elr: Some(vec![*other]),
+                ..Default::default()
+            })
+        })
     }
 
     /// Record the cordoned directories if they have changed. `None` is from a broker that does not know them yet.

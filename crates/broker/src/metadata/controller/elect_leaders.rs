@@ -6,13 +6,22 @@ use ottla_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use ottla_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 
 use super::partition_change::{Election, ElectionRules};
-use super::{ApiError, Controller, Decision};
+use super::{ApiError, BrokerHeartbeatManager, Controller, Decision};
 use crate::metadata::image::TopicImage;
 use crate::metadata::record::MetadataRecord;
 
 impl Controller<'_> {
     /// Handle ElectLeaders. For a request for all partitions, the response leaves out those that need no election.
     pub fn elect_leaders(&self, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
+        self.elect_leaders_with(request, None)
+    }
+
+    /// The same. An unclean election takes the longest of the logs that brokers have reported to `heartbeats`.
+    pub(crate) fn elect_leaders_with(
+        &self,
+        request: &ElectLeadersRequest,
+        heartbeats: Option<&BrokerHeartbeatManager>,
+    ) -> Decision<ElectLeadersResponse> {
         if (request.topic_partitions.as_ref()).is_some_and(|requested| requested.is_empty()) {
             // Nothing to do; the election type is not validated.
             return Decision::without_records(ElectLeadersResponse::default());
@@ -24,7 +33,7 @@ impl Controller<'_> {
         };
         let mut records = Vec::new();
         let mut elect = |topic: &TopicImage, rules, index| {
-            let elected = self.elect_leader(topic, rules, index, election);
+            let elected = self.elect_leader(topic, rules, index, election, heartbeats);
             elected.map(|record| records.push(record)).err()
         };
         let results = match &request.topic_partitions {
@@ -89,6 +98,7 @@ impl Controller<'_> {
         rules: ElectionRules,
         index: PartitionIndex,
         election: Election,
+        heartbeats: Option<&BrokerHeartbeatManager>,
     ) -> Result<MetadataRecord, ApiError> {
         let partition = topic.partition(index).ok_or_else(|| {
             let message = format!("No such partition as {}-{index}", topic.name());
@@ -103,7 +113,10 @@ impl Controller<'_> {
                 ResponseError::ElectionNotNeeded,
             ));
         }
-        let change = self.elected_change(topic.id(), index, partition, election, rules);
+        let heartbeats = heartbeats.filter(|_| election == Election::Unclean);
+        let change = heartbeats
+            .and_then(|it| self.elect_longest_log((topic.id(), index), partition, rules, it))
+            .or_else(|| self.elected_change(topic.id(), index, partition, election, rules));
         change.map(MetadataRecord::from).ok_or_else(|| {
             ApiError::with_default_message(match election {
                 Election::Preferred => ResponseError::PreferredLeaderNotAvailable,

@@ -8,20 +8,28 @@ use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use self::eligible_leader_replicas::{eligible_leader_replicas, last_known_leader};
 use self::leader_election::elect;
 use super::Controller;
+use super::log_comparison::Choice;
 use crate::config::dynamic;
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use crate::metadata::record::{
-    MetadataRecord, MetadataVersion, NO_LEADER_CHANGE, PartitionChangeRecord,
+    MetadataRecord, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
 };
 
 mod eligible_leader_replicas;
 mod leader_election;
 
 /// The feature for eligible leader replicas (KIP-966).
-const ELR_FEATURE: &str = "eligible.leader.replicas.version";
+pub(super) const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 
 /// Value of `leaderRecoveryState` in a record.
 const RECOVERING: i8 = 1;
+
+/// Decides on the change of one partition, which is given with its topic id and index, under the rules of its topic.
+type Change<'a> = &'a dyn Fn(
+    (TopicId, PartitionIndex),
+    &PartitionRegistration,
+    ElectionRules,
+) -> Option<PartitionChangeRecord>;
 
 /// An event that changes partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +60,8 @@ pub(super) struct ElectionRules {
     min_isr: usize,
     allows_unclean: bool,
     elects_preferred: bool,
+    /// Brokers that report their logs are left to `elect_by_logs.rs`, unless they are in sync with a leader.
+    waits_for_logs: bool,
     bumps_epoch_on_isr_shrink: bool,
 }
 
@@ -118,6 +128,7 @@ impl ElectionRules {
         Self {
             allows_unclean: election == Election::Unclean,
             elects_preferred: election == Election::Preferred,
+            waits_for_logs: election == Election::Preferred,
             ..self
         }
     }
@@ -151,6 +162,15 @@ impl Controller<'_> {
         election: Option<Election>,
         is_affected: &dyn Fn(&PartitionRegistration, ElectionRules) -> bool,
     ) -> Vec<MetadataRecord> {
+        self.changes_by(&|(topic_id, index), partition, rules| {
+            let rules = election.map_or(rules, |election| rules.for_election(election));
+            let change = || self.change(topic_id, index, partition, event, rules);
+            is_affected(partition, rules).then(change)?
+        })
+    }
+
+    /// The changes that `change` makes to any partitions.
+    pub(super) fn changes_by(&self, change: Change<'_>) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         // Most topics have no configs of their own, and there can be many topics.
         let default_rules = self.rules_for_configs(&BTreeMap::new());
@@ -161,16 +181,18 @@ impl Controller<'_> {
             } else {
                 self.rules_for_configs(configs)
             };
-            let rules = election.map_or(rules, |election| rules.for_election(election));
-            let affected = topic
-                .partitions()
-                .filter(|(_, partition)| is_affected(partition, rules));
-            records.extend(affected.filter_map(|(index, partition)| {
-                let change = self.change(topic.id(), index, partition, event, rules)?;
-                Some(MetadataRecord::from(change))
+            records.extend(topic.partitions().filter_map(|(index, partition)| {
+                change((topic.id(), index), partition, rules).map(MetadataRecord::from)
             }));
         }
         records
+    }
+
+    /// Whether the cluster has eligible leader replicas.
+    pub(super) fn has_elr(&self) -> bool {
+        let features = &self.image.features;
+        features.level(ELR_FEATURE) > 0
+            && features.metadata_version() >= MetadataVersion::IBP_4_0_IV1
     }
 
     /// The election rules of a topic.
@@ -182,11 +204,11 @@ impl Controller<'_> {
         let config = dynamic::topic_config(&self.layers(configs));
         let version = self.image.features.metadata_version();
         ElectionRules {
-            has_elr: self.image.features.level(ELR_FEATURE) > 0
-                && version >= MetadataVersion::IBP_4_0_IV1,
+            has_elr: self.has_elr(),
             min_isr: usize::try_from(config.min_insync_replicas).unwrap_or(1),
             allows_unclean: config.unclean_leader_election_enable,
             elects_preferred: false,
+            waits_for_logs: true,
             bumps_epoch_on_isr_shrink: version < MetadataVersion(12),
         }
     }
@@ -252,7 +274,15 @@ impl Controller<'_> {
         target.complete_reassignment();
         let mut isr = target.isr.clone();
         let mut elr = eligible_leader_replicas(partition, &isr, event, rules);
-        let elected = elect(partition, &target.replicas, &isr, &elr, rules, is_available);
+        let mut elected = elect(partition, &target.replicas, &isr, &elr, rules, is_available);
+        let is_in_sync = partition.has_leader() && isr.contains(&elected.leader);
+        if rules.waits_for_logs
+            && !is_in_sync
+            && target.replicas.len() > 1
+            && self.reports_logs(elected.leader)
+        {
+            (elected.leader, elected.is_unclean) = (NO_LEADER, false);
+        }
 
         let mut record = PartitionChangeRecord {
             topic_id,
@@ -329,4 +359,34 @@ impl Controller<'_> {
             record.adding_replicas = Some(target.adding);
         }
     }
+}
+
+/// The change that gives a partition without a leader this one, alone in its ISR. `eligible` are the other replicas that
+/// have all committed records.
+pub(super) fn sole_leader_change(
+    (topic_id, partition_id): (TopicId, PartitionIndex),
+    partition: &PartitionRegistration,
+    Choice { leader, is_unclean }: Choice,
+    mut eligible: Vec<BrokerId>,
+    rules: ElectionRules,
+) -> PartitionChangeRecord {
+    if is_unclean || !rules.has_elr || rules.min_isr <= 1 {
+        eligible.clear();
+    }
+    let mut record = PartitionChangeRecord {
+        topic_id,
+        partition_id,
+        leader,
+        isr: Some(vec![leader]),
+        eligible_leader_replicas: Some(eligible)
+            .filter(|new| *new != partition.eligible_leader_replicas),
+        ..Default::default()
+    };
+    if is_unclean && partition.leader_recovery_state != LeaderRecoveryState::Recovering {
+        record.leader_recovery_state = RECOVERING;
+    }
+    if rules.has_elr {
+        record.last_known_elr = last_known_leader(partition, &record);
+    }
+    record
 }

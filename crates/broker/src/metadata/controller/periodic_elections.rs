@@ -3,6 +3,8 @@
 //!
 //! Each is a single pass over the partitions, where Apache Kafka holds a thousand elections at a time.
 
+use ottla_protocol::ids::BrokerId;
+
 use super::partition_change::{BrokerEvent, Election};
 use super::{Controller, Decision};
 
@@ -10,9 +12,17 @@ impl Controller<'_> {
     /// Give the leaderships back to the preferred replicas that are in sync (`auto.leader.rebalance.enable`). Returns the
     /// number of changed partitions.
     pub fn elect_preferred_leaders(&self) -> Decision<usize> {
+        self.elect_preferred_leaders_except(&[])
+    }
+
+    /// The same, but these brokers get no leaderships back.
+    pub(crate) fn elect_preferred_leaders_except(&self, excluded: &[BrokerId]) -> Decision<usize> {
         let election = Some(Election::Preferred);
         let records = self.changes_where(BrokerEvent::None, election, &|partition, _| {
-            let preferred = partition.replicas.first();
+            let preferred = partition
+                .replicas
+                .first()
+                .filter(|id| !excluded.contains(id));
             let can_take_over = preferred.is_some_and(|preferred| {
                 *preferred != partition.leader && partition.isr.contains(preferred)
             });

@@ -14,7 +14,8 @@ use ottla_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResp
 use uuid::Uuid;
 
 use super::node_limits::{NodeListener, check_node};
-use super::partition_change::BrokerEvent;
+use super::partition_change::{BrokerEvent, ELR_FEATURE};
+use super::presence::{FLUSH_FEATURE, PRESENCE_FEATURE, has_feature};
 use super::{ApiError, BrokerHeartbeatManager, Controller, Decision, KRAFT_VERSION_FEATURE};
 use crate::computation::sort::{ColdCollect, ColdSort};
 use crate::metadata::image::{BrokerRegistration, LeaderRecoveryState};
@@ -52,7 +53,7 @@ pub fn supported_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
 /// How the previous process of a broker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ShutdownKind {
-    /// All acknowledged records are on disk.
+    /// All acknowledged records are on disk: it has stopped cleanly, or has flushed each before it acknowledged it.
     Clean,
     /// Acknowledged records may be lost.
     Unclean,
@@ -80,7 +81,10 @@ impl Controller<'_> {
         let is_new =
             existing.is_none_or(|known| known.record().incarnation_id != request.incarnation_id);
         let is_taken = (id == self.config.node_id() && !self.config.is_broker())
-            || existing.is_some_and(|known| heartbeats.has_valid_session(known, now));
+            || existing.is_some_and(|known| match known.record().fenced {
+                true => heartbeats.failure(known, now).is_none(),
+                false => heartbeats.has_valid_session(known, now),
+            });
         let registered = check_cluster_id(request, cluster_id)
             .and_then(|()| self.check_admission(request, is_new && is_taken))
             .and_then(|()| self.register_broker(request, cluster_id));
@@ -95,6 +99,35 @@ impl Controller<'_> {
             }
             Err(refusal) => Decision::without_records(Err(refusal)),
         }
+    }
+
+    /// Take a request to register for evidence that the registered process has ended, if it has the same directories and
+    /// that one is not heard of any more. Two processes cannot lock one directory. Returns whether that is so.
+    pub(crate) fn note_successor(
+        &self,
+        request: &BrokerRegistrationRequest,
+        heartbeats: &BrokerHeartbeatManager,
+        now: Duration,
+    ) -> bool {
+        let known = self.image.cluster.broker(BrokerId(request.broker_id.0));
+        let known = known.filter(|it| it.record().incarnation_id != request.incarnation_id);
+        let Some(known) = known.filter(|it| is_same_node(it, request)) else {
+            return false;
+        };
+        // A copy of the directories may run beside the original.
+        let heartbeat = heartbeats.session(known).last_heartbeat;
+        let presence = heartbeats.presence();
+        let is_running = presence.of(known).is_some_and(|it| it.is_running(now));
+        if is_running || presence.is_missed(known, heartbeat) {
+            return false;
+        }
+        drop(presence);
+        let heard_at = heartbeats.heard_at(known);
+        heartbeats.update(known.id(), known.epoch(), &|session| {
+            let earlier = session.succeeded_at.filter(|at| heard_at <= Some(*at));
+            session.succeeded_at = earlier.or(Some(now));
+        });
+        true
     }
 
     fn check_admission(
@@ -144,20 +177,32 @@ impl Controller<'_> {
             self.check_directories(broker_id, &request.log_dirs)?;
         }
         let features = self.check_features(request)?;
-        let existing = self
-            .image
-            .cluster
-            .broker(broker_id)
-            .map(|broker| broker.record());
+        let known = self.image.cluster.broker(broker_id);
+        let existing = known.map(BrokerRegistration::record);
         let current = existing.filter(|existing| existing.incarnation_id == request.incarnation_id);
         let mut records = Vec::new();
         // In a cluster, an id that was unregistered can still be among the eligible leader replicas.
         if current.is_none() && (existing.is_some() || !self.config.is_single_node()) {
-            let kind = match existing.map(|existing| existing.broker_epoch) {
-                Some(epoch) if epoch == request.previous_broker_epoch => ShutdownKind::Clean,
+            let kind = match known {
+                Some(known) if known.epoch() == request.previous_broker_epoch => {
+                    ShutdownKind::Clean
+                }
+                Some(known)
+                    if has_feature(known, FLUSH_FEATURE) && is_same_node(known, request) =>
+                {
+                    ShutdownKind::Clean
+                }
                 _ => ShutdownKind::Unclean,
             };
             records = self.end_incarnation(broker_id, kind);
+            if !reports_logs(request) {
+                let image = self.image_after(&records);
+                let after = Controller {
+                    image: &image,
+                    ..*self
+                };
+                records.extend(after.replace_last_leader(broker_id, &request.log_dirs));
+            }
         }
         let mut log_dirs = match has_directories {
             true => request.log_dirs.clone(),
@@ -259,7 +304,7 @@ impl Controller<'_> {
             return Decision::without_records(());
         };
         let mut records = self.begin_controlled_shutdown(broker);
-        records.push(registration_change(broker_id, broker.epoch(), FENCE, 0));
+        records.push(fencing_record(broker));
         Decision {
             records,
             response: (),
@@ -273,7 +318,7 @@ impl Controller<'_> {
             return Decision::without_records(());
         };
         let mut records = self.partition_changes(BrokerEvent::CleanShutdown(broker_id));
-        records.push(registration_change(broker_id, broker.epoch(), FENCE, 0));
+        records.push(fencing_record(broker));
         Decision {
             records,
             response: (),
@@ -283,11 +328,7 @@ impl Controller<'_> {
     /// Remove the leaderships of the previous incarnation. The kind of shutdown only matters with eligible leader
     /// replicas enabled.
     fn end_incarnation(&self, broker_id: BrokerId, kind: ShutdownKind) -> Vec<MetadataRecord> {
-        let has_elr = self
-            .image
-            .features
-            .level("eligible.leader.replicas.version")
-            > 0;
+        let has_elr = self.image.features.level(ELR_FEATURE) > 0;
         self.partition_changes(match kind {
             ShutdownKind::Unclean if has_elr => BrokerEvent::UncleanShutdown(broker_id),
             _ => BrokerEvent::CleanShutdown(broker_id),
@@ -376,6 +417,25 @@ fn check_cluster_id(request: &BrokerRegistrationRequest, cluster_id: &str) -> Re
     }
     let message = format!("Expected cluster ID {cluster_id}, but got cluster ID {requested}");
     Err(ApiError::new(ResponseError::InconsistentClusterId, message))
+}
+
+fn reports_logs(request: &BrokerRegistrationRequest) -> bool {
+    (request.features.iter()).any(|feature| &*feature.name == PRESENCE_FEATURE)
+}
+
+/// Whether the request is from a broker of Ottla with the same directories as the registered one.
+fn is_same_node(known: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
+    let (old, new) = (&known.record().log_dirs, &request.log_dirs);
+    has_feature(known, PRESENCE_FEATURE)
+        && reports_logs(request)
+        && !old.is_empty()
+        && old.len() == new.len()
+        && old.iter().all(|id| new.contains(id))
+}
+
+/// The record that fences a broker.
+pub(super) fn fencing_record(broker: &BrokerRegistration) -> MetadataRecord {
+    registration_change(broker.id(), broker.epoch(), FENCE, 0)
 }
 
 fn registration_change(

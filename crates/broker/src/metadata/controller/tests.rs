@@ -11,6 +11,7 @@ mod heartbeats;
 mod mutation_quota;
 mod reassignments;
 mod registration;
+mod returning_brokers;
 mod scram;
 mod topics;
 mod update_features;

@@ -192,6 +192,7 @@ impl ActiveController {
             epoch: applied.end.epoch,
             end_offset: applied.end.offset,
             kraft_version: applied.kraft_version,
+            heartbeats: Some(&self.heartbeats),
         });
         let mut next = Some(first);
         while let Some(work) = next.take() {

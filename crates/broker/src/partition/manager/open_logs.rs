@@ -25,6 +25,7 @@ impl PartitionManager {
     pub fn load(&self) {
         self.load_logs(&|partition| !self.offline.contains(partition));
         self.seal_trash();
+        self.find_kept_tails();
         self.is_loaded.store(true, Ordering::Release);
         self.check_directories(self.topics().iter().map(|topic| topic.id));
     }
@@ -105,7 +106,10 @@ impl PartitionManager {
         }
         let opened = match outcome {
             Outcome::Open(log) => Ok(self.partition(id, topic.id, log, &rules)),
-            Outcome::Stray if !self.dirs.any_lost() => self.create_partition(id, topic.id, &rules),
+            Outcome::Stray if !self.dirs.any_lost() => {
+                self.note_incomplete(&|other| other == id);
+                self.create_partition(id, topic.id, &rules)
+            }
             Outcome::Stray => Err(missing_log()),
             Outcome::Failed(error) => Err(Cause::from(&*error)),
         };

@@ -28,7 +28,7 @@ const KEPT_ZEROS: u64 = 64 << 10;
 const MAX_OWN_ZEROS: usize = 16;
 
 /// The bytes of a segment after its last valid batch.
-pub(super) struct Tail<'a> {
+pub(crate) struct Tail<'a> {
     file: &'a dyn File,
     position: u64,
     /// Size in bytes.
@@ -59,6 +59,17 @@ impl<'a> Tail<'a> {
         })
     }
 
+    /// The batches from `position` to `end`, of which no byte is left out.
+    pub(crate) fn whole(file: &'a dyn File, position: u64, end: u64) -> Self {
+        let len = end - position;
+        Self {
+            file,
+            position,
+            len,
+            written: len,
+        }
+    }
+
     /// Whether there is nothing but zeros.
     pub(super) fn is_blank(&self) -> bool {
         self.written == 0
@@ -79,16 +90,7 @@ impl<'a> Tail<'a> {
     /// when this returns.
     pub(super) fn keep(&self, fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<PathBuf> {
         let path = unused_path(fs, dir, base, self.position)?;
-        let unfinished = temporary(&path);
-        let written = fs.open(&unfinished, OpenMode::Truncate).and_then(|out| {
-            copy(self.file, self.position, self.kept_len(), &*out, 0)?;
-            out.sync_data()?;
-            fs.rename(&unfinished, &path)?;
-            fs.sync_dir(dir)
-        });
-        if let Err(error) = written {
-            // Otherwise the next start deletes it.
-            let _ = remove_if_exists(fs, &unfinished);
+        if let Err(error) = self.copy_to(fs, &path).and_then(|()| fs.sync_dir(dir)) {
             let what = format!(
                 "{} has no valid batch at byte {}, and is left unchanged because the {} bytes from there on cannot be kept in another file: {error}",
                 file_name(base, LOG_SUFFIX),
@@ -98,6 +100,21 @@ impl<'a> Tail<'a> {
             return Err(io::Error::new(error.kind(), what));
         }
         Ok(path)
+    }
+
+    /// Copy the bytes to a new file, which gets its name when they are on disk. The caller syncs the directory.
+    pub(crate) fn copy_to(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        let unfinished = temporary(path);
+        let written = fs.open(&unfinished, OpenMode::Truncate).and_then(|out| {
+            copy(self.file, self.position, self.kept_len(), &*out, 0)?;
+            out.sync_data()?;
+            fs.rename(&unfinished, path)
+        });
+        if written.is_err() {
+            // Otherwise the next start deletes it.
+            let _ = remove_if_exists(fs, &unfinished);
+        }
+        written
     }
 
     fn kept_len(&self) -> u64 {
@@ -152,12 +169,23 @@ pub(crate) fn unused_path(
     base: Offset,
     position: u64,
 ) -> io::Result<PathBuf> {
+    let suffix = format!("{LOG_SUFFIX}{REMOVED_SUFFIX}");
+    unused_path_with(fs, dir, (base, position), &suffix)
+}
+
+/// As [`unused_path`], for a name that ends with `suffix`.
+pub(crate) fn unused_path_with(
+    fs: &dyn Fs,
+    dir: &Path,
+    (base, position): (Offset, u64),
+    suffix: &str,
+) -> io::Result<PathBuf> {
     let stem = file_name(base, &format!("-at-{position}"));
-    let mut path = dir.join(format!("{stem}{LOG_SUFFIX}{REMOVED_SUFFIX}"));
+    let mut path = dir.join(format!("{stem}{suffix}"));
     let mut number = 1;
     while fs.stat(&path)?.is_some() {
         number += 1;
-        path = dir.join(format!("{stem}-{number}{LOG_SUFFIX}{REMOVED_SUFFIX}"));
+        path = dir.join(format!("{stem}-{number}{suffix}"));
     }
     Ok(path)
 }

@@ -1,0 +1,250 @@
+//! Chooses the leader of a partition without one by the logs of its replicas.
+//!
+//! The metadata say which replicas had all committed records: those in the ISR, or else the eligible leader replicas. That
+//! holds only as long as their disks do. A disk can be replaced, or set back to an older image, and the followers of such a
+//! leader would truncate their good logs. So the brokers report what they really have, and these rules apply:
+//!
+//! | The replicas that the metadata trust | Leader |
+//! |---|---|
+//! | one is back with its log | that one, or any replica whose log is shown to supersede it |
+//! | all are away | none, unless unclean elections are allowed |
+//! | all have lost records, or there are none | the longest log, once the last leader is back; if that has lost records too, once all replicas are |
+//!
+//! An election waits a little for replicas that are on their way, unless a trusted one has run all the time.
+
+use std::time::Duration;
+
+use ottla_protocol::declared::ottla_presence::{
+    INCOMPLETE, OttlaReplicaLog, RESTARTED, UNINTERRUPTED,
+};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
+
+use super::presence::Report;
+
+/// How long an election waits for a broker that runs, but is still opening its logs.
+const WAIT_FOR_STARTING: Duration = Duration::from_secs(20);
+/// How long an election after a restart waits for a broker that does not run. Brokers are often started together.
+const WAIT_FOR_ABSENT: Duration = Duration::from_millis(1500);
+
+/// A replica of the partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Candidate<'a> {
+    pub(super) broker: BrokerId,
+    /// The metadata say that it has all committed records.
+    pub(super) is_trusted: bool,
+    /// It was the leader before there was none.
+    pub(super) has_led_last: bool,
+    pub(super) is_registered: bool,
+    /// A process of its broker is connected to the controller.
+    pub(super) is_running: bool,
+    /// Its broker is neither fenced nor shutting down.
+    pub(super) is_active: bool,
+    pub(super) is_in_online_directory: bool,
+    pub(super) log: LogKnowledge<'a>,
+}
+
+/// What the controller knows of the log of a replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LogKnowledge<'a> {
+    Reported(&'a Report),
+    /// Its broker has not reported it in this leader epoch.
+    Awaited,
+    /// Its broker does not report logs, as those of Apache Kafka.
+    Unknown,
+}
+
+/// The result of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Choice {
+    pub(super) leader: BrokerId,
+    /// It may lack committed records.
+    pub(super) is_unclean: bool,
+}
+
+impl Candidate<'_> {
+    fn report(&self) -> Option<&Report> {
+        match self.log {
+            LogKnowledge::Reported(report) => Some(report),
+            LogKnowledge::Awaited | LogKnowledge::Unknown => None,
+        }
+    }
+
+    fn has_history(&self, history: i8) -> bool {
+        self.report().is_some_and(|it| it.log.history == history)
+    }
+
+    fn has_lost_records(&self) -> bool {
+        self.has_history(INCOMPLETE)
+    }
+
+    /// Whether it can lead, and all that will be known of its log is known.
+    fn is_ready(&self) -> bool {
+        let is_known = match self.log {
+            LogKnowledge::Reported(report) => {
+                [UNINTERRUPTED, RESTARTED, INCOMPLETE].contains(&report.log.history)
+            }
+            LogKnowledge::Awaited => false,
+            LogKnowledge::Unknown => true,
+        };
+        is_known && self.is_active && self.is_in_online_directory
+    }
+
+    /// Later epochs rank higher, then more records. An unknown log ranks between those with records and the empty ones.
+    fn rank(&self) -> (u8, Option<LeaderEpoch>, Offset, bool) {
+        match self.report().map(|report| &report.log) {
+            Some(log) => {
+                let class = if log.end_offset > Offset(0) { 2 } else { 0 };
+                let epoch = last_epoch(log).filter(|_| class > 0);
+                (class, epoch, log.end_offset, !self.has_lost_records())
+            }
+            None => (1, None, Offset(0), true),
+        }
+    }
+
+    /// Whether it stays eligible beside the new `leader`: nothing shows that it lacks a record.
+    pub(super) fn stays_eligible(&self, leader: &Self) -> bool {
+        let is_shorter = self.report().is_some() && self.rank() < leader.rank();
+        self.is_trusted && self.broker != leader.broker && !self.has_lost_records() && !is_shorter
+    }
+}
+
+/// The new leader, or `None` if the partition has to wait. `candidates` are in the order of preference.
+pub(super) fn choose(
+    candidates: &[Candidate<'_>],
+    allows_unclean: bool,
+    now: Duration,
+) -> Option<Choice> {
+    let ready = || candidates.iter().filter(|it| it.is_ready());
+    let is_trusted = |it: &Candidate<'_>| it.is_trusted && !it.has_lost_records();
+    if let Some(trusted) = best(ready().filter(|it| is_trusted(it))) {
+        let leader = match trusted.report() {
+            Some(_) if trusted.has_history(UNINTERRUPTED) => trusted,
+            Some(_) if must_wait(trusted, candidates, now) => return None,
+            Some(own) => best(ready().filter(|other| {
+                let is_better = |its: &Report| supersedes(&its.log, &own.log);
+                other.broker == trusted.broker
+                    || other.rank() > trusted.rank() && other.report().is_some_and(is_better)
+            }))?,
+            None => trusted,
+        };
+        let (leader, is_unclean) = (leader.broker, false);
+        return Some(Choice { leader, is_unclean });
+    }
+    let longest = best(ready())?;
+    let are_all_back = (candidates.iter()).all(|it| it.is_ready() || !it.is_registered);
+    let last_leader = (candidates.iter()).find(|it| it.has_led_last && !it.has_lost_records());
+    let is_last_resort =
+        !candidates.iter().any(is_trusted) && last_leader.map_or(are_all_back, Candidate::is_ready);
+    // Availability is no reason to make all other replicas give up everything.
+    let is_blank = longest.has_lost_records() && longest.rank().0 == 0;
+    let is_allowed = allows_unclean && (!is_blank || are_all_back);
+    let (leader, is_unclean) = (longest.broker, true);
+    ((is_last_resort || is_allowed) && !must_wait(longest, candidates, now))
+        .then_some(Choice { leader, is_unclean })
+}
+
+/// The leader for an operator who has asked for an unclean election: the best of those that can lead now.
+pub(super) fn choose_on_request(candidates: &[Candidate<'_>]) -> Option<Choice> {
+    let available = || (candidates.iter()).filter(|it| it.is_active && it.is_in_online_directory);
+    let trusted = best(available().filter(|it| it.is_trusted && !it.has_lost_records()));
+    let (leader, is_unclean) = (trusted.or(best(available()))?.broker, trusted.is_none());
+    Some(Choice { leader, is_unclean })
+}
+
+/// The first of those with the highest rank.
+fn best<'a, 'b>(among: impl Iterator<Item = &'a Candidate<'b>>) -> Option<&'a Candidate<'b>> {
+    among.reduce(|best, next| match next.rank() > best.rank() {
+        true => next,
+        false => best,
+    })
+}
+
+/// Whether a replica that may be better than `chosen` can be expected soon.
+fn must_wait(chosen: &Candidate<'_>, candidates: &[Candidate<'_>], now: Duration) -> bool {
+    let Some(report) = chosen.report() else {
+        return false;
+    };
+    let waited = now.saturating_sub(report.since);
+    let is_expected = |other: &Candidate<'_>| match (other.log, other.is_running) {
+        (LogKnowledge::Unknown, _) => false,
+        (LogKnowledge::Reported(_), _) if other.is_active => false,
+        (_, true) => waited < WAIT_FOR_STARTING,
+        (_, false) => waited < WAIT_FOR_ABSENT && !chosen.has_history(UNINTERRUPTED),
+    };
+    candidates.iter().any(is_expected)
+}
+
+fn last_epoch(log: &OttlaReplicaLog) -> Option<LeaderEpoch> {
+    log.epochs.last().map(|last| last.epoch)
+}
+
+/// Whether `log` is a leader at least as safe as `other`: it has all records of that one, or it proves that one to be old.
+///
+/// A later epoch alone is not enough. Its leader may have failed before anybody followed it, and the records that it lacks
+/// may have been committed afterwards.
+fn supersedes(log: &OttlaReplicaLog, other: &OttlaReplicaLog) -> bool {
+    let Some(last) = last_epoch(other).filter(|_| other.end_offset > Offset(0)) else {
+        return log.end_offset >= other.end_offset;
+    };
+    let later = log.epochs.iter().find(|it| it.epoch > last);
+    // The same epoch at the same offset means the same records up to there.
+    let common_end = later.map_or(log.end_offset, |it| it.start_offset);
+    let may_have_epoch = log.epochs.iter().any(|it| it.epoch == last)
+        || log.epochs.first().is_some_and(|it| it.epoch > last);
+    let has_later_commit = later.is_some_and(|it| it.start_offset < log.high_watermark);
+    (may_have_epoch && common_end >= other.end_offset) || has_later_commit
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::declared::ottla_presence::OttlaEpochStart;
+
+    use super::*;
+
+    fn log(epochs: &[(i32, i64)], end: i64, committed: i64) -> OttlaReplicaLog {
+        let entry = |(epoch, start): &(i32, i64)| OttlaEpochStart {
+            epoch: LeaderEpoch(*epoch),
+            start_offset: Offset(*start),
+        };
+        OttlaReplicaLog {
+            epochs: epochs.iter().map(entry).collect(),
+            end_offset: Offset(end),
+            high_watermark: Offset(committed),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_log_supersedes_one_that_it_contains_or_proves_to_be_old() {
+        let trusted = log(&[(0, 0), (1, 4)], 10, 0);
+        for (other, expected, why) in [
+            (log(&[(0, 0), (1, 4)], 12, 0), true, "the same, and more"),
+            (
+                log(&[(1, 4), (3, 10)], 15, 0),
+                true,
+                "a later epoch after it",
+            ),
+            (log(&[(5, 90)], 95, 0), true, "it begins after it"),
+            (
+                log(&[(1, 4), (2, 7)], 9, 8),
+                true,
+                "a commit in a later epoch",
+            ),
+            (
+                log(&[(1, 4), (2, 7)], 20, 7),
+                false,
+                "a leader that nobody followed",
+            ),
+            (
+                log(&[(0, 0), (2, 12)], 20, 0),
+                false,
+                "other records at its offsets",
+            ),
+            (log(&[(0, 0), (1, 4)], 9, 9), false, "shorter"),
+            (log(&[], 0, 0), false, "empty"),
+        ] {
+            assert_eq!(supersedes(&other, &trusted), expected, "{why}");
+        }
+        assert!(supersedes(&trusted, &log(&[], 0, 0)));
+    }
+}

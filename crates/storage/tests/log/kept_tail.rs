@@ -1,0 +1,67 @@
+//! A follower keeps exactly the batches that it truncates, and the list of incomplete replicas outlives a restart.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::testing::{Random, seeds};
+use ottla_storage::TailKind;
+
+use crate::manager::{fill, start, tp};
+use crate::support::small_config;
+
+fn concatenated(paths: &[PathBuf]) -> Vec<u8> {
+    let contents = paths.iter().map(|path| fs::read(path).unwrap());
+    contents.flatten().collect()
+}
+
+fn segments(dir: &Path) -> Vec<u8> {
+    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
+    let mut paths: Vec<_> = paths.filter(is_segment).collect();
+    paths.sort();
+    concatenated(&paths)
+}
+
+#[test]
+fn what_is_left_and_what_is_kept_are_the_whole_log() {
+    for seed in seeds(12) {
+        let (dir, partition) = (tempfile::tempdir().unwrap(), tp("t", 0));
+        let (manager, _) = start(&[dir.path()]);
+        let log = manager.create(&partition, None, small_config(), Timestamp(0));
+        let (log, end) = (log.unwrap(), fill(&manager, &partition, 60));
+        let before = segments(&dir.path().join("t-0"));
+        let to = match seed % 4 {
+            0 => Offset(0),
+            _ => Offset(2 * Random(seed).below_i64(end.0 / 2)),
+        };
+        assert_eq!(manager.kept_tail(&log).unwrap(), None);
+        let kept = manager.truncate_and_keep(&log, to, TailKind::Committed, Timestamp(0));
+        let (kept, left) = (kept.unwrap(), segments(&dir.path().join("t-0")));
+        assert_eq!(log.reader().log_end_offset(), to);
+        // Neither new records nor a restart change the files.
+        fill(&manager, &partition, 30);
+        drop((log, manager));
+        let (manager, _) = start(&[dir.path()]);
+        assert!(
+            [left, concatenated(&kept)].concat() == before,
+            "seed {seed}"
+        );
+        let log = manager.get(&partition).unwrap();
+        assert_eq!(manager.kept_tail(&log).unwrap(), Some(TailKind::Committed));
+    }
+}
+
+#[test]
+fn any_data_directory_remembers_the_incomplete_replicas() {
+    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let listed = BTreeSet::from([tp("t", 0), tp("u", 3)]);
+    let (manager, _) = start(&[one.path(), two.path()]);
+    manager.save_incomplete_replicas(&listed).unwrap();
+    drop(manager);
+    let (manager, _) = start(&[two.path()]);
+    assert_eq!(manager.incomplete_replicas().unwrap(), listed);
+    manager.save_incomplete_replicas(&BTreeSet::new()).unwrap();
+    assert!(manager.incomplete_replicas().unwrap().is_empty());
+}
