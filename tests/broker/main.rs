@@ -41,6 +41,7 @@ mod sasl;
 mod soak;
 mod start;
 mod streams_groups;
+mod tier_evidence;
 mod tiered_storage;
 mod topic_ids;
 mod topics;

@@ -482,9 +482,12 @@ async fn lost_metadata_is_rebuilt_from_the_manifests() {
     let mut node = Node::start(&[]).await;
     node.write(0..25).await;
     node.wait_for(EARLIEST_LOCAL, 20).await;
-    let mut client = node.broker.client().await;
-    client.delete_topic("__remote_log_metadata").await;
-    node.broker.restart().await;
+    node.broker.stop().await;
+    for index in 0..3 {
+        let log = format!("__remote_log_metadata-{index}");
+        std::fs::remove_dir_all(node.broker.data_dir().join(log)).unwrap();
+    }
+    node.broker.run().await;
     node.wait_for_pass().await;
     assert_eq!(node.offset(EARLIEST).await, Some(0));
     let verified = node.run(&["remote", "verify"]).await;

@@ -90,6 +90,7 @@ mod streams_group_describe;
 mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 mod sync_group;
+mod tier_map;
 mod transaction_request;
 mod txn_offset_commit;
 mod undelete_topic;

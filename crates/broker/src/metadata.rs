@@ -27,5 +27,6 @@ mod size_limit;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;
+pub(crate) mod tier_metadata;
 pub mod topic_name;
 pub mod voter;

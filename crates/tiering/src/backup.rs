@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use ottla_protocol::ids::Timestamp;
-use ottla_storage::backup::{Backup, BackupLog};
+use ottla_storage::backup::{Backup, BackupLog, Incarnation};
 use ottla_storage::fs::{EntryKind, OpenMode, write_all_at};
 use ottla_storage::{Fs, LeaderEpochs, OsFs, leader_epoch, partition_metadata};
 use serde_json::{Value, json};
@@ -26,6 +26,10 @@ use crate::remote_object::SegmentObjects;
 use crate::segment::PartitionId;
 use crate::store::{Content, PART, Sink, Store};
 use crate::verify::read_catalog;
+
+mod pruning;
+
+pub use pruning::{Pruned, prune, prune_after};
 
 /// Smaller files share objects.
 const SMALL: u64 = 256 << 10;
@@ -40,6 +44,17 @@ type Entry = (String, u64, i64);
 struct Object {
     sha256: String,
     files: Vec<Entry>,
+}
+
+impl Object {
+    /// Its key in the folder of a node.
+    fn key(&self, folder: &str) -> String {
+        format!("{folder}{FILES}{}", self.sha256)
+    }
+
+    fn size(&self) -> u64 {
+        self.files.iter().map(|file| file.1).sum()
+    }
 }
 
 /// What an upload has done.
@@ -139,12 +154,11 @@ pub fn download(
 ) -> io::Result<()> {
     let objects = read_index(store, key)?;
     let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let size_of = |object: &Object| object.files.iter().map(|file| file.1).sum::<u64>();
-    let (mut done, total) = (0, objects.iter().map(size_of).sum());
+    let (mut done, total) = (0, objects.iter().map(Object::size).sum());
     for object in &objects {
         let key = format!("{folder}/{FILES}{}", object.sha256);
         let damaged = || io::Error::other(format!("the object {key} is damaged"));
-        let (mut digest, size) = (Context::new(&SHA256), size_of(object));
+        let (mut digest, size) = (Context::new(&SHA256), object.size());
         let (mut part, mut used, mut next) = (Vec::new(), 0, 0);
         for (name, len, modified) in &object.files {
             let path = dir.join(name);
@@ -178,25 +192,28 @@ pub fn download(
     Ok(())
 }
 
-/// Remove the oldest backups in the `folder` of a node so that `keep` remain, and all objects that those do not need.
-/// Returns the keys of the removed ones. No backup of the node may be under way.
-pub fn prune(store: &dyn Store, folder: &str, keep: usize) -> io::Result<Vec<String>> {
-    let (mut backups, mut unused) = (Vec::new(), HashSet::new());
-    store.list(folder, &mut |key, _| match &key[folder.len()..] {
-        name if is_name_of_backup(name) => backups.push(key.to_owned()),
-        name if name.starts_with(FILES) => _ = unused.insert(key.to_owned()),
-        _ => {}
-    })?;
-    backups.sort_unstable();
-    let kept = backups.split_off(backups.len().saturating_sub(keep));
-    for key in kept {
-        for object in read_index(store, &key)? {
-            unused.remove(&format!("{folder}{FILES}{}", object.sha256));
+/// The incarnation of which the backup with this key is.
+pub fn incarnation(store: &dyn Store, key: &str) -> io::Result<Incarnation> {
+    let folder = key.rsplit_once('/').map_or("", |(folder, _)| folder);
+    incarnation_in(store, &format!("{folder}/"), &read_index(store, key)?)
+}
+
+/// As [`incarnation`], for the backup in `folder` that has these objects.
+fn incarnation_in(store: &dyn Store, folder: &str, objects: &[Object]) -> io::Result<Incarnation> {
+    Incarnation::read(&|wanted| {
+        for object in objects {
+            let mut position = 0;
+            for (name, size, _) in &object.files {
+                if name == wanted && (1..SMALL).contains(size) {
+                    let (mut bytes, range) = (Vec::new(), position..position + size);
+                    store.get(&object.key(folder), range, &mut Sink::Memory(&mut bytes))?;
+                    return Ok(Some(bytes));
+                }
+                position += size;
+            }
         }
-    }
-    store.delete(&backups)?;
-    store.delete(&Vec::from_iter(unused))?;
-    Ok(backups)
+        Ok(None)
+    })
 }
 
 /// Remove the segments from a backup that its own metadata and `store` show to be in the tier, of the topics for which

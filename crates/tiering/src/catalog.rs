@@ -79,6 +79,11 @@ impl Catalog {
         (self.partitions.values()).any(|segments| !segments.copied.is_empty())
     }
 
+    /// Whether there is any segment, in any state.
+    pub(crate) fn has_segments(&self) -> bool {
+        (self.partitions.values()).any(|segments| !segments.is_empty())
+    }
+
     /// Forget a partition if it has no segments.
     pub fn forget_if_empty(&mut self, partition: PartitionId) {
         if self.of(partition).is_empty() {

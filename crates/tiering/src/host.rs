@@ -25,8 +25,13 @@ pub trait Host: MetadataTopic {
     fn tiered_partitions(&self) -> Vec<PartitionId>;
     /// The replica of a partition, if its log is open.
     fn replica(&self, partition: PartitionId) -> Option<Box<dyn Replica>>;
-    /// Whether a topic exists, or is in the trash. `None` if the broker cannot be sure at the moment.
+    /// `Some(true)` if a topic exists or is in the trash. `Some(false)` deletes its objects, so it needs evidence that
+    /// somebody has deleted the topic. `None` in all other cases, also for an id that the broker has never heard of.
     fn has_topic(&self, topic: TopicId) -> Option<bool>;
+    /// Whether the broker has current metadata, and knows neither the topic nor its deletion.
+    fn is_unknown(&self, _topic: TopicId) -> bool {
+        false
+    }
     /// The logs.
     fn logs(&self) -> &LogManager;
     /// Whether the broker must not change the store, because it runs on a backup.

@@ -9,7 +9,7 @@
 //! | delete the objects below it, and abandoned copies | the leader | `deletion.rs` |
 //! | copy the next segment | the leader | `copy.rs` |
 //! | delete local segments that are copied | each replica | `local_retention.rs` |
-//! | delete the objects of a deleted topic | the leader of its metadata partition, later any broker | `deletion.rs` |
+//! | delete the objects of a deleted topic | the leader of its metadata partition, later any broker | `sweep.rs` |
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -38,6 +38,7 @@ mod copy;
 mod deletion;
 mod local_retention;
 mod retention;
+mod sweep;
 
 /// Partitions that have their turn at the same time.
 const THREADS: usize = 4;
@@ -75,9 +76,10 @@ struct Progress {
     is_due: bool,
     /// The leader epoch in which its metadata was last read for a copy.
     read_in: Option<LeaderEpoch>,
-    /// This broker has seen its topic, so if that is missing, it was deleted.
-    is_seen: bool,
-    missing_since: Option<Duration>,
+    /// Since when its topic is known to be deleted.
+    deleted_since: Option<Duration>,
+    /// Since when the broker knows neither its topic nor the deletion of that.
+    unknown_since: Option<Duration>,
     first_batch: Option<FirstBatch>,
     /// Number and size of the closed segments that are not copied.
     lag: (u64, u64),
@@ -290,7 +292,7 @@ impl RemoteLogManager {
     fn turn(&self, partition: PartitionId) -> bool {
         let is_first = self.update(partition, |progress| std::mem::take(&mut progress.is_due));
         let is_loaded = self.tier.known().of(partition).is_some();
-        if !is_loaded || self.metadata.positions(&self.tier, &*self.host).is_err() {
+        if !is_loaded || (self.metadata.partition_count(&self.tier, &*self.host)).is_err() {
             return false;
         }
         let Some(replica) = self.host.replica(partition) else {
@@ -300,7 +302,7 @@ impl RemoteLogManager {
             return false;
         };
         self.update(partition, |progress| {
-            (progress.is_seen, progress.missing_since) = (true, None);
+            (progress.deleted_since, progress.unknown_since) = (None, None);
         });
         let turn = Turn {
             manager: self,
@@ -312,7 +314,7 @@ impl RemoteLogManager {
         };
         let (mut outcome, mut has_more) = (Ok(()), false);
         if is_first {
-            outcome = turn.expire();
+            outcome = turn.expire().and_then(|()| turn.check_start_is_mapped());
         }
         turn.measure_lag();
         if !self.host.is_read_only() {

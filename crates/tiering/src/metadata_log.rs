@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, TopicId};
 use ottla_protocol::record::StoredRecords;
@@ -19,11 +19,14 @@ use crate::tier::Tier;
 /// Limit for the records of one batch after decompression.
 const MAX_CONTENT: usize = 64 << 20;
 
+/// The next offset of each partition, which is locked while that is read.
+type Positions = Arc<[Mutex<Offset>]>;
+
 /// How far the topic was read.
 #[derive(Default)]
 pub(crate) struct MetadataLog {
-    /// Its id, and the next offset of each partition, which is locked while that is read.
-    topic: OnceLock<(TopicId, Vec<Mutex<Offset>>)>,
+    /// Its id, and the positions in it.
+    topic: Mutex<Option<(TopicId, Positions)>>,
 }
 
 impl MetadataLog {
@@ -81,33 +84,43 @@ impl MetadataLog {
             .map_err(|error| io::Error::other(format!("cannot write {TOPIC}: {error}")))
     }
 
-    /// The positions in the topic; none if it has never existed. An error if it is no longer the one that was read: what
-    /// is known would then be lost at the next start.
-    pub(crate) fn positions(
+    /// The number of partitions of the topic; 0 if it does not exist. See [`Self::positions`] for the error.
+    pub(crate) fn partition_count(
         &self,
         tier: &Tier,
         topic: &dyn MetadataTopic,
-    ) -> io::Result<&[Mutex<Offset>]> {
-        let known = self.topic.get();
-        let Some((id, count)) = topic.describe() else {
-            if known.is_some() {
-                return Err(io::Error::other("the topic was deleted"));
+    ) -> io::Result<usize> {
+        Ok(self.positions(tier, topic)?.len())
+    }
+
+    /// The positions in the topic; none if it does not exist. An error if it is no longer the one that was read, and that
+    /// one has segments: what is known would then be lost at the next start.
+    fn positions(&self, tier: &Tier, topic: &dyn MetadataTopic) -> io::Result<Positions> {
+        let mut read = lock(&self.topic);
+        let described = topic.describe();
+        if let Some((id, positions)) = &*read {
+            if described == Some((*id, positions.len())) {
+                return Ok(Arc::clone(positions));
             }
-            tier.known_mut().loaded.get_or_insert_default();
-            return Ok(&[]);
-        };
-        let (known_id, positions) = self.topic.get_or_init(|| {
-            // In a topic that was created a moment ago, nothing is about records that have left the local disk.
-            let loaded = &mut tier.known_mut().loaded;
-            *loaded = Some(vec![loaded.is_some(); count]);
-            (id, (0..count).map(|_| Mutex::default()).collect())
-        });
-        match (*known_id, positions.len()) == (id, count) {
-            true => Ok(positions),
-            false => Err(io::Error::other(
-                "the topic was replaced, or has got more partitions",
-            )),
+            if tier.known().catalog.has_segments() {
+                return Err(io::Error::other(match described {
+                    None => "the topic was deleted",
+                    Some(_) => "the topic was replaced, or has got more partitions",
+                }));
+            }
+            *read = None;
+            tier.known_mut().loaded = None;
         }
+        let loaded = &mut tier.known_mut().loaded;
+        let Some((id, count)) = described else {
+            loaded.get_or_insert_default();
+            return Ok(Arc::new([]));
+        };
+        // In a topic that was created a moment ago, nothing is about records that have left the local disk.
+        *loaded = Some(vec![loaded.is_some(); count]);
+        let positions: Positions = (0..count).map(|_| Mutex::default()).collect();
+        *read = Some((id, Arc::clone(&positions)));
+        Ok(positions)
     }
 }
 
@@ -120,6 +133,12 @@ fn catch_up(
     let mut next = lock(next);
     loop {
         let fetched = topic.read(index, *next)?;
+        if fetched.end < *next && *next > Offset(0) {
+            // Otherwise the records that are written from now on would be skipped. Applying one twice changes nothing.
+            tracing::error!(partition = index, read = %*next, end = %fetched.end, "{TOPIC} has lost records, reading it again: `ottla remote verify --rebuild` writes lost metadata again");
+            *next = Offset(0);
+            continue;
+        }
         let (records, after) = decode(&fetched.batches, *next)?;
         let has_advanced = after > *next;
         let mut known = tier.known_mut();

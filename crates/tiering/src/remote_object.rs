@@ -43,6 +43,11 @@ impl RemoteObject {
         chunk.map_or(wanted.start..wanted.end.min(self.size), |(plain, _)| plain)
     }
 
+    /// Its size in the store.
+    pub(crate) fn stored_size(&self) -> u64 {
+        (self.compressed.as_ref()).map_or(self.size, ChunkIndex::stored_size)
+    }
+
     /// See [`Store::load_in_place`].
     pub(crate) fn load_in_place(&self, range: Range<u64>) -> Option<std::fs::File> {
         let is_plain = self.compressed.is_none() && self.id.1 == ObjectKind::Log;

@@ -60,7 +60,7 @@ pub struct Settings {
     pub task_interval: Duration,
     /// `ottla.remote.delete.delay.ms`
     pub delete_delay_ms: i64,
-    /// How long a topic that this broker has never seen must be missing before its objects are deleted.
+    /// How long a topic with remote segments must be unknown before the broker reports that.
     pub unknown_topic_grace: Duration,
     /// Each thread calls this first, to lower its priority.
     pub prepare_thread: fn(),

@@ -145,6 +145,13 @@ impl Tier {
         Some((segments.copied().len(), segments.bytes()))
     }
 
+    /// False only if the metadata topic was read to its end, and has no segment in any state.
+    pub fn may_have_segments(&self) -> bool {
+        let known = self.known();
+        let is_loaded = (known.loaded.as_ref()).is_some_and(|all| !all.contains(&false));
+        !is_loaded || known.catalog.has_segments()
+    }
+
     /// Why a read has failed within the last minute.
     pub(crate) fn read_error(&self) -> Option<String> {
         let (error, at) = lock(&self.counters.read_error).clone()?;

@@ -1,4 +1,4 @@
-//! Compares a store with the metadata topic, as it is in the files of a single node. The broker may be running.
+//! Compares a store with the metadata topic, and finds the segments that the topic has lost. Brokers may be running.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -14,10 +14,13 @@ use crate::manifest::{MAX_MANIFEST, Manifest};
 use crate::metadata_log::decode;
 use crate::object_key::{ObjectKind, object_key};
 use crate::owner::OWN_FOLDER;
-use crate::record::TOPIC;
+use crate::record::{SegmentState, TOPIC};
 use crate::remote_object::SegmentObjects;
 use crate::segment::RemoteSegment;
-use crate::store::{Store, StoreError};
+use crate::store::{Sink, Store, StoreError};
+
+/// Manifests that are downloaded at the same time.
+const THREADS: usize = 8;
 
 /// The result of a comparison.
 #[derive(Clone, Debug, Default)]
@@ -90,29 +93,24 @@ pub fn verify(
                 .flat_map(|segment| keys(segment)),
         );
     }
-    for (partition, segments) in after.partitions() {
-        for segment in segments.copied() {
-            (report.segments, report.bytes) =
-                (report.segments + 1, report.bytes + u64::from(segment.size));
-            let sizes = keys(segment).map(|key| objects.get(&key).copied());
-            let looks_whole =
-                matches!(sizes, [Some(log), Some(_), Some(_)] if log == u64::from(segment.size));
-            // It may be new, compressed, or under another prefix.
-            if !looks_whole {
-                match SegmentObjects::find(store, prefix, segment).and_then(|found| found.check()) {
-                    Err(error @ (StoreError::NotFound(_) | StoreError::Invalid(_))) => {
-                        let (topic, index, start, last) = (
-                            &segment.topic,
-                            partition.index,
-                            segment.start,
-                            segment.end.0 - 1,
-                        );
-                        report.damaged.push(format!(
-                            "{topic}-{index}, offsets {start} to {last}: {error}"
-                        ));
-                    }
-                    checked => checked?,
-                }
+    let copied = after
+        .partitions()
+        .flat_map(|(_, segments)| segments.copied());
+    let copied: Vec<&RemoteSegment> = copied.map(|segment| &**segment).collect();
+    report.segments = copied.len();
+    report.bytes = copied.iter().map(|segment| u64::from(segment.size)).sum();
+    let damaged = find_damaged(store, prefix, &objects, &copied)?;
+    if !damaged.is_empty() {
+        // Retention may have deleted a segment while the manifests were read.
+        let latest = read_catalog()?;
+        for (segment, error) in damaged {
+            let entry = latest.of(segment.partition).get(segment.id);
+            if entry.is_some_and(|entry| entry.state == SegmentState::CopyFinished) {
+                let (topic, index) = (&segment.topic, segment.partition.index);
+                let (start, last) = (segment.start, segment.end.0 - 1);
+                (report.damaged).push(format!(
+                    "{topic}-{index}, offsets {start} to {last}: {error}"
+                ));
             }
         }
     }
@@ -124,6 +122,81 @@ pub fn verify(
     Ok(report)
 }
 
+/// The segments whose objects are missing or wrong, each with what is wrong. `listed` has the sizes of objects.
+fn find_damaged<'a>(
+    store: &Arc<dyn Store>,
+    prefix: &str,
+    listed: &HashMap<String, u64>,
+    segments: &[&'a RemoteSegment],
+) -> io::Result<Vec<(&'a RemoteSegment, StoreError)>> {
+    let check_all = |share: &[&'a RemoteSegment]| {
+        let mut damaged = Vec::new();
+        for segment in share {
+            match check_segment(store, prefix, listed, segment) {
+                Err(error @ (StoreError::NotFound(_) | StoreError::Invalid(_))) => {
+                    damaged.push((*segment, error));
+                }
+                checked => checked?,
+            }
+        }
+        io::Result::Ok(damaged)
+    };
+    std::thread::scope(|scope| {
+        let shares = segments.chunks(segments.len().div_ceil(THREADS).max(1));
+        let threads: Vec<_> = shares
+            .map(|share| scope.spawn(move || check_all(share)))
+            .collect();
+        let mut damaged = Vec::new();
+        for thread in threads {
+            damaged.extend(
+                thread
+                    .join()
+                    .map_err(|_| io::Error::other("a check has panicked"))??,
+            );
+        }
+        Ok(damaged)
+    })
+}
+
+/// Read the manifest of a segment, and compare the sizes in it with those of the two other objects.
+fn check_segment(
+    store: &Arc<dyn Store>,
+    prefix: &str,
+    listed: &HashMap<String, u64>,
+    segment: &RemoteSegment,
+) -> Result<(), StoreError> {
+    let key = |kind| object_key(prefix, segment, kind);
+    let manifest = key(ObjectKind::Manifest);
+    // A bucket refuses to return any range of an empty object.
+    if listed.get(&manifest) == Some(&0) {
+        return Err(StoreError::Invalid(format!("{manifest} is empty")));
+    }
+    let objects = SegmentObjects::find(store, prefix, segment)?;
+    for (kind, object) in [
+        (ObjectKind::Log, &objects.log),
+        (ObjectKind::Indexes, &objects.indexes),
+    ] {
+        let (key, expected) = (key(kind), object.stored_size());
+        let size = match listed.get(&key) {
+            Some(size) if *size == expected => continue,
+            Some(0)
+                if store
+                    .get(&key, 0..1, &mut Sink::Memory(&mut Vec::new()))
+                    .is_err() =>
+            {
+                0
+            }
+            // The object may have been written since the listing, or be under another prefix.
+            _ => store.get(&key, 0..1, &mut Sink::Memory(&mut Vec::new()))?,
+        };
+        if size != expected {
+            let what = format!("{key} has {size} bytes instead of {expected}");
+            return Err(StoreError::Invalid(what));
+        }
+    }
+    Ok(())
+}
+
 /// The complete segments among `orphans` for which `is_wanted` holds, by their manifests, each with the start of its copy.
 pub fn recover_segments(
     store: &Arc<dyn Store>,
@@ -132,10 +205,9 @@ pub fn recover_segments(
     is_wanted: &dyn Fn(&RemoteSegment) -> bool,
 ) -> io::Result<Vec<(RemoteSegment, Timestamp)>> {
     let mut found = Vec::new();
-    for (key, _) in orphans
-        .iter()
-        .filter(|(key, _)| key.ends_with(ObjectKind::Manifest.suffix()))
-    {
+    for (key, _) in orphans.iter().filter(|(key, size)| {
+        key.ends_with(ObjectKind::Manifest.suffix()) && (1..=MAX_MANIFEST).contains(size)
+    }) {
         let manifest = Manifest::parse(&store.get_small(key, MAX_MANIFEST)?);
         let Some((segment, started)) = manifest.ok().and_then(|manifest| manifest.segment) else {
             continue;

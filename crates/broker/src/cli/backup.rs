@@ -12,7 +12,7 @@ use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, LogDir, LogDirError, OsFs};
 use serde_json::{Value, json};
 
-use super::bucket::{Bucket, STAGING};
+use super::bucket::{Bucket, STAGING, check_is_mounted};
 use super::exit::{Exit, fail};
 use super::progress::{Progress, size};
 use super::{ConfigArgs, data_owner, load, print};
@@ -31,7 +31,8 @@ pub(super) struct BackupArgs {
     /// An existing directory, or a URL such as s3://BUCKET/FOLDER. The backup is a new entry in it, named after the time
     #[arg(required = true)]
     dir: Option<PathBuf>,
-    /// Afterwards remove the older backups of this broker, so that N remain. Renamed ones stay
+    /// Afterwards remove the older backups of this broker, so that N remain. Renamed ones stay, and so do those from
+    /// before a restore or the loss of a disk
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     keep: Option<i32>,
     /// Print the result as JSON
@@ -97,6 +98,10 @@ fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
     // Otherwise the broker could not open the files after they are restored.
     data_owner::check(&dirs[0])?;
     let (bucket, staging) = (Bucket::at(to, Some(&config))?, dirs[0].join(STAGING));
+    if let Some(dir) = bucket.as_ref().map_or(Some(to), Bucket::directory) {
+        Destination::check(&*fs, dir, &dirs).map_err(refused)?;
+        check_is_mounted(dir, &config)?;
+    }
     let destination = match &bucket {
         None => Destination::open(&fs, to, &dirs),
         // In the data directory, the files are only linked.

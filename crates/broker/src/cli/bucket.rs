@@ -8,12 +8,13 @@ use ottla_storage::OsFs;
 use ottla_storage::backup::{Backup, read_only_tier};
 use ottla_tiering::owner::{Node, OWN_FOLDER};
 use ottla_tiering::settings::{Location, Storage};
-use ottla_tiering::{Store, backup, store};
+use ottla_tiering::{Store, backup, store, verify};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::exit::Exit;
 use super::progress::{Progress, size};
+use super::restore::is_one_history;
 use super::restore::source::metadata;
 use crate::config::BrokerConfig;
 use crate::config::topic::is_tiered;
@@ -61,6 +62,14 @@ impl Bucket {
         }))
     }
 
+    /// The directory that the URL names, unless it names a bucket.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        match &self.storage.location {
+            Location::Directory(root) => Some(root),
+            Location::S3(_) => None,
+        }
+    }
+
     /// Upload a backup that was put together at `path`, without what is in the tier. Returns the line to print.
     pub(super) fn upload(
         &self,
@@ -96,13 +105,18 @@ impl Bucket {
         let prune = |keep| {
             let damaged = |error| io::Error::other(format!("the new backup is damaged: {error}"));
             staged.check_batches(&OsFs).map_err(damaged)?;
-            backup::prune(&*self.store, &folder, keep)
+            backup::prune_after(&*self.store, &folder, &key, keep)
         };
         let removed = keep.map(prune).transpose();
         let stay =
             |error| io::Error::other(format!("{url} is written, but older backups stay: {error}"));
-        let removed = removed.map_err(stay)?.unwrap_or_default();
-        let removed: Vec<String> = removed.iter().map(|key| self.url(key)).collect();
+        let pruned = removed.map_err(stay)?.unwrap_or_default();
+        for error in &pruned.unreadable {
+            eprintln!(
+                "ottla: {error}; the files of removed backups stay until you have removed it"
+            );
+        }
+        let removed: Vec<String> = pruned.removed.iter().map(|key| self.url(key)).collect();
         if json {
             let object = json!({
                 "backup": url,
@@ -137,9 +151,15 @@ impl Bucket {
         let (Some(oldest), Some(key)) = (keys.first(), keys.last()) else {
             return Err((Exit::Config, format!("{} has no such backup", self.storage)));
         };
-        if Path::new(oldest).parent() != Path::new(key).parent() {
-            let what =
-                "has backups of several brokers: name one of those that `ottla backup list` shows";
+        // After the loss of a disk, the newest ones may be of the empty broker that has replaced it.
+        let lives = keys
+            .iter()
+            .filter_map(|key| backup::incarnation(&*self.store, key).ok());
+        if Path::new(oldest).parent() != Path::new(key).parent()
+            || !is_one_history(&lives.collect::<Vec<_>>())
+        {
+            let what = "has backups of several brokers, or from before and after the loss of a disk: name one of those \
+                        that `ottla backup list` shows";
             return Err((Exit::Config, format!("{} {what}", self.storage)));
         }
         eprintln!("Restoring from {}.", self.url(key));
@@ -158,8 +178,15 @@ impl Bucket {
     }
 
     fn keys(&self) -> io::Result<Vec<String>> {
-        let mut keys = backup::list(&*self.store, &self.storage.prefix)?;
         let selected = format!("{}{OWN_FOLDER}{}", self.storage.prefix, self.selected);
+        let mut keys = Vec::new();
+        match self.selected.contains('/') {
+            // A backup is found under any name that it was given.
+            true => (self.store).list(&selected, &mut |key, _| {
+                keys.extend((key == selected).then(|| key.to_owned()))
+            })?,
+            false => keys = backup::list(&*self.store, &self.storage.prefix)?,
+        }
         keys.retain(|key| Path::new(key).starts_with(&selected));
         Ok(keys)
     }
@@ -167,6 +194,24 @@ impl Bucket {
     fn url(&self, key: &str) -> String {
         let below = key.strip_prefix(&self.storage.prefix).unwrap_or(key);
         format!("{}{below}", self.storage)
+    }
+}
+
+/// Refuse to write to `dir` if it is in the directory of the tier, and the volume of that is not mounted. The mount would
+/// hide what is written, and the broker could take the mount point for the tier.
+pub(super) fn check_is_mounted(dir: &Path, config: &BrokerConfig) -> Result<(), Failure> {
+    let Some(location @ Location::Directory(root)) =
+        config.remote_storage().map(|tier| &tier.storage.location)
+    else {
+        return Ok(());
+    };
+    let is_in_tier = (dir.canonicalize().ok().zip(root.canonicalize().ok()))
+        .is_some_and(|(dir, root)| dir.starts_with(root));
+    let may_have_copies =
+        || verify::read_catalog(&config.log_dirs()).map_or(true, |catalog| catalog.has_copies());
+    match store::open(location, || {}).check_not_empty() {
+        Err(error) if is_in_tier && may_have_copies() => Err((Exit::Io, error.to_string())),
+        _ => Ok(()),
     }
 }
 

@@ -17,6 +17,7 @@ mod planner;
 mod rebalance;
 mod status;
 mod throttle;
+mod tier_map;
 
 pub(super) use layout::is_drained;
 pub(super) use status::{MAX_LAG_MS, describe_quorum};

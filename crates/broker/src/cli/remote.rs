@@ -5,31 +5,36 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Subcommand;
-use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::backup::restored;
-use ottla_storage::{MetaProperties, meta_properties, partition_metadata};
+use ottla_storage::{MetaProperties, meta_properties};
 use ottla_tiering::owner::Node;
+use ottla_tiering::record::SegmentState;
+use ottla_tiering::settings::Location;
 use ottla_tiering::verify::{self, Report, read_catalog};
 use ottla_tiering::{RemoteSegment, Store, store};
 use serde_json::json;
 
-use super::connect::Common;
+use self::metadata_topic::MetadataTopic;
+use super::bucket::check_is_mounted;
+use super::connect::{Common, ConnectArgs};
 use super::exit::{Exit, fail};
 use super::progress::size;
 use super::{ConfigArgs, data_owner, load, print};
+use crate::clock::{Clock, SystemClock};
+use crate::computation::sort::ColdSort;
 use crate::config::BrokerConfig;
 use crate::config::remote_storage::MetadataTopicSettings;
 
-mod rebuild;
+mod metadata_topic;
 
 /// Subcommands of `ottla remote`.
 #[derive(Debug, Subcommand)]
 pub(super) enum RemoteCommand {
-    /// Compare the remote tier with the metadata in the data directories of a single node, which may be running; exits
-    /// with 1 if segments are missing or damaged
+    /// Compare the remote tier with its metadata; exits with 1 if segments are missing or damaged. The metadata is read
+    /// from the data directories of a single node, which may be stopped, or from the running brokers of a cluster
     Verify {
-        /// Write the metadata of orphaned segments of this node's topics again, from their manifests, to the running
-        /// broker
+        /// Write the metadata of orphaned segments of existing topics again, from their manifests, to the running
+        /// brokers
         #[arg(long)]
         rebuild: bool,
         #[command(flatten)]
@@ -40,6 +45,19 @@ pub(super) enum RemoteCommand {
     /// Let a broker that was restored from a backup copy to the remote tier and delete there. The original deletes
     /// nothing from then on
     Adopt(ConfigArgs),
+    /// Let the brokers delete the remote segments of a topic that they do not know, and whose deletion they have not seen
+    Discard {
+        /// The id of the topic, as the warning of the broker has it
+        #[arg(allow_hyphen_values = true)]
+        topic_id: String,
+        /// Do it; without this flag the command only shows what would be deleted
+        #[arg(long)]
+        execute: bool,
+        #[command(flatten)]
+        config: ConfigArgs,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
 }
 
 type Failure = (Exit, String);
@@ -61,6 +79,12 @@ pub(super) fn run(command: &RemoteCommand) -> Exit {
             common,
         } => Remote::of(config).and_then(|remote| remote.verify(*rebuild, common)),
         RemoteCommand::Adopt(config) => Remote::of(config).and_then(|remote| remote.adopt()),
+        RemoteCommand::Discard {
+            topic_id,
+            execute,
+            config,
+            connect,
+        } => Remote::of(config).and_then(|remote| remote.discard(topic_id, *execute, connect)),
     };
     done.unwrap_or_else(|(exit, reason)| fail(exit, &reason))
 }
@@ -112,6 +136,13 @@ impl Remote {
             let what = "no broker has started on this backup yet: start it, check it, and then adopt the tier";
             return Err((Exit::Failure, what.into()));
         }
+        if let Some(Location::Directory(root)) = self
+            .config
+            .remote_storage()
+            .map(|tier| &tier.storage.location)
+        {
+            check_is_mounted(root, &self.config)?;
+        }
         node.adopt(&*self.store, &self.prefix).map_err(failed)?;
         Ok(print(&format!(
             "node {} copies to {} and deletes there from now on\n",
@@ -119,27 +150,36 @@ impl Remote {
         )))
     }
 
+    fn metadata_topic<'a>(&self, args: &'a ConnectArgs) -> Result<MetadataTopic<'a>, Failure> {
+        Ok(MetadataTopic {
+            args,
+            cluster: self.node()?.cluster,
+            settings: self.topic,
+            is_cluster: !self.config.is_single_node(),
+        })
+    }
+
+    /// Compare the store with the metadata. A broker of a cluster has only a part of that in its files.
+    fn compare(&self, args: &ConnectArgs) -> Result<Report, Failure> {
+        let (dirs, is_cluster) = (self.config.log_dirs(), !self.config.is_single_node());
+        let topic = is_cluster.then(|| self.metadata_topic(args)).transpose()?;
+        let read = || match &topic {
+            None => read_catalog(&dirs),
+            Some(topic) => (topic.read()).map_err(|_| {
+                io::Error::other("cannot read the metadata of the remote tier from the cluster")
+            }),
+        };
+        verify::verify(&self.store, &self.prefix, &read).map_err(failed)
+    }
+
     fn verify(&self, rebuilds: bool, common: &Common) -> Result<Exit, Failure> {
-        if !self.config.is_single_node() {
-            let what = "a broker of a cluster has only a part of the metadata of the remote tier";
-            return Err((Exit::Config, what.into()));
-        }
-        let dirs = self.config.log_dirs();
-        let check =
-            || verify::verify(&self.store, &self.prefix, &|| read_catalog(&dirs)).map_err(failed);
-        let mut report = check()?;
-        if rebuilds {
-            let segments = self.lost_segments(&report, &dirs).map_err(failed)?;
-            let exit = rebuild::run(
-                &common.connect,
-                &self.node()?.cluster,
-                self.topic,
-                &segments,
-            );
+        let mut report = self.compare(&common.connect)?;
+        if rebuilds && !report.orphans.is_empty() {
+            let exit = self.rebuild(&report, &self.metadata_topic(&common.connect)?)?;
             if exit != Exit::Success {
                 return Ok(exit);
             }
-            report = check()?;
+            report = self.compare(&common.connect)?;
         }
         let printed = print(&match common.json {
             true => self.json(&report),
@@ -151,23 +191,90 @@ impl Remote {
         })
     }
 
-    /// Only those of partitions in `dirs`: with any other topic id, the broker would delete their objects.
-    fn lost_segments(
-        &self,
-        report: &Report,
-        dirs: &[PathBuf],
-    ) -> io::Result<Vec<(RemoteSegment, Timestamp)>> {
-        let id_in = |dir: &PathBuf, segment: &RemoteSegment| -> Option<TopicId> {
-            let log = dir.join(format!("{}-{}", segment.topic, segment.partition.index));
-            partition_metadata::parse(
-                &std::fs::read_to_string(log.join(partition_metadata::FILE_NAME)).ok()?,
+    /// Write the metadata of the orphans whose partitions exist. The others may be those of another cluster.
+    fn rebuild(&self, report: &Report, topic: &MetadataTopic<'_>) -> Result<Exit, Failure> {
+        let partitions = match topic.partitions() {
+            Ok(partitions) => partitions,
+            Err(exit) => return Ok(exit),
+        };
+        let is_own = |one: &RemoteSegment| partitions.contains(&one.partition);
+        let segments =
+            verify::recover_segments(&self.store, &self.prefix, &report.orphans, &is_own);
+        let mut segments = segments.map_err(failed)?;
+        if segments.is_empty() {
+            return Ok(Exit::Success);
+        }
+        // The newest first, so that no reader gets records before the markers that abort them are known.
+        segments.cold_sort_by(|one, other| other.0.start.cmp(&one.0.start));
+        let now = SystemClock.now();
+        // Start and end are in one batch, so that the broker never takes the copy for an abandoned one.
+        let groups = segments.iter().map(|(segment, started)| {
+            let finished = segment.update(SegmentState::CopyFinished, segment.broker, now);
+            (
+                segment.partition,
+                vec![segment.copy_started(*started), finished],
             )
+        });
+        if let Err(exit) = topic.write(&groups.collect::<Vec<_>>()) {
+            return Ok(exit);
+        }
+        eprintln!("Wrote the metadata of {} segments.", segments.len());
+        Ok(Exit::Success)
+    }
+
+    /// Write that the segments of a topic that does not exist are to be deleted. The brokers then delete their objects.
+    fn discard(&self, id: &str, executes: bool, args: &ConnectArgs) -> Result<Exit, Failure> {
+        let topic = self.metadata_topic(args)?;
+        let (catalog, existing) = match topic
+            .read()
+            .and_then(|catalog| Ok((catalog, topic.partitions()?)))
+        {
+            Ok(both) => both,
+            Err(exit) => return Ok(exit),
         };
-        let is_own = |one: &RemoteSegment| {
-            dirs.iter()
-                .any(|dir| id_in(dir, one) == Some(one.partition.topic))
+        let mut segments = Vec::new();
+        for (partition, all) in catalog
+            .partitions()
+            .filter(|(one, _)| one.topic.to_string() == id)
+        {
+            if existing.contains(&partition) {
+                let what = format!(
+                    "the topic with the id {id} exists: `ottla topic delete` deletes it with its segments"
+                );
+                return Err((Exit::Failure, what));
+            }
+            let started = all
+                .unfinished()
+                .filter(|entry| entry.state == SegmentState::CopyStarted);
+            segments.extend(all.copied().chain(started.map(|entry| &entry.segment)));
+        }
+        let Some(first) = segments.first() else {
+            return Err((
+                Exit::Failure,
+                format!("the metadata has no remote segments of a topic with the id {id}"),
+            ));
         };
-        verify::recover_segments(&self.store, &self.prefix, &report.orphans, &is_own)
+        let bytes: u64 = segments.iter().map(|one| u64::from(one.size)).sum();
+        let what = format!(
+            "{} segments with {} of the former topic {}",
+            segments.len(),
+            size(bytes as f64),
+            first.topic
+        );
+        if !executes {
+            return Ok(print(&format!("{what} would be deleted: add --execute\n")));
+        }
+        let (node, now) = (self.config.node_id(), SystemClock.now());
+        let groups = (segments.iter()).map(|one| {
+            (
+                one.partition,
+                vec![one.update(SegmentState::DeleteStarted, node, now)],
+            )
+        });
+        Ok(match topic.write(&groups.collect::<Vec<_>>()) {
+            Ok(()) => print(&format!("the brokers delete {what}\n")),
+            Err(exit) => exit,
+        })
     }
 
     fn text(&self, report: &Report) -> String {

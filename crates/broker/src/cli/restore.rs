@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ottla_storage::backup::Backup;
+use ottla_storage::backup::{Backup, Incarnation};
 use ottla_storage::{Fs, OsFs};
 
 use super::bucket::Bucket;
@@ -109,12 +109,12 @@ fn newest(dir: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
         return Err((Exit::Config, what));
     }
     // After the loss of a disk, the newest ones may be of the empty broker that has replaced it.
-    let mut brokers = backups.iter().filter_map(|backup| backup.meta(&OsFs).ok());
-    if let Some(first) = brokers.next()
-        && brokers.any(|meta| meta.cluster_id != first.cluster_id || meta.node_id != first.node_id)
-    {
+    let lives = backups
+        .iter()
+        .filter_map(|backup| backup.incarnation(&OsFs).ok());
+    if !is_one_history(&lives.collect::<Vec<_>>()) {
         let what = format!(
-            "{shown} has backups of several brokers: name one of those that `ottla backup list {shown}` shows"
+            "{shown} has backups of several brokers, or from before and after the loss of a disk: name one of those that `ottla backup list {shown}` shows"
         );
         return Err((Exit::Config, what));
     }
@@ -133,6 +133,11 @@ fn newest(dir: &Path, topic: Option<&str>) -> Result<Backup, Failure> {
         topic.unwrap_or_default()
     );
     Err((Exit::Failure, what))
+}
+
+/// Whether backups of these incarnations, the oldest first, are all of one node that has not lost a disk in between.
+pub(super) fn is_one_history(lives: &[Incarnation]) -> bool {
+    (lives.last()).is_none_or(|newest| lives.iter().all(|older| older.lives_on_in(newest)))
 }
 
 /// The reason for refusing a backup.

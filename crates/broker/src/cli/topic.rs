@@ -556,7 +556,10 @@ async fn delete(
             done("missing", &name, json)?;
             continue;
         }
-        match check(topic.error_code, None, format!("topic {name}")) {
+        // The messages of other errors only repeat their names.
+        let is_policy = topic.error_code == ottla_protocol::ResponseError::PolicyViolation.code();
+        let reason = topic.error_message.filter(|_| is_policy);
+        match check(topic.error_code, reason.as_ref(), format!("topic {name}")) {
             Ok(()) => outcome = done("deleted", &name, json).and(outcome),
             Err(error) => outcome = Err(error.into()),
         }

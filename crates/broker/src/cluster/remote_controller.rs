@@ -209,6 +209,22 @@ impl RequestSender {
             Q::UpdateFeatures(request, version) => {
                 A::UpdateFeatures(self.forward(&request, version).await?)
             }
+            Q::IncrementalAlterConfigs(request)
+                if self.mends_tier(request.resources.iter().map(|one| &*one.resource_name)) =>
+            {
+                let code = ResponseError::NotController.code();
+                let sent = self.send(&request, |response| {
+                    response.responses.iter().any(|one| one.error_code == code)
+                });
+                A::IncrementalAlterConfigs(sent.await?)
+            }
+            Q::AlterPartitionReassignments(request)
+                if self.mends_tier(request.topics.iter().map(|topic| topic.name.as_str())) =>
+            {
+                let code = ResponseError::NotController.code();
+                let sent = self.send(&request, |response| response.error_code == code);
+                A::AlterPartitionReassignments(sent.await?)
+            }
             Q::IncrementalAlterConfigs(request) => {
                 A::IncrementalAlterConfigs(self.forward(&request, NEWEST).await?)
             }
@@ -261,6 +277,11 @@ impl RequestSender {
                 ));
             }
         })
+    }
+
+    /// Whether a request about these topics is the broker's own, with which it mends `__remote_log_metadata`.
+    fn mends_tier<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> bool {
+        self.requester.is_none() && topics.all(|topic| topic == ottla_tiering::record::TOPIC)
     }
 
     /// Send a request of this broker.

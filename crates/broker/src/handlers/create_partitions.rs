@@ -10,7 +10,7 @@ use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::mutation_quota::QuotaLimitedController;
-use super::{Errors, Handler, ThrottleTime, denied};
+use super::{Errors, Handler, ThrottleTime, denied, tier_map};
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::Operation;
@@ -47,6 +47,7 @@ impl Handler for CreatePartitions {
         request
             .topics
             .retain(|topic| denied.binary_search(&topic.name).is_err());
+        let in_use = tier_map::refuse_partitions(broker, &mut request);
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
         let response = limited.client().create_partitions(request).await;
@@ -56,6 +57,7 @@ impl Handler for CreatePartitions {
                 .map(|name| refused(name, ResponseError::NotController));
             CreatePartitionsResponse::default().with_results(stopped.collect())
         });
+        response.results.extend(in_use);
         let denied = denied.into_iter();
         response
             .results

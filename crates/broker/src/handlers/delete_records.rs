@@ -5,7 +5,8 @@
 //! the low watermark, the lowest log start offset of these replicas. An offset below the log start offset changes nothing and
 //! is not an error.
 //!
-//! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION.
+//! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION, and so does
+//! `__remote_log_metadata` while it is in use.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -149,6 +150,7 @@ fn find(
     match found {
         Err(ResponseError::UnknownTopicOrPartition) => Err(ResponseError::UnknownTopicOrPartition),
         _ if topic.internal => Err(ResponseError::InvalidTopicException),
+        _ if partitions.is_tier_map_in_use(&topic.name) => Err(ResponseError::PolicyViolation),
         found => found.cloned(),
     }
 }

@@ -25,6 +25,7 @@ use crate::shutdown::Shutdown;
 
 pub(crate) mod metadata_topic;
 mod monitoring;
+mod upkeep;
 
 /// If the broker has a tier, start its manager once all logs are `loaded`. The shutdown waits for its end.
 pub(crate) fn start(
@@ -48,6 +49,11 @@ pub(crate) fn start(
     monitoring::register(broker.telemetry(), &manager, &host);
     let (shutdown, busy) = (broker.shutdown().clone(), broker.shutdown().busy());
     drop(host);
+    upkeep::start(
+        broker.metadata().clone(),
+        tier.settings().task_interval,
+        shutdown.clone(),
+    );
     spawn::task(async move {
         let is_loaded = tokio::select! {
             loaded = loaded.wait_for(|loaded| *loaded) => loaded.is_ok(),
@@ -102,12 +108,16 @@ impl Host for BrokerHost {
         {
             return Some(true);
         }
-        let is_sure = match self.metadata.config.is_single_node() {
-            false => (self.metadata.cache.observed()).is_some_and(|quorum| quorum.is_answering),
-            // A part of the trash may be on a disk that has failed.
-            true => self.partitions.dirs().offline() == 0,
-        };
-        is_sure.then_some(false)
+        // A part of the trash may be on a disk that has failed.
+        let has_whole_trash =
+            !self.metadata.config.is_single_node() || self.partitions.dirs().offline() == 0;
+        (has_whole_trash && self.partitions.knows_deletion(topic)).then_some(false)
+    }
+
+    fn is_unknown(&self, topic: TopicId) -> bool {
+        let is_current = self.metadata.config.is_single_node()
+            || (self.metadata.cache.observed()).is_some_and(|quorum| quorum.is_answering);
+        is_current && self.has_topic(topic).is_none() && !self.partitions.knows_deletion(topic)
     }
 
     fn logs(&self) -> &LogManager {

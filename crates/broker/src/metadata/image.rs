@@ -10,6 +10,7 @@ mod configs;
 pub mod delegation_tokens;
 mod features;
 mod quotas;
+mod removed_topics;
 mod security;
 mod topics;
 
@@ -19,6 +20,7 @@ use ottla_protocol::ids::{
 use thiserror::Error;
 
 use super::record::{MetadataRecord, ProducerIdsRecord};
+use super::tier_metadata;
 use crate::config::BrokerConfig;
 
 pub use cluster::{BrokerRegistration, ClusterImage};
@@ -26,6 +28,7 @@ pub use configs::{ConfigResource, ConfigResourceType, ConfigurationsImage};
 pub use delegation_tokens::DelegationTokensImage;
 pub use features::FeaturesImage;
 pub use quotas::{ClientQuotaEntity, ClientQuotasImage};
+pub(crate) use removed_topics::MAX_REMOVED;
 pub use security::{AclsImage, ScramImage, acls};
 pub use topics::{LeaderRecoveryState, PartitionRegistration, TopicImage, TopicsImage};
 
@@ -164,6 +167,9 @@ impl MetadataImage {
             R::Topic(record) => self.topics.create_topic(record)?,
             R::RemoveTopic(record) => {
                 let name = self.topics.remove_topic(record)?;
+                if tier_metadata::may_have_segments(self.configs.topic(&name)) {
+                    self.topics.removed.add(record.topic_id);
+                }
                 self.configs.remove(&ConfigResource::topic(&name));
             }
             R::Partition(record) => self.topics.set_partition(record)?,

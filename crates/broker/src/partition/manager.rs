@@ -41,6 +41,7 @@ use crate::partition::topic_rules::TopicRules;
 use crate::partition::trash::Trash;
 use crate::telemetry::Telemetry;
 
+mod deleted_topics;
 mod directories;
 mod kept_markers;
 mod kept_tails;
@@ -52,6 +53,7 @@ mod tiering;
 mod trash;
 mod unsupported_configs;
 
+use deleted_topics::DeletedTopics;
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use moves::{AssignReplica, PaceMove};
@@ -86,6 +88,7 @@ pub struct PartitionManager {
     returned: ReturnedReplicas,
     kept_tails: KeptTails,
     trash: Trash,
+    deleted: DeletedTopics,
     tier: Option<Arc<Tier>>,
 }
 
@@ -191,9 +194,12 @@ impl PartitionManager {
             returned: ReturnedReplicas::default(),
             kept_tails: KeptTails::default(),
             trash,
+            deleted: DeletedTopics::default(),
         };
         manager.cordon(image);
         manager.limit_replication(image);
+        let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
+        manager.find_deletions(image, in_trash.collect());
         manager.find_trash(image);
         manager.note_returned_replicas(image);
         for topic in image.topics.iter() {
@@ -337,6 +343,7 @@ impl PartitionManager {
         if configs.contains(&broker) || configs.contains(&ConfigResource::all_brokers()) {
             self.limit_replication(delta.image());
         }
+        self.follow_deletions(delta);
         for topic in delta.deleted_topics() {
             self.delete(topic);
         }
@@ -440,7 +447,7 @@ impl PartitionManager {
 
     /// The rules for a topic, from all levels of its configuration.
     fn rules(&self, image: &MetadataImage, topic: &str) -> TopicRules {
-        let own = image.configs.topic(topic);
+        let own = &*tiering::safe_configs(topic, image.configs.topic(topic));
         let layers = image.configs.layers(&self.config, own);
         let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
         rules.remote = self.remote_rules((topic, image), &rules, &layers);
@@ -499,10 +506,12 @@ impl PartitionManager {
 impl MetadataPublisher for PartitionManager {
     fn prepare(&self, delta: &MetadataDelta) {
         self.write_notes(delta);
+        self.expect_deletions(delta);
     }
 
     fn withdraw(&self, delta: &MetadataDelta) {
         self.withdraw_notes(delta);
+        self.update_deletions(Vec::new(), delta.previous());
     }
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {

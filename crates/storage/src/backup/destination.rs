@@ -56,12 +56,8 @@ pub struct Destination {
 }
 
 impl Destination {
-    /// Lock `dir` for a backup of `data_dirs`, and remove what an interrupted backup has left.
-    pub fn open(
-        fs: &Arc<dyn Fs>,
-        dir: &Path,
-        data_dirs: &[PathBuf],
-    ) -> Result<Self, DestinationError> {
+    /// Check that `dir` is a directory outside of `data_dirs`. Nothing is written.
+    pub fn check(fs: &dyn Fs, dir: &Path, data_dirs: &[PathBuf]) -> Result<(), DestinationError> {
         let stat = fs
             .stat(dir)?
             .ok_or_else(|| DestinationError::Missing(dir.to_owned()))?;
@@ -79,6 +75,16 @@ impl Destination {
                 data_dir: data_dir.clone(),
             });
         }
+        Ok(())
+    }
+
+    /// Lock `dir` for a backup of `data_dirs`, and remove what an interrupted backup has left.
+    pub fn open(
+        fs: &Arc<dyn Fs>,
+        dir: &Path,
+        data_dirs: &[PathBuf],
+    ) -> Result<Self, DestinationError> {
+        Self::check(&**fs, dir, data_dirs)?;
         let lock = fs.lock(&dir.join(LOCK_FILE)).map_err(|error| match error {
             LockError::Held(pid) => DestinationError::Busy {
                 dir: dir.to_owned(),

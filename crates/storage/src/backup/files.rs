@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::{deleted_topics, incarnation};
 use crate::checkpoint::{CLEANER_FILE, partition_metadata};
 use crate::inspect::FileKind;
 pub(super) use crate::log::recovery::files::QUORUM_STATE;
@@ -9,10 +10,12 @@ use crate::log_dir::{METADATA_TOPIC, meta_properties};
 
 /// Files of a data directory that a backup contains as they are. The recovery points and log start offsets are written
 /// from the image. Apache Kafka's formatter writes `bootstrap.checkpoint`.
-pub(super) const OF_DATA_DIR: [&str; 3] = [
+pub(super) const OF_DATA_DIR: [&str; 5] = [
     meta_properties::FILE_NAME,
     "bootstrap.checkpoint",
     CLEANER_FILE,
+    incarnation::FILE_NAME,
+    deleted_topics::FILE_NAME,
 ];
 
 /// Whether this is the name of the metadata log's directory.

@@ -189,7 +189,7 @@ pub(super) fn split_name(name: &str) -> (&str, &str) {
 }
 
 /// Backups of the same second are numbered.
-fn age_order(name: &str) -> (&str, usize, &str) {
+pub(super) fn age_order(name: &str) -> (&str, usize, &str) {
     let (time, number) = split_name(name);
     (time, number.len(), number)
 }

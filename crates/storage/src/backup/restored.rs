@@ -13,6 +13,7 @@ use std::io;
 use std::path::Path;
 
 use super::files::{is_backup, is_metadata};
+use super::incarnation;
 use crate::fs::{Fs, read_small, remove_if_exists, write_atomically};
 use crate::log_dir::{DirName, LogDir};
 use crate::segment::{LOG_SUFFIX, parse_offset};
@@ -49,6 +50,7 @@ pub fn recognize(fs: &dyn Fs, dirs: &[LogDir]) -> io::Result<bool> {
 /// # Errors
 /// The directory cannot be written.
 pub fn complete(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    incarnation::begin(fs, dir)?;
     let (real, file) = (fs.canonicalize(dir)?, dir.join(FILE_NAME));
     // With several data directories, these are one level below the backup.
     let mut names = real.iter().rev().take(2);

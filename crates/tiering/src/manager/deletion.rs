@@ -8,11 +8,12 @@ use std::sync::atomic::Ordering;
 use ottla_protocol::ids::Timestamp;
 
 use super::{RemoteLogManager, Turn};
-use crate::catalog::{Entry, RemoteSegments};
+use crate::catalog::Entry;
 use crate::object_key::{ObjectKind, object_key};
 use crate::record::SegmentState;
+use crate::remote_object::SegmentObjects;
 use crate::segment::{PartitionId, RemoteSegment};
-use crate::settings::Settings;
+use crate::store::StoreError;
 
 /// Segments that are deleted together. S3 takes 1,000 keys at once.
 const BATCH: usize = 333;
@@ -25,6 +26,9 @@ impl Turn<'_> {
         let Some(epoch) = self.replica.leads_in() else {
             return Ok(());
         };
+        if !self.policy.is_tiered && !self.policy.deletes_on_disable {
+            return self.keep_untiered();
+        }
         let is_started = |entry: &Entry| entry.state == SegmentState::CopyStarted;
         if self.look(|segments| segments.unfinished().any(is_started)) {
             // The copy may have been finished since the topic was read.
@@ -43,7 +47,7 @@ impl Turn<'_> {
             let is_old = now.0.saturating_sub(entry.since.0) > ABANDONED_AFTER_MS;
             is_started(entry) && (entry.segment.broker == broker || is_old)
         };
-        let (mut due, abandoned) = self.look(|segments| {
+        let (mut due, mut abandoned) = self.look(|segments| {
             let expired = (segments.copied())
                 .take_while(|segment| is_disabled || segment.end <= start)
                 .filter(|segment| Some(segment.last_epoch()) <= last_epoch);
@@ -51,59 +55,68 @@ impl Turn<'_> {
             let expired: Vec<_> = expired.cloned().collect();
             (expired, segments_of(abandoned))
         });
+        if let Some(first) = due.first().filter(|_| is_disabled) {
+            tracing::info!(topic = %first.topic, partition = %self.partition.index, segments = due.len(), "deleting the remote segments of a topic whose tiered storage was turned off");
+        }
         if !due.is_empty() {
             // Otherwise the log could begin with deleted records after a crash.
             let logs = self.manager.host.logs();
             logs.release(std::slice::from_ref(self.log))?;
         }
+        let needed: Vec<_> = (abandoned.extract_if(.., |one| self.may_be_only_copy(one))).collect();
         due.extend(abandoned);
-        self.manager.delete_segments(self.partition, &due)
+        self.manager.delete_segments(self.partition, &due)?;
+        needed.iter().try_for_each(|one| self.finish_copy(one))
+    }
+
+    /// Whether an unfinished copy has records of the log that are neither local nor in a finished copy. Records leave the
+    /// disk only after their copy has finished, so the metadata topic has lost the record that says so.
+    fn may_be_only_copy(&self, segment: &RemoteSegment) -> bool {
+        let reader = self.log.reader();
+        let (history, from) = (
+            reader.leader_epochs(),
+            segment.start.max(reader.log_start_offset()),
+        );
+        let until = (segment.agrees_until(&history, from)).min(reader.local_start_offset());
+        self.look(|segments| segments.copied_until(&history, from)) < until
+    }
+
+    /// A topic has segments, but is not tiered, and nobody has asked to delete them: the cluster's metadata may have lost
+    /// the config that turned tiering on. The log then starts at its first local segment, which is no evidence either.
+    fn keep_untiered(&self) -> io::Result<()> {
+        self.manager.delete_segments(self.partition, &[])?;
+        match self.look(|segments| segments.copied().len()) {
+            0 => Ok(()),
+            count => Err(io::Error::other(format!(
+                "the topic is not tiered, but has {count} remote segments, which are kept. If you need them, copy their \
+                 objects before you turn tiering on again; remote.log.delete.on.disable=true deletes them"
+            ))),
+        }
+    }
+
+    /// Record a copy as finished if its objects are whole. If they are not, they stay as they are.
+    fn finish_copy(&self, segment: &RemoteSegment) -> io::Result<()> {
+        let (tier, settings) = (self.tier, &self.tier.settings);
+        let check =
+            || SegmentObjects::find(&tier.store, &settings.storage.prefix, segment)?.check();
+        match self.manager.with_store(&check) {
+            // It may be an earlier attempt than the one that has finished.
+            Err(StoreError::NotFound(_) | StoreError::Invalid(_)) => return Ok(()),
+            checked => checked?,
+        }
+        tracing::warn!(partition = %self.log.topic_partition(), base = %segment.start, "the metadata has lost the end of a copy whose objects are whole, recording it again");
+        let finished = segment.update(
+            SegmentState::CopyFinished,
+            settings.broker,
+            tier.clock.now(),
+        );
+        self.manager.write(self.partition, &[finished])
     }
 }
 
 impl RemoteLogManager {
-    /// Delete all segments of a partition without a replica on this broker, if its topic is gone for good.
-    pub(super) fn sweep(&self, partition: PartitionId) -> io::Result<()> {
-        let (now, exists) = (
-            self.tier.clock.monotonic(),
-            self.host.has_topic(partition.topic),
-        );
-        let gone_for = self.update(partition, |progress| {
-            progress.is_seen |= exists == Some(true);
-            // It has to be missing twice: a topic may be on its way out of the trash.
-            let since = progress.missing_since.filter(|_| exists == Some(false));
-            progress.missing_since = (exists == Some(false)).then(|| since.unwrap_or(now));
-            let grace = self.tier.settings.unknown_topic_grace;
-            (since.map(|since| now - since)).filter(|time| progress.is_seen || *time >= grace)
-        });
-        let count = self.metadata.positions(&self.tier, &*self.host)?.len();
-        let Some(gone_for) = gone_for.filter(|_| count > 0) else {
-            return Ok(());
-        };
-        // Apache Kafka would not do it as the leader of the metadata. The others step in one after the other.
-        let Settings {
-            broker,
-            task_interval,
-            ..
-        } = self.tier.settings;
-        let is_overdue = gone_for >= task_interval * (3 + broker.0.unsigned_abs() % 8);
-        let is_own = is_overdue || self.host.leads(partition.metadata_partition(count));
-        if is_own && !self.host.is_read_only() {
-            self.refresh(partition)?;
-            let all = self.look(partition, |segments: &RemoteSegments| {
-                let is_started = |entry: &&Entry| entry.state == SegmentState::CopyStarted;
-                let mut all = segments_of(segments.unfinished().filter(is_started));
-                all.extend(segments.copied().cloned());
-                all
-            });
-            self.delete_segments(partition, &all)?;
-        }
-        self.tier.known_mut().catalog.forget_if_empty(partition);
-        Ok(())
-    }
-
     /// Give up these segments, and delete the objects of all that were given up long enough ago.
-    fn delete_segments(
+    pub(super) fn delete_segments(
         &self,
         partition: PartitionId,
         segments: &[Arc<RemoteSegment>],
@@ -144,6 +157,6 @@ impl RemoteLogManager {
     }
 }
 
-fn segments_of<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Arc<RemoteSegment>> {
+pub(super) fn segments_of<'a>(entries: impl Iterator<Item = &'a Entry>) -> Vec<Arc<RemoteSegment>> {
     entries.map(|entry| Arc::clone(&entry.segment)).collect()
 }

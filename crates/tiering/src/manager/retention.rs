@@ -61,9 +61,33 @@ impl Turn<'_> {
         let (start, history) = (reader.log_start_offset(), reader.leader_epochs());
         let first_epoch = history.entries().first().map_or(start, |e| e.start_offset);
         self.look(|segments| {
-            let first = segments.first_offset_from(start).unwrap_or(local_start);
+            let Some(first) = segments.first_offset_from(start) else {
+                // The metadata may be lost, and the leader epochs may have been rebuilt from the local segments.
+                return local_start.min(segments.deleted_below());
+            };
             (first.min(local_start)).min(first_epoch.max(segments.deleted_below()))
         })
+    }
+
+    /// An error if the log begins with records that are not local, and that the metadata does not map to any object.
+    pub(super) fn check_start_is_mapped(&self) -> io::Result<()> {
+        let reader = self.log.reader();
+        let is_mapped = || {
+            let (local_start, start) = (reader.local_start_offset(), reader.log_start_offset());
+            let history = reader.leader_epochs();
+            start >= local_start || self.look(|all| all.span_at(&history, start).is_some())
+        };
+        if self.replica.leads_in().is_none() || is_mapped() {
+            return Ok(());
+        }
+        self.manager.refresh(self.partition)?;
+        match is_mapped() {
+            true => Ok(()),
+            false => Err(io::Error::other(format!(
+                "the metadata has no remote segment for offset {}: `ottla remote verify --rebuild` writes lost metadata again",
+                reader.log_start_offset()
+            ))),
+        }
     }
 
     /// The first batch of a span that `limits` keep.

@@ -19,7 +19,7 @@ use super::{ColdPages, Content, Pace, Sink, Store, StoreError, check_key};
 use crate::owner::OWN_FOLDER;
 
 /// The name of an object below [`OWN_FOLDER`] while it is written. The next one replaces what a crash has left.
-const UNFINISHED: &str = "unfinished";
+pub(crate) const UNFINISHED: &str = "unfinished";
 
 /// A directory.
 #[derive(Debug)]

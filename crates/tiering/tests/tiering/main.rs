@@ -2,9 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod backups;
 mod cache;
 mod catalog;
 mod crashes;
+mod evidence;
 mod fake_s3;
 mod formats;
 mod outages;

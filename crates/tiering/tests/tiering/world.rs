@@ -187,6 +187,8 @@ pub(crate) struct Broker {
     /// Negative for a follower.
     pub(crate) epoch: Arc<AtomicI32>,
     pub(crate) is_deleted: AtomicBool,
+    /// With `is_deleted`: the topic is only missing, and the broker has not seen its deletion.
+    pub(crate) is_unknown: AtomicBool,
     pub(crate) is_read_only: AtomicBool,
     pub(crate) fetch_rate: AtomicU64,
     shape: Shape,
@@ -260,7 +262,11 @@ impl Host for Broker {
     }
 
     fn has_topic(&self, _: TopicId) -> Option<bool> {
-        Some(!self.is_deleted.load(SeqCst))
+        (!self.is_unknown.load(SeqCst)).then(|| !self.is_deleted.load(SeqCst))
+    }
+
+    fn is_unknown(&self, _: TopicId) -> bool {
+        self.is_unknown.load(SeqCst)
     }
 
     fn logs(&self) -> &LogManager {
@@ -411,6 +417,7 @@ impl Node {
             policy: Mutex::new(policy),
             epoch: Arc::default(),
             is_deleted: AtomicBool::new(false),
+            is_unknown: AtomicBool::new(false),
             is_read_only: AtomicBool::new(false),
             fetch_rate: AtomicU64::new(u64::MAX),
             shape,

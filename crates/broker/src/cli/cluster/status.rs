@@ -66,6 +66,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
         moves = (status.allowed(running, "moves of replicas")?).unwrap_or_default();
     }
     status.add_partitions(client, &layout, &moves).await?;
+    (status.problems).extend(super::tier_map::problem(client, &layout, &moves).await?);
     if !moves.is_empty() {
         (status.notes).push(format!("{} partitions are moving", moves.len()));
     } else if has_controller && Throttle::find(client, &layout).await?.is_set() {

@@ -22,7 +22,7 @@ pub(super) async fn run(
 ) -> Result<Exit, CommandError> {
     let name = args.name.as_ref().unwrap_or(&source.name);
     crate::metadata::topic_name::validate(name).map_err(CommandError::Config)?;
-    if crate::metadata::topic_name::is_internal(name) {
+    if crate::metadata::topic_name::is_internal(name) || name == ottla_tiering::record::TOPIC {
         return Err(CommandError::Config(format!("{name} is an internal topic")));
     }
     if source.logs.iter().all(|(_, log)| log.bytes == 0) {

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::handlers::mutation_quota::QuotaLimitedController;
+use crate::housekeeping::tiering::metadata_topic;
 use crate::metadata::service::MetadataService;
 use crate::metadata::topic_name;
 
@@ -38,11 +39,17 @@ pub(super) async fn auto_create(
                 && image.topics.by_name(name).is_none()
         });
         creatable
-            .map(|name| {
-                CreatableTopic::default()
+            .map(|name| match metadata.config.remote_storage() {
+                Some(remote) if name.as_str() == ottla_tiering::record::TOPIC => {
+                    metadata_topic::creatable(
+                        remote.metadata_topic,
+                        !metadata.config.is_single_node(),
+                    )
+                }
+                _ => CreatableTopic::default()
                     .with_name(name.clone())
                     .with_num_partitions(defaults.num_partitions)
-                    .with_replication_factor(factor)
+                    .with_replication_factor(factor),
             })
             .collect()
     };

@@ -1,6 +1,7 @@
 //! Reads and writes `__remote_log_metadata`: in the log where this broker leads a partition, otherwise as a client of its
 //! leader.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
@@ -26,6 +27,7 @@ use crate::computation::spawn;
 use crate::config::remote_storage::MetadataTopicSettings;
 use crate::coordinator::internal_topic::{self, config};
 use crate::coordinator::loader::read_range;
+use crate::metadata::tier_metadata;
 use crate::partition::Partition;
 use crate::partition::pending_commits::PendingCommits;
 
@@ -92,6 +94,9 @@ impl MetadataTopic for BrokerHost {
         }
         let offsets = own.offsets();
         fetched.end = offsets.high_watermark;
+        if from >= fetched.end {
+            return Ok(fetched);
+        }
         let slice = (own.reader()).read(from.max(offsets.log_start), fetched.end, READ_BYTES, true);
         for range in &slice.map_err(io::Error::other)?.ranges {
             fetched.batches.extend_from_slice(&read_range(range)?);
@@ -195,23 +200,20 @@ impl BrokerHost {
     }
 }
 
-/// The topic. Unlike Apache Kafka's, it does not take `retention.bytes` from the broker.
+/// The topic. Unlike Apache Kafka's, it takes nothing that could lose records from the defaults of the cluster.
 pub(crate) fn creatable(settings: MetadataTopicSettings, is_cluster: bool) -> CreatableTopic {
     let replicas = if is_cluster { settings.replicas } else { 1 };
+    let required = tier_metadata::corrections(&BTreeMap::new()).into_iter();
+    let mut configs: Vec<_> = required.map(|(name, value)| config(name, value)).collect();
+    configs.push(config(
+        "min.insync.replicas",
+        settings.min_in_sync_replicas.min(replicas),
+    ));
     CreatableTopic::default()
         .with_name(name())
         .with_num_partitions(settings.partitions.into())
         .with_replication_factor(replicas)
-        .with_configs(vec![
-            config("cleanup.policy", "delete"),
-            config(
-                "min.insync.replicas",
-                settings.min_in_sync_replicas.min(replicas),
-            ),
-            config("remote.storage.enable", false),
-            config("retention.bytes", -1),
-            config("retention.ms", -1),
-        ])
+        .with_configs(configs)
 }
 
 /// A request of version [`BY_NAME`] or an older one that appends `batch` with acks=all.

@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use ottla_tiering::record::TOPIC;
 use ottla_tiering::{Host, RemoteLogManager};
 
-use super::BrokerHost;
+use super::{BrokerHost, upkeep};
 use crate::telemetry::catalogue::TieringName as Name;
 use crate::telemetry::{Collect, Page, Telemetry};
 
@@ -37,16 +36,9 @@ impl Monitor {
             let what = "the broker runs on a backup, so it copies and deletes nothing until `ottla remote adopt`";
             return Some(what.into());
         }
-        let loses_records = host.partitions.topic(TOPIC).is_some_and(|topic| {
-            let log = &topic.rules().log;
-            log.delete && (log.retention_ms >= 0 || log.retention_bytes >= 0)
-        });
-        let limited = || {
-            format!(
-                "{TOPIC} has a limited retention: remote segments whose records expire there are lost"
-            )
-        };
-        manager.problem().or_else(|| loses_records.then(limited))
+        manager
+            .problem()
+            .or_else(|| upkeep::problem(&host.metadata))
     }
 }
 

@@ -21,7 +21,7 @@ use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, tiered_topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{ClearElrRecord, ConfigRecord, MetadataRecord};
-use crate::metadata::topic_name;
+use crate::metadata::{tier_metadata, topic_name};
 use crate::telemetry::client_metrics::subscription::{self, InvalidSubscription};
 
 /// Configs to set (`Some`) or remove (`None`), by name.
@@ -415,6 +415,8 @@ impl Controller<'_> {
         }
         topic_name::validate(&resource.name)
             .map_err(|message| ApiError::new(ResponseError::InvalidTopicException, message))?;
+        tier_metadata::check_change(&resource.name, self.image.configs.get(resource), altered)
+            .map_err(invalid_config)?;
         tiered_topic::validate_change(
             self.image.configs.get(resource),
             altered,

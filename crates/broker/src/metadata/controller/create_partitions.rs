@@ -10,6 +10,7 @@ use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use super::{ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, ids, restore};
 use crate::metadata::record::{MetadataRecord, PartitionRecord};
+use crate::metadata::tier_metadata;
 
 impl Controller<'_> {
     /// Handle CreatePartitions. Each topic has its own result; a topic that occurs twice has a single one.
@@ -90,6 +91,12 @@ impl Controller<'_> {
             .ok_or(ApiError::without_message(
                 ResponseError::UnknownTopicOrPartition,
             ))?;
+        if tier_metadata::is_in_use(name, self.image) {
+            return Err(ApiError::new(
+                ResponseError::PolicyViolation,
+                tier_metadata::IN_USE,
+            ));
+        }
         let invalid = |message| ApiError::new(ResponseError::InvalidPartitions, message);
         let count = topic.partition_count();
         let additional = match i64::from(request.count) - i64::try_from(count).unwrap_or(i64::MAX) {

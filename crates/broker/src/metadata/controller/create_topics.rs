@@ -19,7 +19,7 @@ use crate::config::dynamic::{self, ConfigEntry};
 use crate::config::{TOPIC_KEYS, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
-use crate::metadata::topic_name;
+use crate::metadata::{tier_metadata, topic_name};
 use crate::platform;
 
 /// A topic that passed validation.
@@ -86,7 +86,8 @@ impl Controller<'_> {
 
     fn create_topic(&self, topic: &CreatableTopic) -> Result<NewTopic, ApiError> {
         self.check_new_name(&topic.name)?;
-        let configs = self.check_configs(&topic.configs)?;
+        let mut configs = self.check_configs(&topic.configs)?;
+        tier_metadata::correct(&topic.name, &mut configs);
         let partitions = if topic.assignments.is_empty() {
             self.automatic_assignment(topic)?
         } else {

@@ -9,6 +9,7 @@ use ottla_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 
 use super::{ApiError, Controller, Decision, check_record_count};
 use crate::metadata::record::{MetadataRecord, RemoveTopicRecord};
+use crate::metadata::tier_metadata;
 
 /// A topic in a request, with its validation error.
 struct RequestedTopic {
@@ -38,7 +39,15 @@ impl Controller<'_> {
         for topic in topics.iter_mut().filter(|topic| topic.error.is_none()) {
             let image = self.image.topics.get(topic.id);
             let partitions = image.map_or(0, |image| image.partition_count());
-            topic.error = self.check_quota(partitions).err();
+            topic.error = match image
+                .is_some_and(|topic| tier_metadata::is_in_use(topic.name(), self.image))
+            {
+                true => Some(ApiError::new(
+                    ResponseError::PolicyViolation,
+                    tier_metadata::IN_USE,
+                )),
+                false => self.check_quota(partitions).err(),
+            };
         }
         let found = topics.iter().filter(|topic| topic.error.is_none());
         let mut records: Vec<MetadataRecord> = found

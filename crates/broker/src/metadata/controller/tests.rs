@@ -13,6 +13,7 @@ mod reassignments;
 mod registration;
 mod returning_brokers;
 mod scram;
+mod tier_metadata;
 mod topics;
 mod update_features;
 

@@ -8,6 +8,7 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use uuid::Uuid;
 
 use super::ReplayError;
+use super::removed_topics::RemovedTopics;
 use crate::metadata::record::{
     ClearElrRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING, MetadataRecord, NO_LEADER,
     NO_LEADER_CHANGE, NO_RECOVERY_STATE_CHANGE, PartitionChangeRecord, PartitionRecord,
@@ -257,6 +258,7 @@ pub struct TopicsImage {
     /// Names that contain `.` or `_`, by the name with every `.` replaced by `_`.
     names_by_collision_key: HashTrieMapSync<String, BTreeSet<Arc<str>>>,
     partition_count: usize,
+    pub(crate) removed: RemovedTopics,
 }
 
 impl TopicsImage {
@@ -329,6 +331,7 @@ impl TopicsImage {
             names.insert(name.clone());
             self.names_by_collision_key.insert_mut(key, names);
         }
+        self.removed.forget(record.topic_id);
         self.ids.insert_mut(name.clone(), record.topic_id);
         let topic = TopicImage {
             name,

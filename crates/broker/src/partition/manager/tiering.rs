@@ -1,5 +1,7 @@
 //! The remote tier of this broker, and which topics use it.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +17,16 @@ use crate::config::dynamic::{Layers, broker_number};
 use crate::config::topic::is_tiered;
 use crate::config::{BrokerConfig, tiered_topic};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::topic_name;
+use crate::metadata::{tier_metadata, topic_name};
 use crate::partition::remote_log::RemoteRules;
+use crate::partition::topic::Topic;
 use crate::partition::topic_rules::TopicRules;
 use crate::platform;
 
 /// The cache has at most this many files, and an eighth of the limit of open files.
 const CACHE_FILES: u64 = 1024;
 /// The metadata of a cluster's broker may lag behind the topic with the remote segments.
-const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(3600);
+const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(60);
 
 struct TierClock(Arc<dyn Clock>);
 
@@ -74,7 +77,32 @@ pub(super) fn may_be_tiered(topic: &str) -> bool {
     !topic_name::is_internal(topic) && topic != ottla_tiering::record::TOPIC
 }
 
+/// The configs by which the logs of a topic are kept. Those of `__remote_log_metadata` lose no record, even if an earlier
+/// release or Apache Kafka's controllers have accepted other configs for it.
+pub(super) fn safe_configs<'a>(
+    topic: &str,
+    own: &'a BTreeMap<String, String>,
+) -> Cow<'a, BTreeMap<String, String>> {
+    let mut configs = Cow::Borrowed(own);
+    if topic == ottla_tiering::record::TOPIC {
+        tier_metadata::correct(topic, configs.to_mut());
+    }
+    configs
+}
+
 impl PartitionManager {
+    /// Whether `topic` is `__remote_log_metadata`, and there are tiered topics, or may be remote segments of former ones.
+    pub(crate) fn is_tier_map_in_use(&self, topic: &str) -> bool {
+        let is_user = |topic: &Arc<Topic>| {
+            let rules = topic.rules();
+            rules.tier().is_some() || rules.refusal.is_some()
+        };
+        topic == ottla_tiering::record::TOPIC
+            && self.topic(topic).is_some()
+            && ((self.tier.as_ref()).is_some_and(|tier| tier.may_have_segments())
+                || self.topics().iter().any(is_user))
+    }
+
     /// The remote tier, if the broker has one.
     pub(crate) fn tier(&self) -> Option<&Arc<Tier>> {
         self.tier.as_ref()

@@ -1,0 +1,265 @@
+//! Objects of the tier and backups are deleted only when somebody has asked for it, on one node and on three.
+
+#![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
+
+use std::fs;
+use std::path::Path;
+
+use ottla_tests::quorum::{Node, eventually, segments, voter_list};
+use serde_json::Value;
+use tempfile::TempDir;
+
+const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
+const MAP: &str = "__remote_log_metadata";
+const RECORDS: usize = 3000;
+
+fn use_tier(node: &mut Node, tier: &TempDir) {
+    node.set(&format!(
+        "ottla.remote.storage.url=file://{}",
+        tier.path().display()
+    ));
+    node.set("remote.log.manager.task.interval.ms=100");
+    node.set("rlmm.config.remote.log.metadata.topic.num.partitions=3");
+    node.set("ottla.topic.trash.retention.ms=0");
+}
+
+fn start(nodes: &mut [Node]) {
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(Node::ready);
+}
+
+fn single(tier: &TempDir) -> Node {
+    let mut node = Node::new(OTTLA, 1);
+    use_tier(&mut node, tier);
+    node.start();
+    node.ready();
+    node
+}
+
+fn until(what: &str, is_so: impl Fn() -> bool) {
+    eventually(|| is_so().then_some(()).ok_or_else(|| what.to_owned()));
+}
+
+/// Create a tiered topic, and fill it until its first records have left the disks of `nodes`.
+fn fill(nodes: &[Node], topic: &str, replicas: usize) {
+    let configs = "--config remote.storage.enable=true --config segment.bytes=1048576 --config retention.ms=-1 \
+                   --config local.retention.bytes=1";
+    let line =
+        format!("topic create {topic} --partitions 1 --replication-factor {replicas} {configs}");
+    eventually(|| nodes[0].ask(&line, ""));
+    let lines = format!("{}\n", "x".repeat(999)).repeat(RECORDS);
+    nodes[0].ask(&format!("produce {topic}"), &lines).unwrap();
+    let is_local = |node: &Node| {
+        node.data_dir()
+            .join(format!("{topic}-0/{:020}.log", 0))
+            .exists()
+    };
+    until("a segment in the tier", || !nodes.iter().any(is_local));
+}
+
+/// The id of a topic that has objects in the tier.
+fn id_in(tier: &TempDir, topic: &str) -> Option<String> {
+    let names = fs::read_dir(tier.path()).unwrap().flatten();
+    let mut names = names.map(|entry| entry.file_name().into_string().unwrap());
+    names.find_map(|name| Some(name.strip_prefix(&format!("{topic}-"))?.to_owned()))
+}
+
+fn has_all_records(node: &Node, topic: &str) {
+    let count = || {
+        node.ask(&format!("consume {topic}"), "")
+            .map(|read| read.lines().count())
+    };
+    until("all records", || count() == Ok(RECORDS));
+}
+
+fn refuses_to_damage_the_map(node: &Node) {
+    for (line, reason) in [
+        ("delete {}", "only map"),
+        ("alter {} --partitions 9", "only map"),
+        ("alter {} --config retention.ms=1", "only map"),
+        ("alter {} --config cleanup.policy=compact", "only map"),
+        ("trim {} --before end --execute", "olicy"),
+    ] {
+        let error = node
+            .ask(&format!("topic {}", line.replace("{}", MAP)), "")
+            .unwrap_err();
+        assert!(error.contains(reason), "{line}: {error}");
+    }
+}
+
+#[test]
+fn a_topic_that_a_damaged_metadata_log_has_lost_keeps_its_objects_until_they_are_discarded() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = [single(&tier)];
+    fill(&nodes, "first", 1);
+    let older = segments(&nodes[0].metadata_dir());
+    fill(&nodes, "second", 1);
+    let [node] = &mut nodes;
+    node.kill();
+    for (name, bytes) in older {
+        fs::write(node.metadata_dir().join(name), bytes).unwrap();
+    }
+    node.start();
+    node.says("remote segments are kept");
+    let id = id_in(&tier, "second").unwrap();
+    let discard = |id: &str, more: &str| {
+        node.offline(&format!("remote discard {id} -b {}{more}", node.address))
+    };
+    assert!(discard(&id, "").unwrap().contains("would be deleted"));
+    let refused = discard(&id_in(&tier, "first").unwrap(), " --execute");
+    assert!(refused.unwrap_err().contains("exists"));
+    assert!(id_in(&tier, "second").is_some());
+    discard(&id, " --execute").unwrap();
+    until("no objects", || id_in(&tier, "second").is_none());
+    has_all_records(node, "first");
+}
+
+#[test]
+fn a_deletion_outlives_a_kill_and_the_map_stays_until_the_objects_are_gone() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = [single(&tier)];
+    fill(&nodes, "t", 1);
+    let [node] = &mut nodes;
+    node.stop();
+    node.set("remote.log.manager.task.interval.ms=3600000");
+    node.start();
+    node.ready();
+    refuses_to_damage_the_map(node);
+    node.ask("topic delete t", "").unwrap();
+    refuses_to_damage_the_map(node);
+    node.kill();
+    assert!(id_in(&tier, "t").is_some());
+    node.set("remote.log.manager.task.interval.ms=100");
+    node.start();
+    node.says("deleting the remote segments of a deleted topic");
+    until("no objects", || id_in(&tier, "t").is_none());
+    eventually(|| node.ask(&format!("topic delete {MAP}"), ""));
+    fill(&nodes, "later", 1);
+    has_all_records(&nodes[0], "later");
+}
+
+#[test]
+fn the_only_broker_with_a_tier_learns_of_a_deletion_that_happened_while_it_was_down() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = Node::voters(OTTLA, 3);
+    use_tier(&mut nodes[0], &tier);
+    nodes[0].set("rlmm.config.remote.log.metadata.topic.replication.factor=1");
+    nodes[1..].iter_mut().for_each(Node::only_controller);
+    (nodes[1..].iter_mut()).for_each(|node| node.set("remote.log.storage.system.enable=true"));
+    start(&mut nodes);
+    fill(&nodes[..1], "t", 1);
+    nodes[0].kill();
+    let mut other = Node::new(OTTLA, 4);
+    other.only_broker(&nodes);
+    other.start();
+    other.ready();
+    eventually(|| other.ask("topic delete t", ""));
+    assert!(id_in(&tier, "t").is_some());
+    nodes[0].start();
+    until("no objects", || id_in(&tier, "t").is_none());
+}
+
+#[test]
+fn the_map_grows_with_the_cluster_and_is_rebuilt_there() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes: Vec<Node> = (1..=3).map(|id| Node::new(OTTLA, id)).collect();
+    nodes.iter_mut().for_each(|node| use_tier(node, &tier));
+    start(&mut nodes[..1]);
+    fill(&nodes[..1], "t", 1);
+    nodes[0].stop();
+    let voters = voter_list(&nodes);
+    nodes.iter_mut().for_each(|node| node.set(&voters));
+    start(&mut nodes);
+    eventually(|| nodes[0].ask("topic alter t --replication-factor 3", ""));
+    until("three replicas of the map", || {
+        let described = nodes[1].ask(&format!("topic describe {MAP} --json"), "");
+        let described: Value =
+            serde_json::from_str(&described.unwrap_or_default()).unwrap_or_default();
+        (0..3).all(|index| described["partitions"][index]["inSyncReplicas"][2].is_number())
+    });
+    eventually(|| nodes[1].ask("cluster status", ""));
+    refuses_to_damage_the_map(&nodes[2]);
+
+    nodes.iter().for_each(|node| node.signal("TERM"));
+    for node in &mut nodes {
+        node.ended();
+        for index in 0..3 {
+            fs::remove_dir_all(node.data_dir().join(format!("{MAP}-{index}"))).unwrap();
+        }
+    }
+    start(&mut nodes);
+    let verify = |more: &str| {
+        eventually(|| nodes[1].offline(&format!("remote verify -b {}{more}", nodes[2].address)))
+    };
+    assert!(verify("").contains("orphan: t-"));
+    assert!(verify(" --rebuild").contains("0 damaged; 0 orphans"));
+    has_all_records(&nodes[0], "t");
+
+    nodes[0].kill();
+    eventually(|| nodes[1].ask("topic delete t", ""));
+    until("no objects", || id_in(&tier, "t").is_none());
+}
+
+#[test]
+fn keep_spares_the_backups_from_before_a_lost_disk_and_from_before_a_restore() {
+    for scheme in ["", "file://"] {
+        let dir = TempDir::new().unwrap();
+        let place = format!("{scheme}{}", dir.path().display());
+        let mut node = Node::new(OTTLA, 1);
+        let begin = |node: &mut Node| {
+            node.offline("format --cluster-id 4L6g3nShT-eMCtK--X86sw")
+                .unwrap();
+            start(std::slice::from_mut(node));
+        };
+        // The name of the backup, and the number of those that it has removed.
+        let back_up = |node: &Node| {
+            let printed = node
+                .offline(&format!("backup {place} --keep 1 --json"))
+                .unwrap();
+            let result: Value = serde_json::from_str(&printed).unwrap();
+            (
+                result["backup"].as_str().unwrap().to_owned(),
+                result["removed"].as_array().unwrap().len(),
+            )
+        };
+        begin(&mut node);
+        let (good, _) = back_up(&node);
+        node.kill();
+        fs::remove_dir_all(node.data_dir()).unwrap();
+        begin(&mut node);
+        assert_eq!((back_up(&node).1, back_up(&node).1), (0, 1), "{place}");
+        node.stop();
+        let refused = node.offline(&format!("restore {place}")).unwrap_err();
+        assert!(refused.contains("loss of a disk"), "{refused}");
+        node.offline(&format!("restore {good}")).unwrap();
+        start(std::slice::from_mut(&mut node));
+        assert_eq!((back_up(&node).1, back_up(&node).1), (0, 1), "{place}");
+    }
+}
+
+#[test]
+fn nothing_is_written_to_the_mount_point_of_the_tier_or_into_the_data_directory() {
+    let (tier, volume) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let mut nodes = [single(&tier)];
+    fill(&nodes, "t", 1);
+    let [node] = &mut nodes;
+    node.stop();
+    fs::rename(tier.path(), volume.path().join("unmounted")).unwrap();
+    fs::create_dir(tier.path()).unwrap();
+    let url = |dir: &Path| format!("backup file://{}", dir.display());
+    for line in [
+        url(tier.path()),
+        format!("backup {}", tier.path().display()),
+        "remote adopt".into(),
+    ] {
+        assert!(
+            node.offline(&line)
+                .unwrap_err()
+                .contains("mount its volume"),
+            "{line}"
+        );
+    }
+    assert_eq!(fs::read_dir(tier.path()).unwrap().count(), 0);
+    let refused = node.offline(&url(&node.data_dir())).unwrap_err();
+    assert!(refused.contains("is in the data directory"), "{refused}");
+}
