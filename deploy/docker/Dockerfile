@@ -1,8 +1,8 @@
-# A single static binary on an empty image. Build it from the root of the repository:
+# A static binary and root certificates on an empty image. Build it from the root of the repository:
 #   docker build -f deploy/docker/Dockerfile -t ottla .
 FROM rust:1.95-alpine AS build
 # hadolint ignore=DL3018
-RUN apk add --no-cache musl-dev gcc make
+RUN apk add --no-cache musl-dev gcc make ca-certificates
 WORKDIR /src
 COPY . .
 ARG OTTLA_GIT_REV
@@ -12,7 +12,9 @@ RUN cargo build --release --locked -p ottla-broker
 RUN mkdir -p /rootfs/var/lib/kafka/data /rootfs/tmp \
  && chmod 1777 /rootfs/tmp \
  && chown -R 1000:1000 /rootfs/var/lib/kafka
-RUN cp target/release/ottla /rootfs/ottla
+# The root certificates are for object stores and identity providers.
+RUN cp target/release/ottla /rootfs/ottla \
+ && install -D -m 644 /etc/ssl/certs/ca-certificates.crt /rootfs/etc/ssl/certs/ca-certificates.crt
 
 FROM scratch
 LABEL org.opencontainers.image.title="ottla" \

@@ -263,3 +263,58 @@ fn nothing_is_written_to_the_mount_point_of_the_tier_or_into_the_data_directory(
     let refused = node.offline(&url(&node.data_dir())).unwrap_err();
     assert!(refused.contains("is in the data directory"), "{refused}");
 }
+
+#[test]
+fn a_follower_rejoins_a_leader_whose_log_leaves_a_remote_segment_in_its_middle() {
+    let tier = TempDir::new().unwrap();
+    let mut nodes = Node::voters(OTTLA, 3);
+    nodes[2].only_controller();
+    for node in &mut nodes {
+        use_tier(node, &tier);
+        node.set("unclean.leader.election.enable=true");
+        node.set("rlmm.config.remote.log.metadata.topic.replication.factor=2");
+        node.set("rlmm.config.remote.log.metadata.topic.min.isr=1");
+    }
+    // It keeps the metadata of the tier while the replicas of the topic take turns.
+    let mut keeper = Node::new(OTTLA, 4);
+    keeper.only_broker(&nodes);
+    use_tier(&mut keeper, &tier);
+    keeper.set("rlmm.config.remote.log.metadata.topic.min.isr=1");
+    start(&mut nodes);
+    fill(&nodes[..2], "t", 2);
+    start(std::slice::from_mut(&mut keeper));
+    eventually(|| keeper.ask(&format!("topic alter {MAP} --replication-factor 3"), ""));
+    let in_sync = |topic: &str, count: usize| {
+        let described = keeper.ask(&format!("topic describe {topic} --json"), "");
+        let described: Value =
+            serde_json::from_str(&described.unwrap_or_default()).unwrap_or_default();
+        let has_count = |one: &Value| one["inSyncReplicas"].as_array().unwrap().len() == count;
+        (described["partitions"].as_array()).is_some_and(|all| all.iter().all(has_count))
+    };
+    until("three replicas of the map", || in_sync(MAP, 3));
+    let local = |node: &Node| -> Vec<String> {
+        let files = fs::read_dir(node.data_dir().join("t-0")).unwrap().flatten();
+        let names = files.map(|file| file.file_name().into_string().unwrap());
+        names.filter(|name| name.ends_with(".log")).collect()
+    };
+    until("one local segment", || {
+        nodes[..2].iter().all(|node| local(node).len() == 1)
+    });
+    nodes[1].stop();
+    let shared = nodes[0].data_dir().join("t-0").join(&local(&nodes[0])[0]);
+    let lost = format!("{}\n", "y".repeat(999)).repeat(RECORDS);
+    nodes[0].ask("produce t", &lost).unwrap();
+    until("a copy with records that get lost", || !shared.exists());
+    nodes[0].kill();
+    nodes[1].start();
+    nodes[1].ready();
+    eventually(|| keeper.ask("topic alter t --config local.retention.ms=1", ""));
+    until("an empty local log", || {
+        local(&nodes[1]) == [format!("{RECORDS:020}.log")]
+    });
+    nodes[0].start();
+    nodes[0].says("the log continues after the remote tier");
+    until("two replicas in sync", || in_sync("t", 2));
+    nodes[1].kill();
+    has_all_records(&nodes[0], "t");
+}

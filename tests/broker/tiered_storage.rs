@@ -572,3 +572,46 @@ async fn a_lost_node_comes_back_from_the_store_and_changes_nothing_there_until_i
     .await;
     assert_eq!(committed_numbers(&mut client).await, all(0..55));
 }
+
+#[tokio::test]
+async fn a_timestamp_in_the_future_keeps_no_segment_on_the_disk() {
+    let node = Node::start(&[]).await;
+    let by_time = [
+        ("local.retention.bytes", "-1"),
+        ("local.retention.ms", "1"),
+        ("message.timestamp.after.max.ms", "9223372036854775807"),
+    ];
+    node.broker.client().await.alter_topic("t", &by_time).await;
+    let year_5000 = 95_617_584_000;
+    node.write(year_5000..year_5000 + 1).await;
+    node.write(1..5).await;
+    node.wait_for(EARLIEST_LOCAL, 5).await;
+    assert_eq!(node.read(0).await, [year_5000, 1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn a_backup_goes_elsewhere_while_the_tier_is_down_and_is_restored_within_the_data_directory()
+{
+    let mut node = Node::start(&[]).await;
+    node.write(0..15).await;
+    node.wait_for(EARLIEST_LOCAL, 10).await;
+    let elsewhere = TempDir::new().unwrap();
+    let (url, away) = (
+        format!("file://{}", text(elsewhere.path())),
+        elsewhere.path().join("tier"),
+    );
+    std::fs::rename(node.tier.path(), &away).unwrap();
+    node.write(15..25).await;
+    let printed = node.run(&["backup", &url]).await;
+    assert!(printed.contains("cannot be reached"), "{printed}");
+
+    node.broker.stop().await;
+    std::fs::rename(away, node.tier.path()).unwrap();
+    let interrupted = node.broker.data_dir().join("restore-0.download-stray");
+    std::fs::create_dir_all(interrupted.join("backup/left-0")).unwrap();
+    node.run(&["restore", &url]).await;
+    assert!(!interrupted.exists() && !node.broker.data_dir().join("left-0").exists());
+    node.broker.run().await;
+    node.wait_for(LATEST_TIERED, 9).await;
+    assert_eq!(node.read(0).await, all(0..25));
+}

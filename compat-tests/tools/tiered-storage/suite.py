@@ -7,22 +7,24 @@ import subprocess
 import urllib.request
 from pathlib import Path
 
-from harness import archive, kcat, schema, seaweed, session, tools, wire
+from harness import archive, kcat, rclone, schema, seaweed, session, tools, wire
 from harness.archive import EARLIEST_LOCAL, LATEST_TIERED, PATIENCE_S, TIERED, Archive, in_directory, isolated, only_with
 from harness.broker import ApacheKafka, Ottla, Started
 from harness.cluster import Cluster, wait_for_partitions, with_readiness
 from harness.context import Context
 from harness.heartbeats import MEMBER, join_share_group
+from harness.rclone import Rclone
 from harness.seaweed import BUCKET, Seaweed
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
 DIRECTORY = Suite("tiered-storage", "kcat")
 S3 = Suite("tiered-storage-s3", f"SeaweedFS {seaweed.VERSION}")
+RCLONE = Suite("tiered-storage-rclone", f"rclone {rclone.VERSION}", quick=False)
 WIDE = Suite("tiered-storage-wide", f"SeaweedFS {seaweed.VERSION}", quick=False)
 EXCHANGE = Suite("tiered-storage-exchange", "Apache Kafka 4.4.0", quick=False)
 CLUSTER = Suite("tiered-storage-cluster", "Apache Kafka 4.4.0", quick=False)
-SUITES = [DIRECTORY, S3, WIDE, EXCHANGE, CLUSTER]
+SUITES = [DIRECTORY, S3, RCLONE, WIDE, EXCHANGE, CLUSTER]
 URL = f"s3://{BUCKET}/kafka"
 BROKER, GROUP, ACCEPT = 4, 32, 1
 COPY_RATE = "remote.log.manager.copy.max.bytes.per.second"
@@ -32,7 +34,7 @@ class State:
     """What the cases of a suite share."""
 
     broker: Started
-    store: Seaweed
+    store: Seaweed | Rclone
     brokers: dict[int, Started]
     root: Path
 
@@ -131,9 +133,9 @@ def share_group(_context: Context) -> None:
     assert offsets == list(range(len(topic.lines)))
 
 
-def with_s3(context: Context, properties: dict[str, str] | None = None) -> None:
+def with_s3(context: Context, properties: dict[str, str] | None = None, server: type[Seaweed] | type[Rclone] = Seaweed) -> None:
     needs_ottla(context)
-    State.store = Seaweed(context.temp() / "seaweed")
+    State.store = server(context.temp() / "store")
     context.on_close(State.store.kill)
     State.store.start()
     State.broker = start(context, archive.BROKER | with_readiness() | {"ottla.remote.storage.url": URL} | (properties or {}),
@@ -226,6 +228,20 @@ def node_is_lost(_context: Context) -> None:
 
 
 @S3.case
+def objects_are_deleted(_context: Context) -> None:
+    """Those of expired segments, and of a backup that --keep removes."""
+    topic = create(State.broker, "expiring")
+    topic.turn()
+    ottla("backup", URL)
+    assert json.loads(ottla("backup", URL, "--keep", "1", "--json"))["removed"]
+    before = json.loads(ottla("remote", "verify", "--json"))
+    alter(State.broker, 2, "expiring", {"retention.ms": "1"})
+    wait_until(lambda: json.loads(ottla("remote", "verify", "--json"))["segments"] < before["segments"], "fewer segments", PATIENCE_S, pause_s=0.5)
+    after = json.loads(ottla("remote", "verify", "--json"))
+    assert not after["damaged"] and not any("expiring" in key for key in after["orphans"]), after
+
+
+@S3.case
 def wrong_settings_are_named(context: Context) -> None:
     """At the start, and without the keys."""
     for url, wrong, named in [("s3://other", {}, "NoSuchBucket"), (URL, {"AWS_SECRET_ACCESS_KEY": "wrong-secret"}, "SignatureDoesNotMatch"),
@@ -235,6 +251,10 @@ def wrong_settings_are_named(context: Context) -> None:
         broker.stop()
         printed = broker.log.read_text() + State.broker.log.read_text()
         assert not any(key in printed for key in (State.store.key, State.store.secret, *wrong.values()))
+
+
+RCLONE.prepare = lambda context: with_s3(context, server=Rclone)
+RCLONE.cases = S3.cases
 
 
 @WIDE.case

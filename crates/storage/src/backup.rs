@@ -46,7 +46,7 @@ pub use committed::Committed;
 pub use destination::{Destination, DestinationError};
 pub use finished::{Backup, BackupLog, next_intact};
 pub use incarnation::{Incarnation, ReadFile};
-pub use replace::{DataDirs, is_former, replace};
+pub use replace::{DOWNLOAD, DataDirs, is_former, replace};
 pub use socket::SocketPath;
 pub use staging::{MetadataLogFiles, Staging};
 pub use store::Stored;

@@ -18,6 +18,7 @@ pub mod manifest;
 mod metadata_log;
 pub mod object_key;
 pub mod owner;
+mod platform;
 pub mod policy;
 mod pool;
 pub mod reader;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_protocol::ids::BrokerId;
 
 use crate::object_key::is_plain;
+use crate::store::s3::options::is_of_amazon;
 
 /// The class of the plugin whose layout the tier has.
 pub const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
@@ -101,7 +102,7 @@ pub struct S3Settings {
     pub storage_class: Option<String>,
     /// The store keeps a SHA-256 with each object.
     pub stores_checksums: bool,
-    /// Limit for one request.
+    /// How long a request may make no progress.
     pub timeout: Duration,
     /// Where the keys come from.
     pub credentials: Credentials,
@@ -198,9 +199,16 @@ impl Storage {
                 other => return Err(unsupported(&format!("the storage backend {other}"))),
             },
         };
-        if !is_plain(&format!("{prefix}topic")) {
+        // The keys in a bucket may begin with a slash. In a directory they would name files outside of it.
+        let is_rooted = matches!(location, Location::S3(_))
+            && plugin("key.prefix").is_some_and(|own| own == prefix);
+        let relative = prefix
+            .strip_prefix('/')
+            .filter(|_| is_rooted)
+            .unwrap_or(&prefix);
+        if !is_plain(&format!("{relative}topic")) {
             return Err(SettingsError::Invalid(format!(
-                "the prefix {prefix:?} begins with a slash, or has an empty folder, . or .."
+                "the prefix {prefix:?} has an empty folder, . or .., or begins with a slash in a directory"
             )));
         }
         let chunk_size = positive(plugin, "chunk.size")?.unwrap_or(DEFAULT_CHUNK_SIZE);
@@ -264,7 +272,7 @@ impl S3Settings {
             let what = "the endpoint must be a URL such as https://HOST:PORT, without a user";
             return Err(SettingsError::Invalid(what.into()));
         }
-        let is_amazon = (endpoint.as_deref()).is_none_or(|url| url.contains(".amazonaws."));
+        let is_amazon = (endpoint.as_deref()).is_none_or(is_of_amazon);
         let is_path_style = flag(plugin, "storage.s3.path.style.access.enabled")?;
         let timeout = positive(plugin, "storage.s3.api.call.attempt.timeout")?;
         Ok(Self {
@@ -363,7 +371,7 @@ fn refuse_other_layouts(plugin: Lookup<'_>) -> Result<(), SettingsError> {
     }
 }
 
-fn is_http_url(url: &str) -> bool {
+pub(crate) fn is_http_url(url: &str) -> bool {
     url.parse::<hyper::Uri>().is_ok_and(|uri| {
         matches!(uri.scheme_str(), Some("http" | "https"))
             && uri.host().is_some_and(|host| !host.is_empty())
@@ -371,7 +379,7 @@ fn is_http_url(url: &str) -> bool {
     })
 }
 
-fn present(value: Option<String>) -> Option<String> {
+pub(crate) fn present(value: Option<String>) -> Option<String> {
     let value = value.map(|value| value.trim().to_owned());
     value.filter(|value| !value.is_empty())
 }

@@ -15,6 +15,8 @@ use crate::settings::Location;
 pub mod directory;
 pub mod s3;
 
+pub use s3::options::S3Options;
+
 /// Size of the parts of an upload.
 pub const PART: u64 = 8 << 20;
 
@@ -86,9 +88,18 @@ impl dyn Store + '_ {
 
 /// The store at `location`. It does no I/O before its first use. Its threads call `prepare_thread` first.
 pub fn open(location: &Location, prepare_thread: fn()) -> Arc<dyn Store> {
+    open_with(location, &S3Options::default(), prepare_thread)
+}
+
+/// As [`open`], with further settings for a bucket.
+pub fn open_with(location: &Location, options: &S3Options, prepare_thread: fn()) -> Arc<dyn Store> {
     match location {
         Location::Directory(root) => Arc::new(directory::Directory::new(root)),
-        Location::S3(settings) => Arc::new(s3::S3::new(settings.clone(), prepare_thread)),
+        Location::S3(settings) => Arc::new(s3::S3::with_options(
+            settings.clone(),
+            options.clone(),
+            prepare_thread,
+        )),
     }
 }
 

@@ -1,22 +1,23 @@
 //! Backups in a store: the URL in place of a directory in `ottla backup` and `ottla restore`.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_storage::OsFs;
 use ottla_storage::backup::{Backup, read_only_tier};
 use ottla_tiering::owner::{Node, OWN_FOLDER};
 use ottla_tiering::settings::{Location, Storage};
-use ottla_tiering::{Store, backup, store, verify};
+use ottla_tiering::{Store, StoreError, backup, store, verify};
 use serde_json::json;
-use tempfile::TempDir;
 
 use super::exit::Exit;
 use super::progress::{Progress, size};
+use super::restore::download::Download;
 use super::restore::is_one_history;
 use super::restore::source::metadata;
 use crate::config::BrokerConfig;
+use crate::config::remote_storage::s3_options;
 use crate::config::topic::is_tiered;
 
 /// The directory in the first data directory in which a backup is put together. With this name, it is deleted at the next
@@ -45,18 +46,18 @@ impl Bucket {
             .unwrap_or((url, ""));
         let tier = config.and_then(BrokerConfig::remote_storage);
         let of_tier = tier.and_then(|tier| tier.storage.in_same_bucket(url));
-        let storage = of_tier.map_or_else(
-            || Storage::new(Some(url), &|_| None, &|name| std::env::var(name).ok()),
-            Ok,
-        );
+        let environment = |name: &str| std::env::var(name).ok();
+        let storage = of_tier.map_or_else(|| Storage::new(Some(url), &|_| None, &environment), Ok);
         let storage = storage.map_err(|error| (Exit::Config, error.to_string()))?;
+        let options = s3_options(&storage, &environment)
+            .map_err(|error| (Exit::Config, error.to_string()))?;
         if let Location::Directory(root) = &storage.location
             && !root.is_dir()
         {
             return Err((Exit::Config, format!("{} is no directory", root.display())));
         }
         Ok(Some(Self {
-            store: store::open(&storage.location, || {}),
+            store: store::open_with(&storage.location, &options, || {}),
             storage,
             selected: selected.trim_end_matches('/').to_owned(),
         }))
@@ -85,8 +86,15 @@ impl Bucket {
             id: meta.node_id,
             dirs: config.log_dirs(),
         };
-        check_is_live(&node, config)?;
-        let tiered_bytes = leave_out_tiered(&staged, config)?;
+        let (tiered_bytes, keep) = match check_is_live(&node, config)? {
+            None => (leave_out_tiered(&staged, config)?, keep),
+            Some(outage) => {
+                eprintln!(
+                    "ottla: the remote tier cannot be reached, so this backup has all local segments and removes no older one: {outage}"
+                );
+                (0, None)
+            }
+        };
         let folder = node.folder(&self.storage.prefix);
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let mut progress = Progress::new(true);
@@ -144,8 +152,11 @@ impl Bucket {
         Ok(self.keys()?.iter().map(|key| self.url(key)).collect())
     }
 
-    /// Download the newest backup, if possible to the disk of `near`. Returns its URL, and its directory.
-    pub(super) fn download(&self, near: Option<PathBuf>) -> Result<(String, TempDir), Failure> {
+    /// Download the newest backup to the directory that `place` makes. Returns its URL, and that directory.
+    pub(super) fn download(
+        &self,
+        place: &dyn Fn() -> io::Result<Download>,
+    ) -> Result<(String, Download), Failure> {
         let failed = |error: io::Error| (Exit::Io, error.to_string());
         let keys = self.keys().map_err(failed)?;
         let (Some(oldest), Some(key)) = (keys.first(), keys.last()) else {
@@ -163,12 +174,7 @@ impl Bucket {
             return Err((Exit::Config, format!("{} {what}", self.storage)));
         }
         eprintln!("Restoring from {}.", self.url(key));
-        let mut temporary = tempfile::Builder::new();
-        temporary.prefix("ottla-restore-");
-        let beside = near.and_then(|near| temporary.tempdir_in(near.parent()?).ok());
-        let dir = beside
-            .map_or_else(|| temporary.tempdir(), Ok)
-            .map_err(failed)?;
+        let dir = place().map_err(failed)?;
         let mut progress = Progress::new(true);
         let downloaded = backup::download(&*self.store, key, dir.path(), &mut |done, total| {
             progress.show(0, done, Some((done, total)));
@@ -215,18 +221,21 @@ pub(super) fn check_is_mounted(dir: &Path, config: &BrokerConfig) -> Result<(), 
     }
 }
 
-/// All copies of a node have the same folder, so only the one that owns the tier may add and remove backups.
-fn check_is_live(node: &Node, config: &BrokerConfig) -> io::Result<()> {
+/// All copies of a node have the same folder, so only the one that owns the tier may add and remove backups. Returns why
+/// the tier cannot say who that is: while it is down, new records are only on this disk, and need a backup most.
+fn check_is_live(node: &Node, config: &BrokerConfig) -> io::Result<Option<String>> {
     let Some(remote) = config.remote_storage() else {
-        return Ok(());
+        return Ok(None);
     };
     if (node.dirs.iter()).any(|dir| read_only_tier::is_marked(&OsFs, dir)) {
         return Err(io::Error::other(
             "this node runs on a backup, and writes nothing to a store before `ottla remote adopt`",
         ));
     }
-    let store = store::open(&remote.storage.location, || {});
-    Ok(node.check_owner(&*store, &remote.storage.prefix)?)
+    match node.check_owner(&*remote.open(|| {}), &remote.storage.prefix) {
+        Err(StoreError::Failed(outage)) => Ok(Some(outage)),
+        checked => Ok(checked.map(|()| None)?),
+    }
 }
 
 /// The records of a topic with a delay may not be due yet, so they have to stay local.
@@ -239,6 +248,6 @@ fn leave_out_tiered(staged: &Backup, config: &BrokerConfig) -> io::Result<u64> {
         let configs = image.configs.topic(topic);
         is_tiered(configs) && !configs.contains_key("ottla.delivery.delay.ms")
     };
-    let store = store::open(&remote.storage.location, || {});
+    let store = remote.open(|| {});
     backup::leave_out_tiered(staged, (&store, &remote.storage.prefix), &may_go)
 }

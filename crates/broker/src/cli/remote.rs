@@ -11,7 +11,7 @@ use ottla_tiering::owner::Node;
 use ottla_tiering::record::SegmentState;
 use ottla_tiering::settings::Location;
 use ottla_tiering::verify::{self, Report, read_catalog};
-use ottla_tiering::{RemoteSegment, Store, store};
+use ottla_tiering::{RemoteSegment, Store};
 use serde_json::json;
 
 use self::metadata_topic::MetadataTopic;
@@ -104,7 +104,7 @@ impl Remote {
         };
         Ok(Self {
             config,
-            store: store::open(&remote.storage.location, || {}),
+            store: remote.open(|| {}),
             url: remote.storage.to_string(),
             prefix: remote.storage.prefix,
             topic: remote.metadata_topic,

@@ -4,13 +4,16 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ottla_storage::backup::{Backup, Incarnation};
+use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, OsFs};
 
+use self::download::Download;
 use super::bucket::Bucket;
 use super::connect::{self, Common};
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load};
 
+pub(super) mod download;
 mod records;
 pub(super) mod source;
 mod target;
@@ -58,7 +61,12 @@ fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
         .as_ref()
         .map(|config| config.log_dirs().swap_remove(0));
     let bucket = Bucket::at(&args.backup, config.as_ref())?;
-    let downloaded = bucket.map(|bucket| bucket.download(near)).transpose()?;
+    let may_be_running = args.topic.is_some()
+        || near
+            .as_ref()
+            .is_some_and(|dir| !matches!(in_use(dir), Ok(None)));
+    let place = || Download::near(near.as_deref(), may_be_running);
+    let downloaded = bucket.map(|bucket| bucket.download(&place)).transpose()?;
     let place = downloaded.as_ref().map(|(_, dir)| dir.path());
     let backup = find(place.unwrap_or(&args.backup), args.topic.as_deref())?;
     match &args.topic {

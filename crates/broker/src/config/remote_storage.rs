@@ -2,8 +2,10 @@
 //! keys of the broker, so they are never shown.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use ottla_tiering::settings::{PLUGIN_CLASS, PLUGIN_KEYS, SettingsError, Storage};
+use ottla_tiering::settings::{self, Location, PLUGIN_CLASS, PLUGIN_KEYS, SettingsError, Storage};
+use ottla_tiering::store::{self, S3Options, Store};
 
 use super::input::{Input, Settings};
 use super::providers::{Lookup, Providers};
@@ -25,6 +27,7 @@ const TOPIC_KEYS: [(&str, i16); 3] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RemoteStorage {
     pub(crate) storage: Storage,
+    pub(crate) options: S3Options,
     pub(crate) metadata_topic: MetadataTopicSettings,
 }
 
@@ -44,6 +47,11 @@ pub(super) struct Texts<'a> {
 }
 
 impl RemoteStorage {
+    /// Its store, whose threads call `prepare_thread` first.
+    pub(crate) fn open(&self, prepare_thread: fn()) -> Arc<dyn Store> {
+        store::open_with(&self.storage.location, &self.options, prepare_thread)
+    }
+
     /// The tier that `settings` ask for. With a plugin that cannot be replaced there is none, and tiered topics are
     /// offline.
     pub(super) fn find(
@@ -139,6 +147,7 @@ impl RemoteStorage {
                 .ok_or_else(|| SettingsError::Invalid(invalid()))
         });
         Ok(Self {
+            options: s3_options(&storage, &environment)?,
             storage,
             metadata_topic: MetadataTopicSettings {
                 partitions: partitions?,
@@ -146,6 +155,17 @@ impl RemoteStorage {
                 min_in_sync_replicas: min_isr?,
             },
         })
+    }
+}
+
+/// The options in the `environment`. For a directory they are not even checked.
+pub(crate) fn s3_options(
+    storage: &Storage,
+    environment: settings::Lookup<'_>,
+) -> Result<S3Options, SettingsError> {
+    match storage.location {
+        Location::S3(_) => S3Options::from_environment(environment),
+        Location::Directory(_) => Ok(S3Options::default()),
     }
 }
 

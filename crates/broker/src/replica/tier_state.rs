@@ -4,8 +4,12 @@
 //! The leader tells its two start offsets, and the epoch of the last record before the local one. The remote segment with
 //! that record has the leader epochs and the producer state at its end, from where the follower fetches the rest. With
 //! `follower.fetch.last.tiered.offset.enable` (KIP-1023), an empty follower also skips what the leader has in both tiers.
+//!
+//! After an unclean election, that segment may go on with records that the leader does not have. The follower then starts
+//! from the segment before it, and copies the records up to the leader's local start from the tier.
 
 use std::collections::{HashMap, HashSet};
+use std::io;
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
@@ -13,7 +17,8 @@ use ottla_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use ottla_protocol::messages::{BrokerId as WireId, OffsetForLeaderEpochRequest, TopicName};
-use ottla_tiering::PartitionId;
+use ottla_storage::{ReadError, RemoteEnd};
+use ottla_tiering::{PartitionId, Tier};
 use tokio::sync::oneshot;
 
 use super::fetcher::OutOfRange;
@@ -21,7 +26,8 @@ use super::fetcher_task::{EARLIEST, FetcherTask};
 use crate::computation::spawn;
 use crate::config::dynamic::broker_config;
 use crate::lock::lock;
-use crate::partition::follower::FollowError;
+use crate::partition::follower::{FetchedFromLeader, FollowError, Truncation};
+use crate::partition::manager::PartitionManager;
 use crate::telemetry::log::Repeats;
 
 /// `ListOffsetsRequest.EARLIEST_LOCAL_TIMESTAMP`
@@ -43,6 +49,61 @@ struct LeaderStarts {
     local_start: Offset,
     /// The epoch of the record before the local start offset.
     epoch: LeaderEpoch,
+    /// Where that epoch ends in the leader's log.
+    epoch_end: Offset,
+}
+
+impl LeaderStarts {
+    /// Whether the leader's log is known to have the last record of a remote segment that has the one before its local start.
+    fn has_end_of(&self, remote: &RemoteEnd) -> bool {
+        remote.offset <= self.epoch_end
+            && remote.epochs.epoch_at(remote.offset.plus(-1)) == Some(self.epoch)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+enum InstallError {
+    #[error(transparent)]
+    Follow(#[from] FollowError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}
+
+/// Make a follower continue where its leader's records are local. Returns the offset from which it fetches.
+fn install(
+    manager: &PartitionManager,
+    (asked, tier): (&OutOfRange, &Tier),
+    leader: LeaderStarts,
+    remote: &RemoteEnd,
+) -> Result<Offset, InstallError> {
+    let (partition, epoch, start) = (&asked.partition, asked.leader_epoch, leader.log_start);
+    if remote.offset <= leader.local_start || leader.has_end_of(remote) {
+        manager.continue_follower(partition, epoch, start, remote)?;
+        return Ok(remote.offset);
+    }
+    let (id, history, end) = (partition.remote_id(), &remote.epochs, leader.local_start);
+    let own_end = || partition.reader().log_end_offset();
+    match tier.last_end_within(id, history, start.max(own_end())..end)? {
+        Some(earlier) => manager.continue_follower(partition, epoch, start, &earlier)?,
+        None if own_end() < start => {
+            manager.truncate_follower(partition, epoch, Truncation::Fully(start))?
+        }
+        None => {}
+    }
+    let append = |fetch_offset, records: &[u8]| {
+        let fetched = FetchedFromLeader {
+            leader_epoch: epoch,
+            fetch_offset,
+            records,
+            // Only committed records leave the leader's disk.
+            high_watermark: end,
+            log_start: start,
+        };
+        let appended = partition.append_as_follower(&fetched, manager.now());
+        appended.map(drop).map_err(io::Error::other)
+    };
+    tier.read_batches(id, history, own_end()..end, &append)?;
+    Ok(end)
 }
 
 impl FetcherTask {
@@ -78,11 +139,13 @@ impl FetcherTask {
             };
             if log_start < local_start
                 && let Some(epoch) = self.epoch_before(&asked, local_start, epoch).await
+                && let Some((_, epoch_end)) = self.end_of_epoch(&asked, epoch).await
             {
                 let leader = LeaderStarts {
                     log_start,
                     local_start,
                     epoch,
+                    epoch_end,
                 };
                 self.spawn_start(asked, leader, Arc::clone(starting));
             }
@@ -99,11 +162,21 @@ impl FetcherTask {
         if epoch <= LeaderEpoch(0) {
             return Some(epoch);
         }
+        let (earlier, end) = self.end_of_epoch(asked, LeaderEpoch(epoch.0 - 1)).await?;
+        Some(if end >= offset { earlier } else { epoch })
+    }
+
+    /// The leader's latest epoch that is not above `epoch`, and its end.
+    async fn end_of_epoch(
+        &mut self,
+        asked: &OutOfRange,
+        epoch: LeaderEpoch,
+    ) -> Option<(LeaderEpoch, Offset)> {
         let id = &asked.partition.id;
         let partition = OffsetForLeaderPartition::default()
             .with_partition(id.partition.0)
             .with_current_leader_epoch(asked.leader_epoch.0)
-            .with_leader_epoch(epoch.0 - 1);
+            .with_leader_epoch(epoch.0);
         let topic = OffsetForLeaderTopic::default()
             .with_topic(TopicName(id.topic.clone().into()))
             .with_partitions(vec![partition]);
@@ -111,11 +184,9 @@ impl FetcherTask {
             .with_replica_id(WireId(self.metadata.node_id().0))
             .with_topics(vec![topic]);
         let response = self.call(&request, EPOCH_VERSION).await.ok()?;
-        let earlier = response.topics.first()?.partitions.first()?;
-        (earlier.error_code == 0).then_some(match earlier.end_offset >= offset.0 {
-            true => LeaderEpoch(earlier.leader_epoch),
-            false => epoch,
-        })
+        let found = response.topics.first()?.partitions.first()?;
+        (found.error_code == 0)
+            .then_some((LeaderEpoch(found.leader_epoch), Offset(found.end_offset)))
     }
 
     fn spawn_start(&self, asked: OutOfRange, leader: LeaderStarts, starting: Starting) {
@@ -138,18 +209,16 @@ impl FetcherTask {
                 downloaded = downloaded => downloaded.ok(),
                 () = shutdown.requested() => None,
             };
-            let install = move || {
-                let (epoch, start) = (asked.leader_epoch, leader.log_start);
-                let installed = downloaded?.map(|remote| {
-                    let continued = manager.continue_follower(&partition, epoch, start, &remote);
-                    continued.map(|()| remote.offset)
-                });
+            let finish = move || {
+                let start = leader.log_start;
+                let installed =
+                    downloaded?.map(|remote| install(&manager, (&asked, &tier), leader, &remote));
                 let error = match installed {
                     Ok(Ok(offset)) => {
                         tracing::info!(partition = %partition.id, %start, %offset, "the log continues after the remote tier");
                         return None;
                     }
-                    Ok(Err(FollowError::Outdated)) => return None,
+                    Ok(Err(InstallError::Follow(FollowError::Outdated))) => return None,
                     Ok(Err(error)) => error.to_string(),
                     Err(error) => error.to_string(),
                 };
@@ -157,7 +226,7 @@ impl FetcherTask {
                 tracing::warn!(partition = %partition.id, error, suppressed, "cannot start the log from the remote tier yet");
                 Some(())
             };
-            drop(spawn::blocking(install).await);
+            drop(spawn::blocking(finish).await);
             lock(&starting).remove(&id);
             drop(busy);
         });

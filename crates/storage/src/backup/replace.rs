@@ -24,6 +24,8 @@ use crate::log_dir::meta_properties::{FILE_NAME as META, MetaProperties};
 use crate::log_dir::{DirName, LOCK_FILE, STRAY_SUFFIX};
 
 const COPY: &str = "restore-0.unfinished-stray";
+/// The directory in a data directory to which a backup may be downloaded. It stays where it is.
+pub const DOWNLOAD: &str = "restore-0.download-stray";
 /// The name of the directory with the old entries continues with the time.
 const ASIDE: &str = "before-restore-0.";
 /// Content of `meta.properties` in steps 2 to 4. A broker prints this value. In step 3 the next line names the directory.
@@ -104,7 +106,7 @@ fn lock(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<Vec<Box<dyn LockGuard>>> {
 
 /// Whether an entry of a data directory is neither moved aside nor copied from a backup.
 fn stays(name: &str) -> bool {
-    [LOCK_FILE, COPY, "lost+found"].contains(&name) || is_former(Path::new(name))
+    [LOCK_FILE, COPY, DOWNLOAD, "lost+found"].contains(&name) || is_former(Path::new(name))
 }
 
 /// Whether this directory has the former content of the data directory that it is in.

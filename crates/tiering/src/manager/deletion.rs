@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ottla_protocol::ids::Timestamp;
+use ottla_protocol::ids::{LeaderEpoch, Timestamp};
 
 use super::{RemoteLogManager, Turn};
 use crate::catalog::Entry;
@@ -55,6 +55,9 @@ impl Turn<'_> {
             let expired: Vec<_> = expired.cloned().collect();
             (expired, segments_of(abandoned))
         });
+        if !is_disabled {
+            due.extend(self.expired_of_other_histories(epoch));
+        }
         if let Some(first) = due.first().filter(|_| is_disabled) {
             tracing::info!(topic = %first.topic, partition = %self.partition.index, segments = due.len(), "deleting the remote segments of a topic whose tiered storage was turned off");
         }
@@ -67,6 +70,34 @@ impl Turn<'_> {
         due.extend(abandoned);
         self.manager.delete_segments(self.partition, &due)?;
         needed.iter().try_for_each(|one| self.finish_copy(one))
+    }
+
+    /// The segments of earlier leaders that an unclean election has cut off, once `retention.ms` has passed for all their
+    /// records. The log start offset may never reach their end. Until then they stay: they may be the only copy of
+    /// acknowledged records.
+    fn expired_of_other_histories(&self, epoch: LeaderEpoch) -> Vec<Arc<RemoteSegment>> {
+        let (reader, retention_ms) = (self.log.reader(), self.policy.retention.ms);
+        if retention_ms < 0 {
+            return Vec::new();
+        }
+        let (start, end, history) = (
+            reader.log_start_offset(),
+            reader.log_end_offset(),
+            reader.leader_epochs(),
+        );
+        let now = self.tier.clock.now();
+        let is_due = |segment: &&Arc<RemoteSegment>| {
+            let first_epoch = segment
+                .epochs
+                .first()
+                .map_or(start, |first| first.start_offset);
+            let from = start.max(segment.start).max(first_epoch);
+            segment.end > start
+                && segment.last_epoch() < epoch
+                && now.0.saturating_sub(segment.max_timestamp.0) > retention_ms
+                && (from >= end || segment.agrees_until(&history, from) == from)
+        };
+        self.look(|segments| segments.copied().filter(is_due).cloned().collect())
     }
 
     /// Whether an unfinished copy has records of the log that are neither local nor in a finished copy. Records leave the

@@ -2,11 +2,12 @@
 //! which a follower starts. And what the metadata alone can answer.
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
-use ottla_storage::fs::Source;
+use ottla_storage::fs::{Source, read_up_to};
 use ottla_storage::{
     DetachedSegment, LeaderEpochs, LogReader, LogSlice, ReadError, RemoteEnd, TimestampMatch,
 };
@@ -118,8 +119,69 @@ impl Tier {
                 format!("no remote segment is known yet for offset {offset} in epoch {epoch}");
             return Err(io::Error::other(what).into());
         };
+        self.state_after(&segment)
+    }
+
+    /// The state at the end of the last remote segment that ends within `offsets`, and belongs to the log with this
+    /// `history` there. `None` if there is none. This waits for the store.
+    pub fn last_end_within(
+        &self,
+        partition: PartitionId,
+        history: &LeaderEpochs,
+        offsets: Range<Offset>,
+    ) -> Result<Option<RemoteEnd>, ReadError> {
+        let fits = |segment: &&Arc<RemoteSegment>| {
+            let last = segment.end.plus(-1);
+            offsets.contains(&last) && segment.epoch_at(last) == history.epoch_at(last)
+        };
+        let found = self.look_now(partition, |all| all.copied().filter(fits).last().cloned())?;
+        found.map(|segment| self.state_after(&segment)).transpose()
+    }
+
+    /// Pass the batches with these `offsets` of the log with this `history` to `each`, some at a time, with the offset from
+    /// which they were read. This waits for the store.
+    pub fn read_batches(
+        &self,
+        partition: PartitionId,
+        history: &LeaderEpochs,
+        Range {
+            start: mut from,
+            end,
+        }: Range<Offset>,
+        each: &dyn Fn(Offset, &[u8]) -> io::Result<()>,
+    ) -> Result<(), ReadError> {
+        const AT_ONCE: u32 = 4 << 20;
+        while from < end {
+            let span = self.look_now(partition, |segments| segments.span_at(history, from))?;
+            let missing =
+                || io::Error::other(format!("no remote segment is known yet for offset {from}"));
+            let span = span.ok_or_else(missing)?;
+            let until = span.until.min(end);
+            self.with_segment(&span.segment, &|segment| {
+                let mut next = span.from;
+                while next < until {
+                    let slice = segment.read_via(Source::Disk, next, until, AT_ONCE, true)?;
+                    if slice.is_empty() {
+                        break;
+                    }
+                    let (mut bytes, mut filled) = (vec![0; slice.len as usize], 0);
+                    for range in &slice.ranges {
+                        let room = &mut bytes[filled..][..range.len as usize];
+                        filled += read_up_to(&*range.file, room, range.position)?;
+                    }
+                    each(next, &bytes[..filled])?;
+                    next = slice.next_offset;
+                }
+                Ok(())
+            })?;
+            from = until;
+        }
+        Ok(())
+    }
+
+    fn state_after(&self, segment: &RemoteSegment) -> Result<RemoteEnd, ReadError> {
         let download = || {
-            let objects = self.objects_of(&segment)?;
+            let objects = self.objects_of(segment)?;
             let epochs = LeaderEpochs::parse(&objects.index(&objects.places.leader_epoch)?);
             Ok(RemoteEnd {
                 offset: segment.end,

@@ -6,30 +6,36 @@
 use std::future::Future;
 use std::ops::Range;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::aws::AmazonS3;
 use object_store::client::HttpConnector;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
-    Attribute, Attributes, BackoffConfig, GetOptions, ObjectStore, PutMultipartOptions, PutOptions,
-    RetryConfig,
+    Attribute, Attributes, GetOptions, ObjectStore, PutMultipartOptions, PutOptions,
 };
 use tokio::runtime::Runtime;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 
+use self::dialect::Dialect;
+use self::options::S3Options;
 use super::{Content, PART, Pace, Sink, Store, StoreError, check_key};
 use crate::lock::lock;
 use crate::owner::OWN_FOLDER;
-use crate::settings::{Credentials, S3Settings};
+use crate::settings::S3Settings;
 
+mod connector;
+mod dialect;
 mod http;
+pub mod options;
 
 /// Parts that all uploads together have in memory.
 const PARTS_IN_MEMORY: usize = 4;
@@ -39,6 +45,9 @@ const ABORT_LIMIT: Duration = Duration::from_secs(2);
 /// and a file gets large pages.
 const PIECE: usize = 512 << 10;
 
+/// The errors of Amazon and of MinIO for an upload without a checksum to a bucket with Object Lock.
+const WITHOUT_CHECKSUM: [&str; 2] = ["InvalidRequest", "MissingContentMD5"];
+
 type Body = BoxStream<'static, object_store::Result<Bytes>>;
 type Outcome<T> = Result<T, StoreError>;
 type Part = JoinHandle<object_store::Result<PartId>>;
@@ -46,6 +55,11 @@ type Part = JoinHandle<object_store::Result<PartId>>;
 /// A bucket.
 pub struct S3 {
     settings: S3Settings,
+    options: S3Options,
+    /// The bucket has refused an upload without a checksum, and taken it with one.
+    needs_checksums: AtomicBool,
+    /// The store has refused DeleteObjects, and deleted the objects one by one.
+    lacks_bulk_delete: AtomicBool,
     prepare_thread: fn(),
     client: Mutex<Option<Arc<Client>>>,
     parts: Arc<Semaphore>,
@@ -53,7 +67,10 @@ pub struct S3 {
 }
 
 struct Client {
+    /// For the usual dialect.
     bucket: AmazonS3,
+    dialects: Mutex<Vec<(Dialect, AmazonS3)>>,
+    http: http::Http,
     /// `None` only while this is dropped.
     runtime: Option<Runtime>,
 }
@@ -75,65 +92,33 @@ impl Drop for Client {
 
 /// The client of a bucket, which makes its requests through `connector`.
 ///
-/// Only [`Credentials::Instance`] leaves the library without another source, in which case it asks the instance metadata
+/// Only [`Instance`](crate::settings::Credentials::Instance) leaves the library without another source, in which case it asks the instance metadata
 /// service.
 pub fn bucket(settings: &S3Settings, connector: impl HttpConnector) -> Outcome<AmazonS3> {
-    use AmazonS3ConfigKey as Key;
-    let S3Settings { bucket, region, .. } = settings;
-    let retry = RetryConfig {
-        backoff: BackoffConfig {
-            init_backoff: Duration::from_millis(50),
-            max_backoff: Duration::from_secs(2),
-            base: 3.0,
-        },
-        max_retries: 4,
-        retry_timeout: settings.timeout,
-    };
-    let mut builder = AmazonS3Builder::new()
-        .with_http_connector(connector)
-        .with_bucket_name(bucket)
-        .with_region(region)
-        .with_retry(retry)
-        .with_virtual_hosted_style_request(!settings.is_path_style);
-    if let Some(endpoint) = &settings.endpoint {
-        builder = builder.with_endpoint(match settings.is_path_style {
-            true => endpoint.clone(),
-            false => endpoint.replacen("://", &format!("://{bucket}."), 1),
-        });
-    }
-    if settings.stores_checksums {
-        builder = builder.with_checksum_algorithm(Checksum::SHA256);
-    }
-    let keys = match &settings.credentials {
-        Credentials::Keys { id, secret, token } => vec![
-            (Key::AccessKeyId, Some(&id.0)),
-            (Key::SecretAccessKey, Some(&secret.0)),
-            (Key::Token, token.as_ref().map(|token| &token.0)),
-        ],
-        Credentials::WebIdentity { token_file, role } => vec![
-            (Key::WebIdentityTokenFile, Some(token_file)),
-            (Key::RoleArn, Some(role)),
-        ],
-        Credentials::Task { path } => vec![(Key::ContainerCredentialsRelativeUri, Some(&path.0))],
-        Credentials::Pod { url, token_file } => vec![
-            (Key::ContainerCredentialsFullUri, Some(url)),
-            (Key::ContainerAuthorizationTokenFile, Some(token_file)),
-        ],
-        Credentials::Instance => Vec::new(),
-    };
-    for (key, value) in keys {
-        if let Some(value) = value {
-            builder = builder.with_config(key, value);
-        }
-    }
-    builder.build().map_err(|error| failed(settings, &error))
+    dialect::build(
+        (settings, &S3Options::default()),
+        Dialect::default(),
+        None,
+        connector,
+    )
 }
 
 impl S3 {
     /// The bucket with these settings. Its thread calls `prepare_thread` first.
     pub fn new(settings: S3Settings, prepare_thread: fn()) -> Self {
+        Self::with_options(settings, S3Options::default(), prepare_thread)
+    }
+
+    pub(super) fn with_options(
+        settings: S3Settings,
+        options: S3Options,
+        prepare_thread: fn(),
+    ) -> Self {
         Self {
+            needs_checksums: AtomicBool::new(settings.stores_checksums),
+            lacks_bulk_delete: AtomicBool::new(false),
             settings,
+            options,
             prepare_thread,
             client: Mutex::default(),
             parts: Arc::new(Semaphore::new(PARTS_IN_MEMORY)),
@@ -141,12 +126,28 @@ impl S3 {
         }
     }
 
+    /// The library's client for a dialect.
+    fn speaking(&self, client: &Client, dialect: Dialect) -> Outcome<AmazonS3> {
+        let mut built = lock(&client.dialects);
+        if let Some((_, bucket)) = built.iter().find(|(other, _)| *other == dialect) {
+            return Ok(bucket.clone());
+        }
+        let (all, keys) = ((&self.settings, &self.options), client.bucket.credentials());
+        let bucket = dialect::build(all, dialect, Some(keys), client.http.clone())?;
+        built.push((dialect, bucket.clone()));
+        Ok(bucket)
+    }
+
     fn client(&self) -> Outcome<Arc<Client>> {
         let mut known = lock(&self.client);
         if let Some(client) = &*known {
             return Ok(Arc::clone(client));
         }
-        let bucket = bucket(&self.settings, http::Http::new(&self.settings)?)?;
+        let (all, http) = (
+            (&self.settings, &self.options),
+            http::Http::new(&self.settings, &self.options)?,
+        );
+        let bucket = dialect::build(all, Dialect::default(), None, http.clone())?;
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("remote-http")
@@ -154,7 +155,12 @@ impl S3 {
             .enable_all()
             .build();
         let runtime = Some(runtime.map_err(|error| failed(&self.settings, &error))?);
-        let client = known.insert(Arc::new(Client { bucket, runtime }));
+        let client = known.insert(Arc::new(Client {
+            dialects: Mutex::new(vec![(Dialect::default(), bucket.clone())]),
+            bucket,
+            http,
+            runtime,
+        }));
         Ok(Arc::clone(client))
     }
 
@@ -209,7 +215,7 @@ impl S3 {
     fn put_parts(
         &self,
         client: &Client,
-        (path, id): (&Path, &String),
+        (bucket, path, id): (&AmazonS3, &Path, &String),
         content: Content<'_>,
         pace: &Pace<'_>,
         running: &mut Vec<Part>,
@@ -227,7 +233,7 @@ impl S3 {
                 finish_first(running)?;
             }
             let (bytes, permit) = self.read_part(client, (content, part), pace)?;
-            let (bucket, path, id) = (client.bucket.clone(), path.clone(), id.clone());
+            let (bucket, path, id) = (bucket.clone(), path.clone(), id.clone());
             running.push(client.runtime().spawn(async move {
                 let _in_memory = permit;
                 bucket.put_part(&path, &id, index, bytes.into()).await
@@ -236,8 +242,57 @@ impl S3 {
         while !running.is_empty() {
             finish_first(running)?;
         }
-        let completed = self.wait(client, client.bucket.complete_multipart(path, id, done))?;
+        let completed = self.wait(client, bucket.complete_multipart(path, id, done))?;
         completed.map(drop).map_err(|error| self.error(&error))
+    }
+
+    fn put_in(
+        &self,
+        dialect: Dialect,
+        key: &str,
+        content: Content<'_>,
+        pace: &Pace<'_>,
+    ) -> Outcome<()> {
+        let (client, path, attributes) = (self.client()?, path(key)?, self.attributes());
+        let bucket = &self.speaking(&client, dialect)?;
+        if content.size() <= PART {
+            let (bytes, _in_memory) =
+                self.read_part(&client, (content, 0..content.size()), pace)?;
+            let put = bucket.put_opts(&path, bytes.into(), PutOptions::from(attributes));
+            return (self.wait(&client, put)?.map(drop)).map_err(|error| self.error(&error));
+        }
+        let created = bucket.create_multipart_opts(&path, PutMultipartOptions::from(attributes));
+        let id = (self.wait(&client, created)?).map_err(|error| self.error(&error))?;
+        let mut running = Vec::new();
+        let outcome = self.put_parts(&client, (bucket, &path, &id), content, pace, &mut running);
+        if outcome.is_err() {
+            running.iter().for_each(Part::abort);
+            // If this fails too, a lifecycle rule of the bucket has to remove the parts.
+            let abort: Pin<&mut dyn Future<Output = ()>> = pin!(async {
+                drop(tokio::time::timeout(ABORT_LIMIT, bucket.abort_multipart(&path, &id)).await);
+            });
+            client.runtime().block_on(abort);
+        }
+        outcome
+    }
+
+    /// Delete objects whose keys all have this dialect.
+    fn delete_in(&self, dialect: Dialect, keys: &[String]) -> Outcome<()> {
+        let client = self.client()?;
+        let bucket = self.speaking(&client, dialect)?;
+        let paths: Vec<Path> = keys.iter().map(|key| path(key)).collect::<Outcome<_>>()?;
+        let delete = async {
+            let paths = futures_util::stream::iter(paths).map(Ok).boxed();
+            let mut deleted = bucket.delete_stream(paths);
+            while let Some(one) = deleted.next().await {
+                match one {
+                    Err(error) if !has_code(&error, "NoSuchKey") => return Err(self.error(&error)),
+                    _ => {}
+                }
+            }
+            Ok(())
+        };
+        self.wait(&client, delete)?
     }
 }
 
@@ -251,34 +306,34 @@ impl Store for S3 {
     }
 
     fn put(&self, key: &str, content: Content<'_>, pace: &Pace<'_>) -> Outcome<()> {
-        let (client, path, attributes) = (self.client()?, path(key)?, self.attributes());
-        let bucket = &client.bucket;
-        if content.size() <= PART {
-            let (bytes, _in_memory) =
-                self.read_part(&client, (content, 0..content.size()), pace)?;
-            let put = bucket.put_opts(&path, bytes.into(), PutOptions::from(attributes));
-            return (self.wait(&client, put)?.map(drop)).map_err(|error| self.error(&error));
+        let put = |has_checksums| {
+            self.put_in(
+                Dialect {
+                    has_checksums,
+                    ..dialect_of(key)
+                },
+                key,
+                content,
+                pace,
+            )
+        };
+        let has_checksums = self.needs_checksums.load(Ordering::Relaxed);
+        match put(has_checksums) {
+            Err(error)
+                if !has_checksums && WITHOUT_CHECKSUM.iter().any(|code| has_code(&error, code)) =>
+            {
+                put(true).inspect(|()| self.needs_checksums.store(true, Ordering::Relaxed))
+            }
+            outcome => outcome,
         }
-        let created = bucket.create_multipart_opts(&path, PutMultipartOptions::from(attributes));
-        let id = (self.wait(&client, created)?).map_err(|error| self.error(&error))?;
-        let mut running = Vec::new();
-        let outcome = self.put_parts(&client, (&path, &id), content, pace, &mut running);
-        if outcome.is_err() {
-            running.iter().for_each(Part::abort);
-            // If this fails too, a lifecycle rule of the bucket has to remove the parts.
-            let abort: Pin<&mut dyn Future<Output = ()>> = pin!(async {
-                drop(tokio::time::timeout(ABORT_LIMIT, bucket.abort_multipart(&path, &id)).await);
-            });
-            client.runtime().block_on(abort);
-        }
-        outcome
     }
 
     fn get(&self, key: &str, range: Range<u64>, to: &mut Sink<'_>) -> Outcome<u64> {
         let (client, path) = (self.client()?, path(key)?);
+        let bucket = self.speaking(&client, dialect_of(key))?;
         let download = async {
             let options = GetOptions::new().with_range(Some(range));
-            let answer = client.bucket.get_opts(&path, options).await;
+            let answer = bucket.get_opts(&path, options).await;
             let answer = answer.map_err(|error| self.error(&error))?;
             let (size, expected) = (answer.meta.size, answer.range.end - answer.range.start);
             let (mut body, mut received) = (Some(answer.into_stream()), 0);
@@ -307,38 +362,57 @@ impl Store for S3 {
     }
 
     fn delete(&self, keys: &[String]) -> Outcome<()> {
-        let client = self.client()?;
-        let paths: Vec<Path> = keys.iter().map(|key| path(key)).collect::<Outcome<_>>()?;
-        let delete = async {
-            let paths = futures_util::stream::iter(paths).map(Ok).boxed();
-            let mut deleted = client.bucket.delete_stream(paths);
-            while let Some(one) = deleted.next().await {
-                match one {
-                    Err(error) if !error.to_string().contains("NoSuchKey") => {
-                        return Err(self.error(&error));
-                    }
-                    _ => {}
+        keys.chunk_by(|one, next| dialect_of(one) == dialect_of(next))
+            .try_for_each(|keys| {
+                let of_keys = dialect_of(&keys[0]);
+                let delete = |deletes_singly| {
+                    self.delete_in(
+                        Dialect {
+                            deletes_singly,
+                            ..of_keys
+                        },
+                        keys,
+                    )
+                };
+                // The library would put the keys into DeleteObjects without their slash.
+                let is_single = of_keys.is_rooted || self.lacks_bulk_delete.load(Ordering::Relaxed);
+                match delete(is_single) {
+                    Err(error) if !is_single && is_refused(&error) => delete(true)
+                        .inspect(|()| self.lacks_bulk_delete.store(true, Ordering::Relaxed)),
+                    outcome => outcome,
                 }
-            }
-            Ok(())
-        };
-        self.wait(&client, delete)?
+            })
     }
 
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str, u64)) -> Outcome<()> {
         let client = self.client()?;
-        // The library lists whole folders.
-        let folder = prefix.rsplit_once('/').map(|(folder, _)| path(folder));
-        let folder = folder.transpose()?;
+        // The library removes it from the keys in the answer.
+        let slash = if dialect_of(prefix).is_rooted {
+            "/"
+        } else {
+            ""
+        };
         let list = async {
-            let mut objects = client.bucket.list(folder.as_ref());
-            while let Some(object) = objects.next().await {
-                let object = object.map_err(|error| self.error(&error))?;
-                if object.location.as_ref().starts_with(prefix) {
-                    visit(object.location.as_ref(), object.size);
+            let mut page_token = None;
+            loop {
+                let options = PaginatedListOptions {
+                    page_token,
+                    ..Default::default()
+                };
+                let wanted = Some(prefix).filter(|prefix| !prefix.is_empty());
+                let page = client.bucket.list_paginated(wanted, options).await;
+                let page = page.map_err(|error| self.error(&error))?;
+                for object in page.result.objects {
+                    let key = format!("{slash}{}", object.location);
+                    if key.starts_with(prefix) {
+                        visit(&key, object.size);
+                    }
+                }
+                page_token = page.page_token.filter(|token| !token.is_empty());
+                if page_token.is_none() {
+                    return Ok(());
                 }
             }
-            Ok(())
         };
         self.wait(&client, list)?
     }
@@ -364,7 +438,16 @@ async fn gather(
     Ok((Some(body), bytes))
 }
 
+fn dialect_of(key: &str) -> Dialect {
+    Dialect {
+        is_rooted: key.starts_with('/'),
+        ..Dialect::default()
+    }
+}
+
+/// The key without the slash that its [`Dialect`] adds.
 fn path(key: &str) -> Outcome<Path> {
+    let key = key.strip_prefix('/').unwrap_or(key);
     check_key(key)?;
     Path::parse(key).map_err(|error| StoreError::Invalid(error.to_string()))
 }
@@ -372,6 +455,14 @@ fn path(key: &str) -> Outcome<Path> {
 /// Whether the store has answered with this error code; see [`http`].
 fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
     error.to_string().contains(&format!(": {code}"))
+}
+
+/// Whether the store has answered that it does not take such a request, rather than that it fails.
+fn is_refused(error: &StoreError) -> bool {
+    let text = error.to_string();
+    ["status code: 40", "status code: 501"]
+        .iter()
+        .any(|status| text.contains(status))
 }
 
 fn failed(settings: &S3Settings, error: &dyn std::fmt::Display) -> StoreError {

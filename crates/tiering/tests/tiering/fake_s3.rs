@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 
 /// Objects on one page of a list.
 const PAGE: usize = 2;
+const PIECE: usize = 64 << 10;
 
 /// What happens to a request.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +43,14 @@ pub(crate) struct State {
     /// Keys that cannot be deleted.
     pub(crate) locked: Vec<String>,
     pub(crate) requests: usize,
+    /// It has no DeleteObjects.
+    pub(crate) lacks_bulk_delete: bool,
+    /// It takes no upload without a checksum.
+    pub(crate) has_object_lock: bool,
+    /// It waits this long for each 64 KiB that it receives or sends.
+    pub(crate) pause: Duration,
+    /// The target and the headers of each request. As a proxy, it answers what comes through a tunnel itself.
+    pub(crate) seen: Vec<(String, HashMap<String, String>)>,
 }
 
 pub(crate) struct FakeS3 {
@@ -83,8 +93,17 @@ impl FakeS3 {
 fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     loop {
-        let mut request = read_request(&mut reader)?;
+        reader.fill_buf().ok()?;
+        let pause = state.lock().unwrap().pause;
+        let mut request = read_request(&mut reader, pause)?;
         let mut state = state.lock().unwrap();
+        state
+            .seen
+            .push((request.key.clone(), request.headers.clone()));
+        if request.method == "CONNECT" {
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").ok()?;
+            continue;
+        }
         state.requests += 1;
         let fault = state.faults.pop_front().unwrap_or(Fault::None);
         let (status, headers, mut body) = match fault {
@@ -115,14 +134,17 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         let head = format!(
             "HTTP/1.1 {status} X\r\ncontent-length: {len}\r\netag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n{headers}\r\n"
         );
-        stream.write_all(&[head.as_bytes(), &body].concat()).ok()?;
+        for piece in [head.as_bytes(), &body].concat().chunks(PIECE) {
+            std::thread::sleep(pause);
+            stream.write_all(piece).ok()?;
+        }
         if let Fault::Cut = fault {
             return None;
         }
     }
 }
 
-fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
+fn read_request(reader: &mut BufReader<&TcpStream>, pause: Duration) -> Option<Request> {
     let mut lines = reader
         .lines()
         .map_while(Result::ok)
@@ -142,10 +164,14 @@ fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
             .get("content-length")
             .map_or(0, |len| len.parse().unwrap())
     ];
-    reader.read_exact(&mut body).ok()?;
+    for piece in body.chunks_mut(PIECE) {
+        std::thread::sleep(pause);
+        reader.read_exact(piece).ok()?;
+    }
+    let key = path.strip_prefix("/b").unwrap_or(path);
     Some(Request {
         method: method.to_owned(),
-        key: path.strip_prefix("/b")?.trim_start_matches('/').to_owned(),
+        key: key.strip_prefix('/').unwrap_or(key).to_owned(),
         query: query.split('&').map(|one| pair(one, "=")).collect(),
         headers,
         body,
@@ -178,6 +204,14 @@ fn answer(state: &mut State, request: Request) -> Response {
         "PUT" if request.headers["x-amz-content-sha256"] != sum => {
             error(400, "XAmzContentSHA256Mismatch", &request)
         }
+        "PUT"
+            if state.has_object_lock && !request.headers.contains_key("x-amz-checksum-sha256") =>
+        {
+            error(400, "InvalidRequest", &request)
+        }
+        "POST" if state.lacks_bulk_delete && query.contains_key("delete") => {
+            error(400, "InvalidArgument", &request)
+        }
         "PUT" => {
             match (query.get("partNumber"), state.uploads.get_mut(&key)) {
                 (Some(number), Some(parts)) => parts.insert(number.parse().unwrap(), request.body),
@@ -192,11 +226,10 @@ fn answer(state: &mut State, request: Request) -> Response {
         }
         "POST" if query.contains_key("uploadId") => {
             let parts: Vec<_> = state.uploads.remove(&key).unwrap().into_values().collect();
-            state.objects.insert(key, parts.concat());
-            xml(
-                "<CompleteMultipartUploadResult><ETag>1</ETag></CompleteMultipartUploadResult>"
-                    .into(),
-            )
+            state.objects.insert(key.clone(), parts.concat());
+            xml(format!(
+                "<CompleteMultipartUploadResult><Key>{key}</Key><ETag>1</ETag></CompleteMultipartUploadResult>"
+            ))
         }
         "POST" => {
             let (body, mut results) = (String::from_utf8(request.body).unwrap(), String::new());
@@ -217,7 +250,10 @@ fn answer(state: &mut State, request: Request) -> Response {
             xml(format!("<DeleteResult>{results}</DeleteResult>"))
         }
         "DELETE" => {
-            state.uploads.remove(&key);
+            match query.contains_key("uploadId") {
+                true => drop(state.uploads.remove(&key)),
+                false => drop(state.objects.remove(&key)),
+            }
             xml(String::new())
         }
         _ if query.contains_key("list-type") => xml(list(state, query)),

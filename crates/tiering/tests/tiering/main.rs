@@ -12,4 +12,5 @@ mod formats;
 mod outages;
 mod s3;
 mod settings;
+mod stores;
 mod world;

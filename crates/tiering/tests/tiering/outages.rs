@@ -324,3 +324,30 @@ fn after_an_unclean_election_only_the_new_history_is_served() {
         assert_eq!(objects(&new), 0);
     }
 }
+
+#[test]
+fn segments_that_an_unclean_election_has_cut_off_stay_until_their_retention_ends() {
+    let (random, fs, mut model) = (&mut Random(9), CrashFs::default(), Model::default());
+    let old = Node::start(&fs, &Arc::default(), SMALL, POLICY);
+    (0..3).for_each(|_| model.write_records(&old, 0, None, &[vec![1; 200]]));
+    let (behind, mut lost) = (fs.kill(), model.clone());
+    (0..40).for_each(|_| lost.write_records(&old, 0, None, &[vec![2; 200]]));
+    old.settle();
+    let (world, before) = (&old.broker.world, objects(&old));
+    let new = Node::start(&behind, world, Shape { broker: 2, ..SMALL }, POLICY);
+    new.broker.epoch.store(1, SeqCst);
+    model.write_records(&new, 0, None, &[vec![3]]);
+    set_retention(
+        &new,
+        Retention {
+            ms: 1000,
+            bytes: -1,
+        },
+    );
+    new.settle();
+    assert_eq!(objects(&new), before);
+    new.check(&model, random);
+    world.outside().now += 1001;
+    new.settle();
+    assert_eq!((new.starts().0, objects(&new)), (4, 0));
+}

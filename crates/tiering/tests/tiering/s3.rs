@@ -29,18 +29,18 @@ fn bucket() -> (FakeS3, Arc<dyn Store>) {
     bucket_with("1000000")
 }
 
-fn put(store: &dyn Store, key: &str, bytes: &[u8]) -> Result<(), StoreError> {
+pub(crate) fn put(store: &dyn Store, key: &str, bytes: &[u8]) -> Result<(), StoreError> {
     store.put(key, Content::Bytes(bytes), &|_| Ok(()))
 }
 
-fn get(store: &dyn Store, key: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
+pub(crate) fn get(store: &dyn Store, key: &str, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
     let mut bytes = Vec::new();
     store
         .get(key, range, &mut Sink::Memory(&mut bytes))
         .map(|_| bytes)
 }
 
-fn keys(store: &dyn Store, prefix: &str) -> Vec<String> {
+pub(crate) fn keys(store: &dyn Store, prefix: &str) -> Vec<String> {
     let mut keys = Vec::new();
     store
         .list(prefix, &mut |key, _| keys.push(key.to_owned()))
@@ -50,7 +50,7 @@ fn keys(store: &dyn Store, prefix: &str) -> Vec<String> {
 }
 
 /// Bytes that differ between the parts of an upload.
-fn large(parts: u64) -> Vec<u8> {
+pub(crate) fn large(parts: u64) -> Vec<u8> {
     Random(1)
         .bytes(4099)
         .repeat((parts * PART / 4099) as usize + 5)

@@ -9,7 +9,7 @@ use object_store::{ClientOptions, GetOptions, ObjectStore};
 use ottla_tiering::settings::{Location, S3Settings, SettingsError, Storage};
 use ottla_tiering::store::s3::bucket;
 
-type Pairs<'a> = &'a [(&'a str, &'a str)];
+pub(crate) type Pairs<'a> = &'a [(&'a str, &'a str)];
 
 const KEYS: Pairs<'_> = &[
     ("AWS_ACCESS_KEY_ID", "id"),
@@ -17,7 +17,11 @@ const KEYS: Pairs<'_> = &[
 ];
 const DISABLED: (&str, &str) = ("AWS_EC2_METADATA_DISABLED", "true");
 
-fn storage(url: &str, plugin: Pairs<'_>, environment: Pairs<'_>) -> Result<Storage, SettingsError> {
+pub(crate) fn storage(
+    url: &str,
+    plugin: Pairs<'_>,
+    environment: Pairs<'_>,
+) -> Result<Storage, SettingsError> {
     let find = |pairs: Pairs<'_>, name: &str| {
         let found = pairs.iter().find(|(other, _)| *other == name);
         found.map(|(_, value)| (*value).to_owned())

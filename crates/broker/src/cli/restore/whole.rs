@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ottla_storage::backup::{Backup, DataDirs, replace};
+use ottla_storage::backup::{Backup, DOWNLOAD, DataDirs, replace};
 use ottla_storage::inspect::verify::Severity;
 use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::log_dir::in_use;
@@ -120,7 +120,8 @@ fn check_target(backup: &Backup, dir: &Path) -> Result<(), Failure> {
     let (from, to) = (real(&backup.path), real(dir));
     // What an earlier restore has moved aside stays where it is, so it can be restored, too.
     let is_former = from.parent() == Some(to.as_path()) && ottla_storage::backup::is_former(&from);
-    if (from.starts_with(&to) && !is_former) || to.starts_with(&from) {
+    let is_download = from.starts_with(to.join(DOWNLOAD));
+    if (from.starts_with(&to) && !is_former && !is_download) || to.starts_with(&from) {
         return Err((
             Exit::Config,
             format!(

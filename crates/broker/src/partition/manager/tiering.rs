@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::resource::{Resource, getrlimit};
 use ottla_protocol::ids::{Timestamp, TopicId};
 use ottla_storage::Retention;
-use ottla_tiering::{Settings, Tier, store};
+use ottla_tiering::{Settings, Tier};
 
 use super::PartitionManager;
 use crate::clock::Clock;
@@ -46,14 +46,14 @@ pub(super) fn open(
     image: &MetadataImage,
     clock: &Arc<dyn Clock>,
 ) -> Option<Arc<Tier>> {
-    let storage = config.remote_storage()?.storage.clone();
+    let remote = config.remote_storage()?;
     let layers = image.configs.layers(config, &());
     let number = |name| broker_number(name, &layers).unsigned_abs();
     let open_files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     let cache_dir = (config.get("ottla.remote.cache.dir")).filter(|dir| !dir.is_empty());
     let settings = Settings {
         broker: config.node_id(),
-        storage,
+        storage: remote.storage.clone(),
         cache_dir: cache_dir.map_or_else(|| config.log_dirs().swap_remove(0), PathBuf::from),
         cache_bytes: number("ottla.remote.cache.bytes"),
         cache_files: (open_files / 8).clamp(32, CACHE_FILES) as usize,
@@ -67,7 +67,7 @@ pub(super) fn open(
         },
         prepare_thread: || platform::current().lower_thread_priority(),
     };
-    let store = store::open(&settings.storage.location, settings.prepare_thread);
+    let store = remote.open(settings.prepare_thread);
     let clock = Arc::new(TierClock(Arc::clone(clock)));
     Some(Tier::new(settings, store, clock))
 }

@@ -5,69 +5,75 @@
 use std::error::Error;
 use std::future::Future;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
-use hyper::StatusCode;
-use hyper::body::{Body, Frame, Incoming};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::{Method, Response, StatusCode};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
+use tokio::sync::Notify;
 use tokio::time::Sleep;
 
+use super::connector::{self, Connector};
+use super::options::S3Options;
 use crate::settings::S3Settings;
 use crate::store::StoreError;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 /// S3 closes connections that are idle for 20 s.
 const IDLE_LIMIT: Duration = Duration::from_secs(15);
 /// Bytes of an error that are read.
 const MAX_ERROR: usize = 64 << 10;
+/// An upload has made progress when the connection takes another piece of this size.
+const PIECE: usize = 64 << 10;
 
 /// A pool of connections.
 #[derive(Clone, Debug)]
 pub(super) struct Http {
-    client: Client<HttpsConnector<TcpConnector>, HttpRequestBody>,
-    /// For a request up to the head of its response, and for the body of that.
+    client: Client<HttpsConnector<Connector>, WatchedBody>,
+    /// How long a request or its response may make no progress.
     timeout: Duration,
 }
 
 impl Http {
-    /// A client that trusts the certificates of the system.
-    pub(super) fn new(settings: &S3Settings) -> Result<Self, StoreError> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| StoreError::Failed(error.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut tcp = TcpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_LIMIT));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(tcp);
+    /// A client for a bucket, and for the source of its keys.
+    pub(super) fn new(settings: &S3Settings, options: &S3Options) -> Result<Self, StoreError> {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_LIMIT)
-            .build(connector);
+            .build(connector::with_tls(settings, options)?);
         let timeout = settings.timeout;
         Ok(Self { client, timeout })
+    }
+
+    /// Send a request, and wait for the head of its response.
+    async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
+        let progress = Arc::new(Notify::new());
+        let mut answer = pin!(self.client.request(request.map(|body| WatchedBody {
+            left: body.content_length(),
+            body,
+            taken: Bytes::new(),
+            progress: Arc::clone(&progress),
+        })));
+        loop {
+            tokio::select! {
+                biased;
+                // All requests can be repeated: the keys of objects are never used again.
+                answer = &mut answer => return answer.map_err(|error| described(HttpErrorKind::Request, &error)),
+                () = progress.notified() => {}
+                () = tokio::time::sleep(self.timeout) => return Err(timed_out()),
+            }
+        }
     }
 }
 
@@ -80,19 +86,22 @@ impl HttpConnector for Http {
 #[async_trait::async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let answer = tokio::time::timeout(self.timeout, self.client.request(request)).await;
-        let answer = answer.map_err(|_| timed_out())?;
-        // All requests can be repeated: the keys of objects are never used again.
-        let answer = answer.map_err(|error| described(HttpErrorKind::Request, &error))?;
-        let (mut head, body) = answer.into_parts();
+        let is_of_upload = request.method() == Method::POST
+            && (request.uri().query()).is_some_and(|query| query.contains("upload"));
+        let (mut head, body) = self.send(request).await?.into_parts();
         let body = TimedBody {
             body,
-            deadline: Box::pin(tokio::time::sleep(self.timeout)),
+            timeout: self.timeout,
+            deadline: None,
         };
+        if head.status.is_success() && is_of_upload {
+            let text = without_false_errors(collect(body).await?);
+            return Ok(HttpResponse::from_parts(head, text.into()));
+        }
         if head.status.is_success() {
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
         }
-        let body = collect_error(body).await;
+        let body = collect(body).await.unwrap_or_default();
         let region = head.headers.get("x-amz-bucket-region");
         let text = reason(&body, region.and_then(|region| region.to_str().ok()));
         if head.status.is_redirection() {
@@ -103,12 +112,23 @@ impl HttpService for Http {
     }
 }
 
-fn collect_error(body: TimedBody) -> Pin<Box<dyn Future<Output = String> + Send>> {
+fn collect(body: TimedBody) -> Pin<Box<dyn Future<Output = Result<String, HttpError>> + Send>> {
     let collected = Limited::new(body, MAX_ERROR).collect();
     Box::pin(async {
-        let bytes = collected.await.map(|all| all.to_bytes());
-        String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+        let all =
+            (collected.await).map_err(|error| described(HttpErrorKind::Interrupted, &*error))?;
+        Ok(String::from_utf8_lossy(&all.to_bytes()).into_owned())
     })
+}
+
+/// S3 can report an error in an answer with the status 200. The library looks for two words in the whole answer, which
+/// also has the key of the object. So in an answer that is no error, a letter of each word becomes a reference of XML.
+fn without_false_errors(answer: String) -> String {
+    match answer.contains("<Error>") || answer.contains("<Error ") {
+        true => answer,
+        false => (answer.replace("InternalError", "Internal&#69;rror"))
+            .replace("SlowDown", "Slow&#68;own"),
+    }
 }
 
 /// The code in the XML of an error, and what to do about it.
@@ -132,10 +152,52 @@ fn reason(body: &str, region: Option<&str>) -> String {
     format!("{code} ({hint})")
 }
 
-/// The body of a response, which fails at a deadline.
+/// The body of a request, which tells when the connection takes more of it.
+#[derive(Debug)]
+struct WatchedBody {
+    body: HttpRequestBody,
+    /// Bytes of `body` that are not passed on yet.
+    taken: Bytes,
+    /// The number of all bytes that are not.
+    left: usize,
+    progress: Arc<Notify>,
+}
+
+impl Body for WatchedBody {
+    type Data = Bytes;
+    type Error = HttpError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
+        while self.taken.is_empty() {
+            match ready!(Pin::new(&mut self.body).poll_frame(context)?) {
+                Some(frame) => self.taken = frame.into_data().unwrap_or_default(),
+                None => return Poll::Ready(None),
+            }
+        }
+        let len = self.taken.len().min(PIECE);
+        self.left -= len;
+        self.progress.notify_one();
+        Poll::Ready(Some(Ok(Frame::data(self.taken.split_to(len)))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.left == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.left as u64)
+    }
+}
+
+/// The body of a response, which fails when nothing of it arrives for too long.
 struct TimedBody {
     body: Incoming,
-    deadline: Pin<Box<Sleep>>,
+    timeout: Duration,
+    /// Set while the reader waits.
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl Body for TimedBody {
@@ -147,10 +209,13 @@ impl Body for TimedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+            self.deadline = None;
             let cut = |error| described(HttpErrorKind::Interrupted, &error);
             return Poll::Ready(frame.map(|frame| frame.map_err(cut)));
         }
-        ready!(self.deadline.as_mut().poll(context));
+        let timeout = self.timeout;
+        let deadline = (self.deadline).get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+        ready!(deadline.as_mut().poll(context));
         Poll::Ready(Some(Err(timed_out())))
     }
 }

@@ -1,0 +1,130 @@
+//! Opens the connections to a store: directly or through a proxy, and with TLS if the URL asks for it.
+
+use std::error::Error;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use hyper::Uri;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::rt::TokioIo;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use tokio::net::TcpStream;
+use tower_service::Service;
+
+use super::options::S3Options;
+use crate::platform;
+use crate::settings::{Credentials, S3Settings};
+use crate::store::StoreError;
+
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// Opens TCP connections.
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    direct: TcpConnector,
+    tunnel: Option<Tunnel<TcpConnector>>,
+    /// The agent of a pod that has the keys. Like that of a task or an instance, it is never asked through the proxy.
+    agent: Option<Uri>,
+}
+
+/// The connector for a bucket, and for the source of its keys.
+pub(super) fn with_tls(
+    settings: &S3Settings,
+    options: &S3Options,
+) -> Result<HttpsConnector<Connector>, StoreError> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let tls = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(|error| StoreError::Failed(error.to_string()))?
+        .with_root_certificates(roots(options)?)
+        .with_no_client_auth();
+    let mut direct = TcpConnector::new();
+    direct.enforce_http(false);
+    direct.set_nodelay(true);
+    direct.set_connect_timeout(Some(CONNECT_LIMIT));
+    let tunnel = options.proxy.as_ref().map(|proxy| {
+        let tunnel = Tunnel::new(proxy.address.clone(), direct.clone());
+        match (proxy.authorization.as_ref()).and_then(|value| value.0.parse().ok()) {
+            Some(value) => tunnel.with_auth(value),
+            None => tunnel,
+        }
+    });
+    let agent = match &settings.credentials {
+        Credentials::Pod { url, .. } => url.parse().ok(),
+        _ => None,
+    };
+    Ok(HttpsConnectorBuilder::new()
+        .with_tls_config(tls)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(Connector {
+            direct,
+            tunnel,
+            agent,
+        }))
+}
+
+/// The certificates of the system, and those of `AWS_CA_BUNDLE`.
+fn roots(options: &S3Options) -> Result<RootCertStore, StoreError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if let Some(path) = &options.ca_bundle {
+        let unusable = |what: &dyn std::fmt::Display| {
+            StoreError::Failed(format!("AWS_CA_BUNDLE {}: {what}", path.display()))
+        };
+        let pem = std::fs::read(path).map_err(|error| unusable(&error))?;
+        let (added, _) =
+            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
+        if added == 0 {
+            return Err(unusable(&"the file has no certificate in PEM format"));
+        }
+    }
+    Ok(roots)
+}
+
+impl Connector {
+    fn is_agent(&self, to: &Uri) -> bool {
+        let is_link_local = |host: &str| {
+            (host.parse()).is_ok_and(|address: std::net::Ipv4Addr| address.is_link_local())
+        };
+        to.host().is_some_and(is_link_local)
+            || (self.agent.as_ref()).is_some_and(|agent| agent.authority() == to.authority())
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<TcpStream>;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, to: Uri) -> Self::Future {
+        let (mut direct, tunnel) = (
+            self.direct.clone(),
+            self.tunnel.clone().filter(|_| !self.is_agent(&to)),
+        );
+        Box::pin(async move {
+            let stream = match tunnel {
+                // A tunnel takes any URL without a port for one of HTTPS.
+                Some(mut tunnel) if to.port().is_none() && to.scheme_str() == Some("http") => {
+                    let to: Uri = format!("http://{}:80", to.host().unwrap_or_default()).parse()?;
+                    tunnel.call(to).await?
+                }
+                Some(mut tunnel) => tunnel.call(to).await?,
+                None => direct.call(to).await?,
+            };
+            platform::limit_unsent(stream.inner());
+            Ok(stream)
+        })
+    }
+}

@@ -1,0 +1,204 @@
+//! Stores that differ from Amazon's defaults, and slow links to them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_tiering::Store;
+use ottla_tiering::settings::SettingsError;
+use ottla_tiering::store::{self, S3Options};
+
+use crate::fake_s3::{FakeS3, Fault};
+use crate::s3::{get, keys, large, put};
+use crate::settings::{Pairs, s3, storage};
+
+const ENVIRONMENT: Pairs<'_> = &[
+    ("AWS_ACCESS_KEY_ID", "id"),
+    ("AWS_SECRET_ACCESS_KEY", "secret"),
+    ("AWS_EC2_METADATA_DISABLED", "true"),
+];
+
+fn options(variables: Pairs<'_>) -> Result<S3Options, SettingsError> {
+    let find = |name: &str| variables.iter().find(|(other, _)| *other == name);
+    S3Options::from_environment(&|name| find(name).map(|(_, value)| (*value).to_owned()))
+}
+
+fn open(fake: &FakeS3, plugin: Pairs<'_>, variables: Pairs<'_>) -> Arc<dyn Store> {
+    let plugin = [plugin, &[("storage.s3.endpoint.url", &fake.endpoint)]].concat();
+    let storage = storage("s3://b", &plugin, ENVIRONMENT).unwrap();
+    store::open_with(&storage.location, &options(variables).unwrap(), || {})
+}
+
+#[test]
+fn a_store_without_bulk_delete_is_asked_for_it_once() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    fake.state().lacks_bulk_delete = true;
+    for key in ["a", "b"] {
+        put(&*store, key, b"x").unwrap();
+        store.delete(&[key.into()]).unwrap();
+    }
+    let state = fake.state();
+    assert_eq!((state.objects.len(), state.requests), (0, 5));
+}
+
+#[test]
+fn a_bucket_with_object_lock_gets_checksums() {
+    for bytes in [vec![1], large(1)] {
+        let fake = FakeS3::start();
+        let store = open(&fake, &[], &[]);
+        fake.state().has_object_lock = true;
+        put(&*store, "first", &bytes).unwrap();
+        assert!(fake.state().objects["first"] == bytes);
+        let before = fake.state().requests;
+        put(&*store, "second", b"x").unwrap();
+        assert_eq!(fake.state().requests, before + 1);
+    }
+}
+
+#[test]
+fn the_name_of_an_error_in_a_key_is_no_error_and_hides_none() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    put(&*store, "InternalError.SlowDown/0", &large(1)).unwrap();
+    assert_eq!(fake.state().requests, 4);
+    let mut faults = [Fault::None; 4];
+    faults[3] = Fault::Status(200, "InternalError");
+    fake.state().faults = faults.into();
+    put(&*store, "other", &large(1)).unwrap();
+    assert_eq!(
+        keys(&*store, "").len(),
+        2,
+        "an error with the status 200 is retried"
+    );
+    fake.state().locked = vec!["NoSuchKey/0".into()];
+    assert!(store.delete(&["NoSuchKey/0".into()]).is_err());
+}
+
+#[test]
+fn a_transfer_that_makes_progress_does_not_time_out() {
+    let fake = FakeS3::start();
+    let store = open(
+        &fake,
+        &[("storage.s3.api.call.attempt.timeout", "3000")],
+        &[],
+    );
+    // Each way takes more than four seconds.
+    fake.state().pause = Duration::from_millis(35);
+    let bytes = vec![7; 8 << 20];
+    put(&*store, "k", &bytes).unwrap();
+    assert!(get(&*store, "k", 0..8 << 20).unwrap() == bytes);
+    assert_eq!(fake.state().requests, 2);
+}
+
+#[test]
+fn a_prefix_may_begin_with_a_slash_in_a_bucket_only() {
+    let (fake, prefix) = (FakeS3::start(), [("key.prefix", "/kafka/")]);
+    let store = open(&fake, &prefix, &[]);
+    put(&*store, "/kafka/t", b"abc").unwrap();
+    assert!(fake.state().objects.contains_key("/kafka/t"));
+    assert_eq!(get(&*store, "/kafka/t", 1..3).unwrap(), b"bc");
+    assert_eq!(keys(&*store, "/kafka/"), ["/kafka/t"]);
+    store.delete(&["/kafka/t".into()]).unwrap();
+    assert!(fake.state().objects.is_empty());
+    assert!(storage("file:///tier", &prefix, &[]).is_err());
+}
+
+#[test]
+fn uploads_ask_for_the_kms_key_and_go_through_the_proxy() {
+    let (fake, proxy) = (FakeS3::start(), FakeS3::start());
+    let url = proxy.endpoint.replace("://", "://user:p%40ss@");
+    let store = open(
+        &fake,
+        &[],
+        &[
+            ("AWS_PROXY_URL", &url),
+            ("AWS_SSE_KMS_KEY_ID", "alias/tier"),
+        ],
+    );
+    put(&*store, "k", b"x").unwrap();
+    assert_eq!(fake.state().requests, 0);
+    let [(target, tunnel), (_, upload)] = &proxy.state().seen.clone()[..] else {
+        panic!("not two requests");
+    };
+    assert!(fake.endpoint.ends_with(target));
+    assert_eq!(tunnel["Proxy-Authorization"], "Basic dXNlcjpwQHNz");
+    assert_eq!(upload["x-amz-server-side-encryption"], "aws:kms");
+    assert_eq!(
+        upload["x-amz-server-side-encryption-aws-kms-key-id"],
+        "alias/tier"
+    );
+}
+
+#[test]
+fn wrong_options_are_named_without_their_secrets() {
+    let table: [Pairs<'_>; 4] = [
+        &[("AWS_PROXY_URL", "socks5://user:hunter2@proxy.test")],
+        &[("AWS_ENDPOINT_URL_STS", "sts.test")],
+        &[("AWS_SERVER_SIDE_ENCRYPTION", "yes")],
+        &[
+            ("AWS_SERVER_SIDE_ENCRYPTION", "AES256"),
+            ("AWS_SSE_KMS_KEY_ID", "key"),
+        ],
+    ];
+    for variables in table {
+        let error = options(variables).unwrap_err().to_string();
+        assert!(
+            error.contains(variables[0].0) && !error.contains("hunter2"),
+            "{error}"
+        );
+    }
+    let (fake, empty) = (FakeS3::start(), tempfile::NamedTempFile::new().unwrap());
+    let store = open(
+        &fake,
+        &[],
+        &[("AWS_CA_BUNDLE", empty.path().to_str().unwrap())],
+    );
+    assert!(
+        store
+            .check("")
+            .unwrap_err()
+            .to_string()
+            .contains("no certificate")
+    );
+}
+
+/// No connection is made.
+#[test]
+fn a_token_goes_to_the_sts_of_its_store() {
+    let (endpoint, region) = ("storage.s3.endpoint.url", "storage.s3.region");
+    let table: [(Pairs<'_>, Pairs<'_>, &str); 6] = [
+        (&[], &[], "https://sts.us-east-1.amazonaws.com"),
+        (
+            &[(region, "cn-north-1")],
+            &[],
+            "https://sts.cn-north-1.amazonaws.com.cn",
+        ),
+        (
+            &[(endpoint, "https://s3.us-east-1.amazonaws.com")],
+            &[],
+            "https://sts.us-east-1.amazonaws.com",
+        ),
+        (
+            &[(endpoint, "https://minio.test:9000/")],
+            &[],
+            "https://minio.test:9000",
+        ),
+        (
+            &[(endpoint, "https://s3.amazonaws.com.test")],
+            &[],
+            "https://s3.amazonaws.com.test",
+        ),
+        (
+            &[(endpoint, "https://ceph.test")],
+            &[("AWS_ENDPOINT_URL_STS", "https://sts.test")],
+            "https://sts.test",
+        ),
+    ];
+    for (plugin, variables, expected) in table {
+        let settings = s3(plugin, ENVIRONMENT).unwrap();
+        assert_eq!(
+            options(variables).unwrap().sts_endpoint(&settings),
+            expected
+        );
+    }
+}
