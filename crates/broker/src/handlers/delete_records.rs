@@ -3,7 +3,8 @@
 //! Versions 0-2. Offset -1 is the high watermark. The response is sent once the new log start offset is on disk, so
 //! deleted records do not reappear after a crash or power failure, and once all live replicas have deleted them. It contains
 //! the low watermark, the lowest log start offset of these replicas. An offset below the log start offset changes nothing and
-//! is not an error.
+//! is not an error. A broker that loses the leadership while it waits answers NOT_LEADER_OR_FOLLOWER, because the next
+//! leader may still have the records.
 //!
 //! Internal topics get INVALID_TOPIC_EXCEPTION, topics that are compacted but not deleted POLICY_VIOLATION, and so does
 //! `__remote_log_metadata` while it is in use.
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex};
+use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use ottla_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
@@ -69,7 +70,7 @@ impl Handler for DeleteRecords {
         let mut results = Vec::new();
         for (key, deleted) in deleted {
             let result = match deleted {
-                Ok((partition, start)) => low_watermark(&partition, start, deadline).await,
+                Ok(deleted) => deleted.low_watermark(deadline).await,
                 Err(error) => Err(error),
             };
             results.push((key, result));
@@ -81,24 +82,34 @@ impl Handler for DeleteRecords {
 /// The result for each partition: `T` if its records were deleted.
 type Results<T> = Vec<((TopicName, i32), Result<T, ResponseError>)>;
 
-/// Wait until all live replicas start at `start`, and return the lowest of their log start offsets (`DelayedDeleteRecords`).
-async fn low_watermark(
-    partition: &Partition,
+/// A partition whose records this broker has deleted in its own log.
+struct Deleted {
+    partition: Arc<Partition>,
+    /// The leader epoch just before the deletion.
+    epoch: LeaderEpoch,
+    /// The new log start offset.
     start: Offset,
-    deadline: Instant,
-) -> Result<Offset, ResponseError> {
-    loop {
-        let lowest = partition.low_watermark();
-        if lowest >= start {
-            return Ok(lowest);
+}
+
+impl Deleted {
+    /// Wait until all live replicas have deleted the records, and return the lowest of their log start offsets
+    /// (`DelayedDeleteRecords`).
+    async fn low_watermark(&self, deadline: Instant) -> Result<Offset, ResponseError> {
+        loop {
+            let lowest = self.partition.low_watermark();
+            // A deposed leader forgets its followers, and `lowest` is then only its own offset. The role changes before
+            // that, so it has to be read afterwards.
+            if !self.partition.is_leader_since(self.epoch) {
+                return Err(ResponseError::NotLeaderOrFollower);
+            }
+            if lowest >= self.start {
+                return Ok(lowest);
+            }
+            if Instant::now() >= deadline {
+                return Err(ResponseError::RequestTimedOut);
+            }
+            sleep(REPLICAS_PERIOD).await;
         }
-        if !partition.assignment().is_leader() {
-            return Err(ResponseError::NotLeaderOrFollower);
-        }
-        if Instant::now() >= deadline {
-            return Err(ResponseError::RequestTimedOut);
-        }
-        sleep(REPLICAS_PERIOD).await;
     }
 }
 
@@ -107,7 +118,7 @@ fn delete(
     partitions: &PartitionManager,
     request: DeleteRecordsRequest,
     denied: &[TopicName],
-) -> Results<(Arc<Partition>, Offset)> {
+) -> Results<Deleted> {
     // If a partition is listed twice, the last offset counts, as in Kafka.
     let mut wanted = Vec::new();
     for topic in request.topics {
@@ -124,16 +135,23 @@ fn delete(
         };
         match found {
             Ok(partition) => {
-                keys.push(key);
+                keys.push((key, partition.leader_epoch()));
                 work.push((partition, offset));
             }
             Err(error) => results.push((key, Err(error))),
         }
     }
     let done = partitions.delete_records(&work);
-    for ((key, (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
+    for (((key, epoch), (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
         let start = start.map_err(|error| error.code());
-        results.push((key, start.map(|start| (partition, start))));
+        results.push((
+            key,
+            start.map(|start| Deleted {
+                partition,
+                epoch,
+                start,
+            }),
+        ));
     }
     results.cold_sort_by(|a, b| a.0.cmp(&b.0));
     results
