@@ -23,6 +23,9 @@ pub(super) const DEFAULTS: [(&str, &str); 4] = [
 /// Free space that a file system in memory must have. Containers often get 64 MiB.
 const MIN_FREE: u64 = 1 << 30;
 const PREFIX: &str = "ottla-ephemeral-";
+/// The file that marks a directory as disposable. It contains the name of the directory, so a copy or a directory that
+/// was renamed is not marked.
+const MARK: &str = "ottla.ephemeral";
 /// A younger directory may belong to a broker that has not locked it yet.
 const MIN_AGE: Duration = Duration::from_secs(60);
 
@@ -33,16 +36,24 @@ pub(super) fn data_dir() -> io::Result<TempDir> {
     let parent = memory.map_or_else(std::env::temp_dir, Path::to_owned);
     remove_abandoned(&parent);
     let create = |parent: &Path| tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent);
-    create(&parent).or_else(|_| create(&std::env::temp_dir()))
+    let dir = create(&parent).or_else(|_| create(&std::env::temp_dir()))?;
+    fs::write(dir.path().join(MARK), mark_of(dir.path()))?;
+    Ok(dir)
 }
 
-/// Remove the directories of ephemeral brokers that were killed.
+/// The content of the [`MARK`] of a directory.
+fn mark_of(dir: &Path) -> &[u8] {
+    dir.file_name().unwrap_or_default().as_encoded_bytes()
+}
+
+/// Remove the directories of ephemeral brokers that were killed. The name of a directory alone is no evidence.
 fn remove_abandoned(parent: &Path) {
     let is_abandoned = |entry: &fs::DirEntry| {
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let age = modified.ok().and_then(|modified| modified.elapsed().ok());
         entry.file_name().to_string_lossy().starts_with(PREFIX)
             && age.is_some_and(|age| age > MIN_AGE)
+            && fs::read(entry.path().join(MARK)).is_ok_and(|mark| mark == mark_of(&entry.path()))
             && matches!(in_use(&entry.path()), Ok(None))
     };
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
@@ -71,22 +82,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_old_directories_that_no_broker_uses_are_removed() {
+    fn only_old_marked_directories_that_no_broker_uses_are_removed() {
         let parent = tempfile::tempdir().unwrap();
         let old = std::time::SystemTime::UNIX_EPOCH;
-        let make = |name: &str, modified: Option<std::time::SystemTime>| {
+        let make = |name: &str, mark: Option<&str>, modified: Option<std::time::SystemTime>| {
             let path = parent.path().join(name);
             fs::create_dir(&path).unwrap();
             fs::write(path.join("meta.properties"), "version=1").unwrap();
+            if let Some(mark) = mark {
+                fs::write(path.join(MARK), mark).unwrap();
+            }
             if let Some(time) = modified {
                 fs::File::open(&path).unwrap().set_modified(time).unwrap();
             }
             path
         };
-        let abandoned = make("ottla-ephemeral-a", Some(old));
+        let abandoned = make("ottla-ephemeral-a", Some("ottla-ephemeral-a"), Some(old));
         let kept = [
-            make("ottla-ephemeral-b", None),
-            make("ottla-data", Some(old)),
+            make("ottla-ephemeral-b", Some("ottla-ephemeral-b"), None),
+            make("ottla-ephemeral-copy", Some("ottla-ephemeral-a"), Some(old)),
+            make("ottla-ephemeral-notes", None, Some(old)),
+            make("ottla-data", Some("ottla-data"), Some(old)),
         ];
         remove_abandoned(parent.path());
         assert!(!abandoned.exists());

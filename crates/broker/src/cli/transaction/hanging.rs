@@ -8,6 +8,7 @@ use ottla_protocol::declared::write_txn_markers::{
 use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
+use ottla_protocol::messages::describe_transactions_response::TransactionState;
 use ottla_protocol::messages::{BrokerId, DescribeProducersRequest};
 use serde_json::json;
 
@@ -15,6 +16,8 @@ use super::{time, transactions};
 use crate::cli::connect::CommandError;
 use crate::cli::table::Table;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
+use crate::computation::sort::ColdCollect;
+use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 
 /// The leader and the producer's state, by partition, producer id and first offset.
 type Open = BTreeMap<(TopicPartition, i64, i64), (BrokerId, ProducerState)>;
@@ -61,10 +64,9 @@ pub(super) async fn abort(client: &Client, producer: i64, json: bool) -> Result<
 async fn find(client: &Client) -> Result<Open, ClientError> {
     let retry = Retry::within(PATIENCE);
     let before = retry.run(async || open_in_partitions(client).await).await?;
-    let mut known = BTreeMap::new();
-    for (_, state) in transactions(client, false).await?.into_values() {
-        known.insert(state.producer_id.0, state);
-    }
+    let known = retry
+        .run(async || known_to_coordinators(client).await)
+        .await?;
     let mut open = retry.run(async || open_in_partitions(client).await).await?;
     open.retain(|key, _| {
         let (partition, producer, _) = key;
@@ -81,6 +83,34 @@ async fn find(client: &Client) -> Result<Open, ClientError> {
     Ok(open)
 }
 
+/// The open transactions of all coordinators, by producer id.
+///
+/// The brokers are asked one after the other. A coordinator that moves meanwhile can be missed on both of its brokers,
+/// and its transactions would look as if they were hanging, so the answers only count if none has moved.
+async fn known_to_coordinators(
+    client: &Client,
+) -> Result<BTreeMap<i64, TransactionState>, ClientError> {
+    let coordinators = async || {
+        let topics = client
+            .metadata(Some(&[TRANSACTIONS_TOPIC.to_owned()]), false)
+            .await?
+            .topics;
+        let partitions = topics.into_iter().flat_map(|topic| topic.partitions);
+        let leaders =
+            partitions.map(|one| (one.partition_index, (one.leader_id.0, one.leader_epoch)));
+        Ok::<_, ClientError>(leaders.collect_map())
+    };
+    let before = coordinators().await?;
+    let listed = transactions(client, false).await?.into_values();
+    if coordinators().await? != before {
+        let what = "the transaction coordinators are moving between brokers";
+        return Err(ClientError::NotAvailable(what.to_owned()));
+    }
+    Ok(listed
+        .map(|(_, state)| (state.producer_id.0, state))
+        .collect_map())
+}
+
 async fn open_in_partitions(client: &Client) -> Result<Open, ClientError> {
     let mut requests = BTreeMap::<BrokerId, DescribeProducersRequest>::new();
     for topic in client.metadata(None, false).await?.topics {
@@ -88,7 +118,7 @@ async fn open_in_partitions(client: &Client) -> Result<Open, ClientError> {
         for one in &topic.partitions {
             if one.leader_id.0 < 0 {
                 // Without it, the transactions of its coordinator would all look as if they were hanging.
-                if &*name.0 == crate::metadata::topic_name::TRANSACTIONS_TOPIC {
+                if &*name.0 == TRANSACTIONS_TOPIC {
                     let partition = topic_partition(&name, one.partition_index);
                     return Err(ClientError::NotAvailable(format!(
                         "{partition} has no leader"

@@ -78,8 +78,11 @@ impl GroupShard {
             OffsetExpiration::AfterCommit => None,
             OffsetExpiration::AfterEmpty(since) => Some(since),
         };
+        // Until the coordinator has resolved the pattern of a member, that member may read any topic.
+        let has_unresolved_regex =
+            matches!(group, Group::Consumer(group) if group.has_unresolved_regex());
         for (topic, partitions) in topics {
-            let subscribed = group.is_subscribed(topic);
+            let subscribed = group.is_subscribed(topic) || has_unresolved_regex;
             for (partition, committed) in partitions {
                 let is_expired = !subscribed
                     && self.is_expired(empty_since, committed)
@@ -105,10 +108,21 @@ impl GroupShard {
     }
 
     /// Delete the offsets of deleted topics.
+    ///
+    /// An offset stays if it was committed for a topic id that exists. The name then belongs to a new topic, and the
+    /// previous coordinator has accepted commits for it before this broker heard of the deletion.
     pub(super) fn delete_topics(&mut self, topics: &[Arc<str>], reply_to: ReplyTo) {
         let mut records = Vec::new();
         for topic in topics {
-            let deleted = self.offsets.of_topic(topic).into_iter();
+            let current = self.shard.topics.by_name(topic).map(|current| current.id);
+            let deleted = self
+                .offsets
+                .of_topic(topic)
+                .into_iter()
+                .filter(|(group, partition)| {
+                    let committed = self.offsets.get(group, topic, *partition);
+                    committed.is_none_or(|committed| Some(committed.topic_id) != current)
+                });
             records.extend(deleted.map(|(group, partition)| tombstone(&group, topic, partition)));
         }
         records.extend(self.forget_shared(topics));

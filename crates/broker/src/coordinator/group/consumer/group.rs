@@ -218,6 +218,15 @@ impl ConsumerGroup {
         })
     }
 
+    /// Whether a member subscribes by a regular expression whose topics are not known yet.
+    pub(in crate::coordinator::group) fn has_unresolved_regex(&self) -> bool {
+        let mut regexes = self
+            .members
+            .values()
+            .filter_map(|member| member.regex.as_ref());
+        regexes.any(|regex| !self.specific.regexes.contains_key(regex))
+    }
+
     /// Validate an offset commit (`ConsumerGroup.validateOffsetCommit`). A member may commit with an older epoch if it has
     /// had the partitions since then.
     pub(in crate::coordinator::group) fn check_offset_commit<'a>(

@@ -212,6 +212,21 @@ fn regular_expressions_match_new_topics() {
 }
 
 #[test]
+fn offsets_do_not_expire_while_a_regex_is_not_resolved() {
+    let mut h = Harness::new(GroupConfig {
+        offsets_retention_ms: 0,
+        ..GroupConfig::default()
+    });
+    h.commit_offset(7, commit_request("", -1, 5));
+    let mut a = Client::new("a", &[]);
+    a.regex = Some("t.*".to_owned());
+    assert_eq!(a.heartbeat(&mut h), 0);
+    h.shard.expire_offsets();
+    h.sleep(0);
+    assert_eq!(h.fetch_offset().0, 5);
+}
+
+#[test]
 fn topics_subscribed_by_name_are_assigned_before_the_regex_is_resolved() {
     let mut h = harness();
     h.topics.set("orders-eu", 2);

@@ -209,6 +209,19 @@ fn offsets_of_deleted_topics_are_deleted() {
 }
 
 #[test]
+fn offsets_of_a_new_topic_outlive_late_news_of_the_deletion_of_its_predecessor() {
+    let (deleted, current) = (TestTopics::id("its predecessor"), TestTopics::id("t"));
+    for (topic_id, expected) in [(deleted, -1), (current, 1)] {
+        let mut h = harness();
+        let mut request = commit_request("", -1, 1);
+        request.topics[0].topic_id = topic_id.0;
+        h.commit_offset(7, request);
+        h.ask(GroupRequest::TopicsDeleted(Arc::new(["t".into()])));
+        assert_eq!(h.fetch_offset().0, expected);
+    }
+}
+
+#[test]
 fn offsets_of_a_topic_that_comes_back_are_restored_unless_there_are_newer_ones() {
     let mut h = harness();
     h.commit_offset(7, commit_request("", -1, 1));
