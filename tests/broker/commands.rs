@@ -165,6 +165,40 @@ async fn an_emptied_topic_gets_its_committed_records_back_as_they_were() {
 }
 
 #[tokio::test]
+async fn the_last_records_are_counted_without_markers_and_aborted_records() {
+    let broker = TestBroker::start().await;
+    let shell = Shell::new(&broker);
+    shell.ok("ottla topic create t --partitions 2").await;
+    let client = broker.client().await;
+    let mut producer = TransactionalProducer::begin(client, "p", Version::V2, TIMEOUT_MS).await;
+    let many = ["aborted"; 200];
+    // The records `a`, `b` and `c` get the offsets 0, 2 and 3.
+    for (values, commits) in [(&["a"][..], true), (&["b", "c"], true), (&many, false)] {
+        assert_eq!(producer.write("t", 0, values).await.0, 0);
+        assert_eq!(producer.end(commits).await, 0);
+    }
+    assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
+    for (options, printed) in [
+        ("--from -0", ""),
+        ("--from -1", "c\n"),
+        ("--from -3", "a\nb\nc\n"),
+        ("--from -4", "a\nb\nc\n"),
+        ("--until -1", "a\nb\n"),
+        ("--from -2 --uncommitted", "aborted\nopen\n"),
+    ] {
+        let line = format!("ottla consume t {options}");
+        assert_eq!(shell.ok(&line).await, printed, "{line}");
+    }
+    let reset = "ottla group reset-offsets g --topic t:0 --to -3 --json";
+    assert!(shell.ok(reset).await.contains("\"newOffset\":0"));
+    for (count, kept) in [(4, "a\nb\nc\n"), (2, "b\nc\n"), (1, "c\n")] {
+        let trim = format!("ottla topic trim t --before -{count} --execute");
+        shell.ok(&trim).await;
+        assert_eq!(shell.ok("ottla consume t").await, kept, "{trim}");
+    }
+}
+
+#[tokio::test]
 async fn a_restore_that_is_refused_changes_nothing() {
     let mut broker = TestBroker::start().await;
     let shell = Shell::new(&broker);

@@ -2,7 +2,7 @@
 //!
 //! [`Client`] knows the brokers of a cluster and has a connection to each that was needed. Requests and responses are the
 //! generated types; the commands build and read them themselves. What changes while a cluster runs, leaders and
-//! coordinators above all, is looked up again by [`Retry`].
+//! coordinators above all, is looked up again by [`Retry`]. Each connection is checked to lead to the same cluster.
 
 mod brokers;
 mod cluster;
@@ -11,7 +11,9 @@ mod connection;
 pub mod consumer;
 mod error;
 mod groups;
+mod identity;
 mod inter_node;
+mod last_records;
 pub mod membership;
 mod offsets;
 pub(crate) mod place;

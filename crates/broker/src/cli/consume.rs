@@ -11,7 +11,7 @@ use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use super::connect::{self, CommandError, ConnectArgs};
 use super::escapes::unescape;
 use super::exit::Exit;
-use super::place::Place;
+use super::place::{Place, Readers};
 use super::progress::Progress;
 use super::signals;
 use crate::client::Client;
@@ -401,9 +401,17 @@ async fn positions(
     follows: bool,
     until: Option<Place>,
 ) -> Result<BTreeMap<TopicPartition, Position>, CommandError> {
+    let is_wanted = |partition: &TopicPartition| {
+        let is_mine = mine.is_none_or(|mine| mine.partitions.contains(partition));
+        is_mine && (args.partitions.is_empty() || args.partitions.contains(&partition.partition.0))
+    };
+    let needs_start = |partition: &TopicPartition| {
+        is_wanted(partition) && mine.is_none_or(|mine| !mine.committed.contains_key(partition))
+    };
+    let (topics, readers) = (&args.topics, Readers::of_isolation(!args.uncommitted));
     let located = args
         .from
-        .locate(client, &args.topics, !args.uncommitted)
+        .locate_for(client, topics, readers, &needs_start)
         .await?;
     for wanted in &args.partitions {
         if !located
@@ -420,14 +428,10 @@ async fn positions(
     let ends = match until {
         Some(until) => {
             until
-                .locate(client, &args.topics, !args.uncommitted)
+                .locate_for(client, topics, readers, &is_wanted)
                 .await?
         }
         None => BTreeMap::new(),
-    };
-    let is_wanted = |partition: &TopicPartition| {
-        let is_mine = mine.is_none_or(|mine| mine.partitions.contains(partition));
-        is_mine && (args.partitions.is_empty() || args.partitions.contains(&partition.partition.0))
     };
     let located = located
         .into_iter()

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::configs::{self, ChangeArgs, GROUP, OF_GROUP};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
-use super::place::Place;
+use super::place::{Place, Readers};
 use super::table::{Table, report};
 use crate::client::membership::assigned_partitions;
 use crate::client::{Client, ClientError, GroupMember, OffsetSpec, check, group_id};
@@ -381,7 +381,13 @@ async fn reset_offsets(
         )));
     }
     let names: Vec<_> = wanted.keys().cloned().collect();
-    let located = to.locate(client, &names, false).await?;
+    let is_wanted = |partition: &TopicPartition| {
+        let selected = wanted.get(&partition.topic);
+        selected.is_some_and(|only| only.is_empty() || only.contains(&partition.partition.0))
+    };
+    let located = to
+        .locate_for(client, &names, Readers::Unknown, &is_wanted)
+        .await?;
     let mut table = Table::new(
         json,
         &[
@@ -394,8 +400,7 @@ async fn reset_offsets(
     );
     let mut offsets = BTreeMap::new();
     for (partition, located) in located {
-        let selected = &wanted[&partition.topic];
-        if !selected.is_empty() && !selected.contains(&partition.partition.0) {
+        if !is_wanted(&partition) {
             continue;
         }
         let old = committed.get(&partition).map(|offset| offset.0);

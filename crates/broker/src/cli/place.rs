@@ -1,4 +1,4 @@
-//! Finds a [`Place`] in the partitions of a cluster, for `ottla consume` and `ottla group reset-offsets`.
+//! Finds a [`Place`] in the partitions of a cluster, for `ottla consume`, `topic trim` and `group reset-offsets`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,6 @@ use super::connect::CommandError;
 pub(super) use crate::client::place::Place;
 use crate::client::{Client, OffsetSpec};
 use crate::clock::{Clock, SystemClock};
-use crate::computation::sort::ColdCollect;
 
 /// The log of a partition, and a place in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +20,18 @@ pub(super) struct Located {
     pub(super) offset: Offset,
 }
 
+/// Who is going to read from a place. That decides where a log ends, and which records count for `-N`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Readers {
+    /// They read committed records only, and wait for the end of transactions.
+    Committed,
+    /// They read all records.
+    Uncommitted,
+    /// They may be of both kinds. The log ends at the high watermark, but only committed records count for `-N`, so that
+    /// each reader finds at least N.
+    Unknown,
+}
+
 impl Place {
     /// Find the place in all partitions of `topics`. `committed` is for readers that wait for the end of transactions.
     pub(super) async fn locate(
@@ -29,20 +40,69 @@ impl Place {
         topics: &[String],
         committed: bool,
     ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
+        let readers = Readers::of_isolation(committed);
+        self.locate_for(client, topics, readers, &|_| true).await
+    }
+
+    /// Find the place for `readers`. The result has all partitions of `topics`, but records are only read in those that
+    /// are wanted. In the others, `-N` means the start.
+    pub(super) async fn locate_for(
+        self,
+        client: &Client,
+        topics: &[String],
+        readers: Readers,
+        is_wanted: &dyn Fn(&TopicPartition) -> bool,
+    ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
+        let committed = readers == Readers::Committed;
         let offsets = async |spec| client.offsets_of(topics, spec, committed).await;
         let starts = offsets(OffsetSpec::Earliest).await?;
         let ends = offsets(OffsetSpec::Latest).await?;
         let since = match self.time(SystemClock.now()) {
-            Some(time) => offsets(OffsetSpec::Since(time)).await?,
-            None => BTreeMap::new(),
+            Some(time) => Some(offsets(OffsetSpec::Since(time)).await?),
+            None => None,
         };
-        let located = starts.into_iter().map(|(partition, start)| {
+        let mut located = BTreeMap::new();
+        for (partition, start) in starts {
             let start = start.unwrap_or_default();
             let end = ends.get(&partition).copied().flatten();
             let end = end.unwrap_or_default().max(start);
-            let offset = self.offset(start, end, since.get(&partition).copied().flatten());
-            (partition, Located { start, end, offset })
-        });
-        Ok(located.collect_map())
+            let found = match &since {
+                // A missing answer must not be taken for "all records are older".
+                Some(since) => *since.get(&partition).ok_or_else(|| {
+                    CommandError::Failed(format!("the leader of {partition} has not answered"))
+                })?,
+                None => (self == Self::Last(0)).then_some(end),
+            };
+            let offset = self.offset(start, end, found);
+            located.insert(partition, Located { start, end, offset });
+        }
+        if let Self::Last(count @ 1..) = self {
+            let stable = match readers {
+                Readers::Unknown => client.offsets_of(topics, OffsetSpec::Latest, true).await?,
+                Readers::Committed | Readers::Uncommitted => ends,
+            };
+            let wanted = located.iter().filter(|(partition, _)| is_wanted(partition));
+            let logs = wanted.map(|(partition, log)| {
+                let end = stable.get(partition).copied().flatten().unwrap_or_default();
+                (partition.clone(), log.start..end.clamp(log.start, log.end))
+            });
+            let found = client.last_records(logs.collect(), count, readers != Readers::Uncommitted);
+            for (partition, offset) in found.await? {
+                located
+                    .entry(partition)
+                    .and_modify(|log| log.offset = offset);
+            }
+        }
+        Ok(located)
+    }
+}
+
+impl Readers {
+    /// The readers of one isolation level.
+    pub(super) fn of_isolation(committed: bool) -> Self {
+        match committed {
+            true => Self::Committed,
+            false => Self::Uncommitted,
+        }
     }
 }

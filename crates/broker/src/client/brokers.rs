@@ -21,6 +21,8 @@ pub struct Brokers {
     /// Name of the listener on which brokers reach each other.
     listener: String,
     metadata: Arc<MetadataCache>,
+    /// If it is set, a broker with another cluster id counts as unreachable.
+    cluster_id: Option<String>,
     open: ByLane<Connection>,
     pools: ByLane<Pool<Connection>>,
 }
@@ -56,8 +58,17 @@ impl Brokers {
             config,
             listener,
             metadata,
+            cluster_id: None,
             open: Mutex::default(),
             pools: Mutex::default(),
+        }
+    }
+
+    /// Refuses connections to brokers of any other cluster, so that no follower copies or truncates on their word.
+    pub(crate) fn of_cluster(self, cluster_id: &str) -> Self {
+        Self {
+            cluster_id: Some(cluster_id.to_owned()),
+            ..self
         }
     }
 
@@ -87,7 +98,7 @@ impl Brokers {
                 let endpoint = self.endpoint(broker)?;
                 let connection = match idle.filter(|idle| leads_to(idle, &endpoint)) {
                     Some(idle) => idle,
-                    None => Connection::open(&endpoint, &self.config).await?,
+                    None => self.open_checked(&endpoint).await?,
                 };
                 let response = connection.call(request, newest).await?;
                 Ok::<_, ClientError>((connection, response))
@@ -126,7 +137,18 @@ impl Brokers {
     /// # Errors
     /// The broker cannot be reached.
     pub async fn open(&self, broker: BrokerId) -> Result<Connection, ClientError> {
-        Connection::open(&self.endpoint(broker)?, &self.config).await
+        self.open_checked(&self.endpoint(broker)?).await
+    }
+
+    async fn open_checked(&self, endpoint: &Endpoint) -> Result<Connection, ClientError> {
+        let connection = Connection::open(endpoint, &self.config).await?;
+        if let Some(expected) = &self.cluster_id
+            && let Some(mismatch) = connection.foreign_broker(expected).await?
+        {
+            // The right broker may get the address back, or register another one.
+            return Err(ClientError::NotAvailable(mismatch));
+        }
+        Ok(connection)
     }
 
     async fn connect(&self, broker: BrokerId, lane: Lane) -> Result<Arc<Connection>, ClientError> {
@@ -135,7 +157,7 @@ impl Brokers {
         if let Some(known) = known.filter(|known| leads_to(known, &endpoint)) {
             return Ok(known);
         }
-        let new = Arc::new(Connection::open(&endpoint, &self.config).await?);
+        let new = Arc::new(self.open_checked(&endpoint).await?);
         lock(&self.open).insert((broker, lane), Arc::clone(&new));
         Ok(new)
     }

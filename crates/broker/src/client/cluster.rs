@@ -7,7 +7,8 @@ use std::time::Duration;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
-    BrokerId, FindCoordinatorRequest, MetadataRequest, MetadataResponse, TopicName,
+    BrokerId, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
+    TopicName,
 };
 
 use super::config::ClientConfig;
@@ -23,9 +24,13 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 const METADATA: i16 = 12;
 
 /// A client of one cluster: it finds leaders and coordinators, and keeps the connections to them.
+///
+/// Its cluster is that of the first bootstrap server that answers. It sends no request to a broker of another one.
 #[derive(Debug)]
 pub struct Client {
     config: ClientConfig,
+    /// `None` if the brokers have no cluster id.
+    cluster_id: Option<String>,
     state: Mutex<State>,
 }
 
@@ -44,9 +49,11 @@ impl Client {
     /// # Errors
     /// Fails at once when none does.
     pub async fn connect(config: ClientConfig) -> Result<Self, ClientError> {
-        let any = Arc::new(bootstrap(&config).await?);
+        let (any, cluster_id) = bootstrap(&config).await?;
+        let any = Arc::new(any);
         Ok(Self {
             config,
+            cluster_id,
             state: Mutex::new(State {
                 any,
                 addresses: HashMap::new(),
@@ -59,15 +66,41 @@ impl Client {
     /// A connection to some broker.
     ///
     /// # Errors
-    /// Fails when no bootstrap server can be reached.
+    /// Fails when no bootstrap server of this cluster can be reached.
     pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
         let any = Arc::clone(&lock(&self.state).any);
         if !any.is_closed() {
             return Ok(any);
         }
-        let any = Arc::new(bootstrap(&self.config).await?);
-        lock(&self.state).any = Arc::clone(&any);
-        Ok(any)
+        let mut failure: Option<ClientError> = None;
+        for endpoint in &self.config.bootstrap {
+            let advice = "Check the addresses of --bootstrap-server";
+            match self.open_checked(endpoint, advice).await {
+                Ok(any) => {
+                    let any = Arc::new(any);
+                    lock(&self.state).any = Arc::clone(&any);
+                    return Ok(any);
+                }
+                // A server that is down may come back, whatever is wrong with the others.
+                Err(error) => failure = failure.filter(ClientError::is_retriable).or(Some(error)),
+            }
+        }
+        Err(failure.unwrap_or_else(no_bootstrap_server))
+    }
+
+    /// Connects to a broker of this cluster. `advice` follows the error if the broker belongs to another one.
+    async fn open_checked(
+        &self,
+        endpoint: &Endpoint,
+        advice: &str,
+    ) -> Result<Connection, ClientError> {
+        let connection = Connection::open(endpoint, &self.config).await?;
+        if let Some(expected) = &self.cluster_id
+            && let Some(mismatch) = connection.foreign_broker(expected).await?
+        {
+            return Err(ClientError::Invalid(format!("{mismatch}. {advice}")));
+        }
+        Ok(connection)
     }
 
     /// The shared connection to a broker.
@@ -93,16 +126,19 @@ impl Client {
         let address = lock(&self.state).addresses.get(&id).cloned();
         let address = address
             .ok_or_else(|| ClientError::NotAvailable(format!("broker {} is not running", id.0)))?;
-        let opened = Connection::open(&address, &self.config).await;
+        let advice = format!(
+            "The cluster names this address for broker {}: see advertised.listeners in its configuration",
+            id.0
+        );
+        let opened = self.open_checked(&address, &advice).await;
         opened.map_err(|error| match error {
             // Another broker has named this address.
-            ClientError::Connect { endpoint, error } if !self.config.bootstrap.contains(&address) => {
+            ClientError::Connect { endpoint, error }
+                if !self.config.bootstrap.contains(&address) =>
+            {
                 let reason = std::io::Error::new(
                     std::io::ErrorKind::HostUnreachable,
-                    format!(
-                        "{error}. The cluster names this address for broker {}: see advertised.listeners in its configuration",
-                        id.0
-                    ),
+                    format!("{error}. {advice}"),
                 );
                 ClientError::Connect {
                     endpoint,
@@ -164,10 +200,19 @@ impl Client {
     {
         self.metadata(Some(&[]), false).await?;
         let controller = lock(&self.state).controller;
-        let connection = match controller.0 {
-            ..0 => self.any().await?,
-            _ => self.broker(controller).await?,
-        };
+        let mut connection = self.any().await?;
+        if controller.0 >= 0 {
+            // This also reports a wrong `advertised.listeners`, whichever connection is used.
+            let advertised = self.broker(controller).await?;
+            // Without ZooKeeper, every broker passes the request on. The bootstrap server is then the safer choice: an
+            // advertised address can lead to another cluster that was given the same cluster id.
+            let uses_zookeeper = connection
+                .version::<DescribeQuorumRequest>(i16::MAX)
+                .is_err();
+            if uses_zookeeper {
+                connection = advertised;
+            }
+        }
         connection.call(request, newest).await
     }
 
@@ -205,15 +250,25 @@ impl Client {
     }
 }
 
-async fn bootstrap(config: &ClientConfig) -> Result<Connection, ClientError> {
-    let mut last = ClientError::NotAvailable("no bootstrap server is given".to_owned());
+/// A connection to the first bootstrap server that answers, and its cluster id.
+async fn bootstrap(config: &ClientConfig) -> Result<(Connection, Option<String>), ClientError> {
+    let mut last = no_bootstrap_server();
     for endpoint in &config.bootstrap {
-        match Connection::open(endpoint, config).await {
-            Ok(connection) => return Ok(connection),
+        let identified = async {
+            let connection = Connection::open(endpoint, config).await?;
+            let cluster_id = connection.cluster_id().await?;
+            Ok((connection, cluster_id))
+        };
+        match identified.await {
+            Ok(found) => return Ok(found),
             Err(error) => last = error,
         }
     }
     Err(last)
+}
+
+fn no_bootstrap_server() -> ClientError {
+    ClientError::NotAvailable("no bootstrap server is given".to_owned())
 }
 
 /// A topic name as requests have it.

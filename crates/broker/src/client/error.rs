@@ -99,7 +99,7 @@ pub enum ClientError {
         /// The offset.
         offset: Offset,
     },
-    /// Records that cannot be read or written; the text says why.
+    /// Records that cannot be read or written, or a broker of another cluster; the text says why.
     #[error("{0}")]
     Invalid(String),
     /// A partition without a leader, or a broker that has gone.

@@ -17,7 +17,7 @@ pub(crate) enum Place {
     End,
     /// `7`: this offset in every partition.
     Offset(Offset),
-    /// `-7`: so many offsets before the end of every partition.
+    /// `-7`: before the last seven records of every partition.
     Last(i64),
     /// `2026-01-31`, `2026-01-31T12:30:00Z`, `2026-01-31 13:30+01:00` or `@1769862600000`
     At(Timestamp),
@@ -72,13 +72,14 @@ impl Place {
         }
     }
 
-    /// The offset in a log from `start` to `end`. For a time, `found` is the first record that is not older.
+    /// The offset in a log from `start` to `end`. Times and [`Self::Last`] need a look at the records, whose result is
+    /// `found`. Without it, a time means the end, as no record is so young, and `Last` means the start.
     pub(crate) fn offset(self, start: Offset, end: Offset, found: Option<Offset>) -> Offset {
         let offset = match self {
             Self::Beginning => start,
             Self::End => end,
             Self::Offset(offset) => offset,
-            Self::Last(count) => Offset(end.0.saturating_sub(count)),
+            Self::Last(_) => found.unwrap_or(start),
             Self::At(_) | Self::Ago(_) => found.unwrap_or(end),
         };
         offset.min(end).max(start)

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::kafka_protocol::protocol::Request;
+use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -26,6 +26,7 @@ pub(super) type CurrentLeader = watch::Receiver<Option<Leader>>;
 /// Sends requests to the active controller, one at a time.
 pub(super) struct ControllerChannel {
     config: Arc<ClientConfig>,
+    cluster_id: StrBytes,
     leader: CurrentLeader,
     open: Option<(Leader, Connection)>,
     /// Why the latest attempt has failed.
@@ -33,14 +34,24 @@ pub(super) struct ControllerChannel {
 }
 
 impl ControllerChannel {
-    /// A channel to the leader of the quorum.
-    pub(super) fn new(config: Arc<ClientConfig>, leader: CurrentLeader) -> Self {
+    /// A channel to the leader of the quorum of the cluster `cluster_id`.
+    pub(super) fn new(
+        config: Arc<ClientConfig>,
+        cluster_id: StrBytes,
+        leader: CurrentLeader,
+    ) -> Self {
         Self {
             config,
+            cluster_id,
             leader,
             open: None,
             fault: None,
         }
+    }
+
+    /// The id of the cluster that this channel leads to.
+    pub(super) fn cluster_id(&self) -> &str {
+        &self.cluster_id
     }
 
     /// Send a request in version `newest` or an older one until an active controller answers. `build` makes it for a
@@ -122,6 +133,7 @@ impl ControllerChannel {
             Some(open) => open,
             None => {
                 let connection = Connection::open(&leader.endpoint, &self.config).await?;
+                connection.check_controller(&self.cluster_id).await?;
                 (leader, connection)
             }
         };

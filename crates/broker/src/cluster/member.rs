@@ -232,7 +232,14 @@ impl ClusterMember {
                 stop: stop.clone(),
             })),
         };
-        let channel = || ControllerChannel::new(Arc::clone(&client), current_leader.clone());
+        let cluster_id = joining.registration.cluster_id.clone();
+        let channel = || {
+            ControllerChannel::new(
+                Arc::clone(&client),
+                cluster_id.clone(),
+                current_leader.clone(),
+            )
+        };
         let epoch = BrokerEpoch::default();
         let ms = |ms: i32| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         let logs = Arc::default();
@@ -314,6 +321,11 @@ impl ClusterMember {
     /// The files of the metadata log, for a backup.
     pub fn files(&self) -> MetadataLogFiles {
         self.reader.files()
+    }
+
+    /// The id of the cluster.
+    pub(crate) fn cluster_id(&self) -> &str {
+        self.own.cluster_id()
     }
 
     /// The settings of the connections to the controllers.

@@ -119,10 +119,11 @@ impl Opening<'_> {
         member.client().renew_with(certificates);
         let listener = self.config.inter_broker_listener();
         let listener = listener.map_err(JoinError::Config)?.name;
+        let brokers = Brokers::new(client, listener, Arc::clone(metadata));
         Ok(Some(OtherBrokers {
             node_id: self.config.node_id(),
             metadata: Arc::clone(metadata),
-            brokers: Arc::new(Brokers::new(client, listener, Arc::clone(metadata))),
+            brokers: Arc::new(brokers.of_cluster(member.cluster_id())),
         }))
     }
 }

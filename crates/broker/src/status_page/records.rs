@@ -59,6 +59,7 @@ pub(super) fn page(broker: &Broker, topic: &Topic, query: &str, html: &mut Html)
 /// Find the records of one page.
 fn read(broker: &Broker, topic: &Topic, query: &Query) -> Result<Outcome, String> {
     let deadline = broker.clock().monotonic() + MAX_TIME;
+    let is_late = || broker.clock().monotonic() >= deadline;
     let partitions = query.partitions(topic.partition_count())?;
     let (place, filter) = (query.place()?, Filter::new(&query.key, &query.text)?);
     let direction = match (&query.page, place) {
@@ -79,7 +80,7 @@ fn read(broker: &Broker, topic: &Topic, query: &Query) -> Result<Outcome, String
             None => place,
             Some((_, offsets)) => Place::Offset(Offset(offsets.get(number).copied().unwrap_or(0))),
         };
-        match open(broker, partition, place, &mut notes) {
+        match open(broker, partition, place, &is_late, &mut notes) {
             Ok(cursor) => cursors.push(cursor),
             Err(error) => notes.push((index, Note::Unreadable(error.to_string()))),
         }
@@ -90,7 +91,7 @@ fn read(broker: &Broker, topic: &Topic, query: &Query) -> Result<Outcome, String
         filter: &filter,
         wanted: if is_whole { 1 } else { RECORDS },
         is_whole,
-        is_late: &|| broker.clock().monotonic() >= deadline,
+        is_late: &is_late,
     };
     let begins: Vec<_> = cursors.iter().map(|one| one.position(direction)).collect();
     let mut entries = scan::scan(&mut cursors, &search);
@@ -160,6 +161,7 @@ fn open<'a>(
     broker: &Broker,
     partition: &'a Partition,
     place: Place,
+    is_late: &dyn Fn() -> bool,
     notes: &mut Vec<(i32, Note)>,
 ) -> Result<Cursor<'a>, ottla_storage::ReadError> {
     let (index, now) = (partition.id.partition.0, broker.now());
@@ -170,19 +172,17 @@ fn open<'a>(
     // Records that are only in the remote tier are not shown.
     let start = partition.reader().local_start_offset();
     let end = visible.offsets.high_watermark.max(start);
-    let found = match place.time(now) {
-        Some(time) => partition.reader().offset_for_timestamp(time, end)?,
-        None => None,
-    };
-    let at = place.offset(start, end, found.map(|found| found.offset));
     let stable = visible.offsets.last_stable.0;
-    Ok(Cursor::new(
-        index,
-        partition.reader(),
-        start.0..end.0,
-        stable,
-        at.0,
-    ))
+    let cursor = |at| Cursor::new(index, partition.reader(), start.0..end.0, stable, at);
+    let found = match (place, place.time(now)) {
+        (_, Some(time)) => {
+            let found = partition.reader().offset_for_timestamp(time, end)?;
+            found.map(|found| found.offset)
+        }
+        (Place::Last(count), None) => Some(Offset(scan::back(cursor(end.0), count, is_late))),
+        (_, None) => None,
+    };
+    Ok(cursor(place.offset(start, end, found).0))
 }
 
 /// An offset for each of `partitions`, where a link continues. Those without a cursor are at their beginning.

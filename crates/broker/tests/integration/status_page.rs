@@ -170,6 +170,7 @@ async fn records_are_paged_and_found() {
     assert_eq!(offsets(&back), offsets(&newest));
     for (query, expected) in [
         ("from=57", &[57, 58, 59][..]),
+        ("from=-2", &[58, 59]),
         (&format!("from=@{}", now + 58), &[58, 59]),
         ("key=k1", &[1]),
         ("text=%22N%22:+7", &[7]),

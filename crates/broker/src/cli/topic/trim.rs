@@ -1,4 +1,6 @@
 //! `ottla topic trim`: deletes the records before a place in each partition.
+//!
+//! `-N` keeps at least N committed records. The offsets are only applied to the very topic in which they were found.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +9,17 @@ use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest};
+use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
+use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest, MetadataRequest};
+use uuid::Uuid;
 
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
-use crate::cli::place::Place;
+use crate::cli::place::{Place, Readers};
 use crate::cli::table::Table;
-use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
+use crate::client::{
+    Client, ClientError, Connection, PATIENCE, Retry, check, topic_name, topic_partition,
+};
 
 /// How long the followers may take. It is below the time for which the client waits.
 const TIMEOUT_MS: i32 = 25_000;
@@ -26,7 +32,13 @@ pub(super) async fn run(
     execute: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
-    let located = before.locate(client, &[topic.to_owned()], false).await?;
+    let id = topic_id(&*client.any().await?, topic).await?;
+    let is_wanted =
+        |one: &TopicPartition| partitions.is_empty() || partitions.contains(&one.partition.0);
+    let names = [topic.to_owned()];
+    let located = before
+        .locate_for(client, &names, Readers::Unknown, &is_wanted)
+        .await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {
         let count = located.len();
@@ -42,7 +54,7 @@ pub(super) async fn run(
     ];
     let (mut table, mut offsets) = (Table::new(json, columns), BTreeMap::new());
     for (partition, located) in located {
-        if !partitions.is_empty() && !partitions.contains(&partition.partition.0) {
+        if !is_wanted(&partition) {
             continue;
         }
         if matches!(before, Place::Offset(offset) if offset > located.end) {
@@ -63,7 +75,7 @@ pub(super) async fn run(
         }
     }
     if execute {
-        let attempt = async || delete_records(client, topic, &offsets).await;
+        let attempt = async || delete_records(client, topic, id, &offsets).await;
         Retry::within(PATIENCE).run(attempt).await?;
     }
     table.print()?;
@@ -75,9 +87,26 @@ pub(super) async fn run(
     Ok(Exit::Success)
 }
 
+/// The id that a broker has for a topic. It is nil in clusters that are too old for topic ids.
+async fn topic_id(broker: &Connection, topic: &str) -> Result<Uuid, ClientError> {
+    let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+    let request = MetadataRequest::default()
+        .with_topics(Some(vec![wanted]))
+        .with_allow_auto_topic_creation(false);
+    let found = broker
+        .call(&request, 12)
+        .await?
+        .topics
+        .pop()
+        .unwrap_or_default();
+    check(found.error_code, None, format!("topic {topic}"))?;
+    Ok(found.topic_id)
+}
+
 async fn delete_records(
     client: &Client,
     topic: &str,
+    id: Uuid,
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), ClientError> {
     let mut by_leader = BTreeMap::<BrokerId, Vec<DeleteRecordsPartition>>::new();
@@ -96,7 +125,15 @@ async fn delete_records(
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![wanted])
             .with_timeout_ms(TIMEOUT_MS);
-        let response = client.broker(leader).await?.call(&request, 2).await?;
+        let connection = client.broker(leader).await?;
+        // DeleteRecords knows a topic only by its name.
+        if topic_id(&connection, topic).await? != id {
+            return Err(ClientError::Invalid(format!(
+                "{} has another topic named {topic}: it was created again, or this is another cluster with the same id",
+                connection.endpoint()
+            )));
+        }
+        let response = connection.call(&request, 2).await?;
         for one in response.topics.iter().flat_map(|topic| &topic.partitions) {
             if one.error_code == ResponseError::PolicyViolation.code() {
                 return Err(ClientError::Invalid(format!(

@@ -86,6 +86,30 @@ async fn old_brokers_are_asked_in_their_version() {
 }
 
 #[tokio::test]
+async fn a_controller_of_another_cluster_is_recognised() {
+    let unsupported = ResponseError::UnsupportedVersion.code();
+    for (error, is_ours) in [
+        (ResponseError::InvalidRequest, true),
+        (ResponseError::InconsistentClusterId, false),
+    ] {
+        // The end of the header, the throttle time, the error code, the session, no topics and no tagged fields.
+        let fetched = [
+            &[0; 5][..],
+            &error.code().to_be_bytes(),
+            &[0, 0, 0, 0, 1, 0],
+        ]
+        .concat();
+        let versions = api_versions(unsupported, &[(ApiKey::Fetch, 4, 17)]);
+        let connection = open(vec![versions, Sent::Response(fetched)]).await.unwrap();
+        let ours = StrBytes::from_static_str("ours");
+        match connection.check_controller(&ours).await {
+            Ok(()) => assert!(is_ours),
+            Err(error) => assert!(!is_ours && error.to_string().contains("another cluster")),
+        }
+    }
+}
+
+#[tokio::test]
 async fn other_servers_are_recognised() {
     for (sent, words) in [
         (

@@ -117,6 +117,23 @@ pub(super) fn scan(cursors: &mut [Cursor<'_>], search: &Search<'_>) -> Vec<Entry
     entries
 }
 
+/// The offset that is `count` records before a cursor. Transaction markers and the gaps of compaction do not count, as far
+/// as one search gets. Before that, each offset is taken for a record.
+pub(super) fn back(cursor: Cursor<'_>, count: i64, is_late: &dyn Fn() -> bool) -> i64 {
+    let search = Search {
+        direction: Direction::Older,
+        filter: &Filter::default(),
+        wanted: usize::try_from(count).map_or(MAX_WAITING, |count| count.min(MAX_WAITING)),
+        is_whole: false,
+        is_late,
+    };
+    let mut cursors = [cursor];
+    let missing = count - scan(&mut cursors, &search).len() as i64;
+    cursors[0]
+        .position(Direction::Older)
+        .saturating_sub(missing)
+}
+
 impl Search<'_> {
     fn is_over(&self, work: usize) -> bool {
         // A gap that compaction has left is crossed in any case, in steps that double.

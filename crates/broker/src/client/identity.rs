@@ -1,0 +1,60 @@
+//! Which cluster is at the other end of a connection.
+//!
+//! An address does not identify a cluster. A broker in a container can advertise a port that belongs to another broker
+//! on the host, and the address of a stopped node can be given to a node of another cluster. So every new connection is
+//! asked for its cluster id before it carries any other request.
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::{FetchRequest, MetadataRequest};
+
+use super::connection::Connection;
+use super::error::ClientError;
+
+/// The newest version of Metadata that is used here. Responses have the cluster id from version 2 on.
+const METADATA: i16 = 12;
+/// The newest version of Fetch that is used here. Requests have the cluster id from version 12 on.
+const FETCH: i16 = 13;
+
+impl Connection {
+    /// The cluster id of the broker, or `None` if it has none. Every user may ask for it.
+    pub(super) async fn cluster_id(&self) -> Result<Option<String>, ClientError> {
+        let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+        let response = self.call(&request, METADATA).await?;
+        Ok(response.cluster_id.map(|id| id.to_string()))
+    }
+
+    /// Describes the mismatch if the broker does not belong to the cluster `expected`, and returns `None` if it does.
+    pub(super) async fn foreign_broker(
+        &self,
+        expected: &str,
+    ) -> Result<Option<String>, ClientError> {
+        let endpoint = self.endpoint();
+        Ok(match self.cluster_id().await? {
+            Some(found) if found == expected => None,
+            Some(found) => Some(format!(
+                "{endpoint} belongs to another cluster: its cluster id is {found}, not {expected}"
+            )),
+            None => Some(format!(
+                "{endpoint} has no cluster id, so it does not belong to cluster {expected}"
+            )),
+        })
+    }
+
+    /// Checks that the controller at the other end does not belong to another cluster than `expected`.
+    ///
+    /// Controllers do not serve Metadata, and DescribeCluster needs a permission that brokers may lack. But a controller
+    /// checks the cluster id of a Fetch request before it looks at the topics, so an empty one is enough.
+    pub(crate) async fn check_controller(&self, expected: &StrBytes) -> Result<(), ClientError> {
+        let request = FetchRequest::default().with_cluster_id(Some(expected.clone()));
+        let code = self.call(&request, FETCH).await?.error_code;
+        match code == ResponseError::InconsistentClusterId.code() {
+            true => Err(ClientError::NotAvailable(format!(
+                "the controller at {} belongs to another cluster than {}",
+                self.endpoint(),
+                &**expected
+            ))),
+            false => Ok(()),
+        }
+    }
+}
