@@ -2,8 +2,9 @@
 //!
 //! It stores the current and the durable state of every file and directory. [`CrashFs::crash`] returns the file system
 //! after a power failure: everything that was synced, and a random part of the rest. Unsynced data is kept or lost in
-//! blocks of 512 bytes; unsynced creations, renames and deletions are kept or lost individually. If a file has grown
-//! but its data was lost, it contains zeros.
+//! blocks of 512 bytes; unsynced creations, renames and deletions are kept or lost individually. So a file that was
+//! not synced can be absent, have its old length, its new one or one in between, and have zeros where its data was lost.
+//! A file that was truncated and written again can also have lost its old content without having the new one.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -47,9 +48,18 @@ struct Disk {
 
 #[derive(Clone)]
 enum Node {
-    File { live: Vec<u8>, durable: Vec<u8> },
+    File(Content),
     Dir { live: Names, durable: Names },
     Link { target: PathBuf },
+}
+
+/// The bytes of a file.
+#[derive(Clone, Default)]
+struct Content {
+    live: Vec<u8>,
+    durable: Vec<u8>,
+    /// The smallest length since the last sync.
+    shortest: usize,
 }
 
 type Names = BTreeMap<String, usize>;
@@ -162,7 +172,7 @@ impl Fs for CrashFs {
         };
         let (is_dir, len) = match &disk.nodes[node] {
             Node::Dir { .. } | Node::Link { .. } => (true, 0),
-            Node::File { live, .. } => (false, live.len() as u64),
+            Node::File(content) => (false, content.live.len() as u64),
         };
         Ok(Some(Stat {
             is_dir,
@@ -178,7 +188,7 @@ impl Fs for CrashFs {
             name: name.clone(),
             kind: match disk.follow(*node).map(|node| &disk.nodes[node]) {
                 Ok(Node::Dir { .. }) => EntryKind::Dir,
-                Ok(Node::File { .. }) => EntryKind::File,
+                Ok(Node::File(_)) => EntryKind::File,
                 Ok(Node::Link { .. }) | Err(_) => EntryKind::BrokenLink,
             },
             is_link: matches!(disk.nodes[*node], Node::Link { .. }),
@@ -190,7 +200,7 @@ impl Fs for CrashFs {
         let disk = self.disk();
         Ok(match &disk.nodes[disk.find(path)?] {
             Node::Link { target } => Some(target.clone()),
-            Node::File { .. } | Node::Dir { .. } => None,
+            Node::File(_) | Node::Dir { .. } => None,
         })
     }
 
@@ -290,10 +300,10 @@ impl WholeFs for CrashFs {
         disk.changes = pending;
         synced.iter().for_each(|change| disk.make_durable(change));
         for (index, node) in disk.nodes.iter_mut().enumerate() {
-            if let Node::File { live, durable } = node
+            if let Node::File(content) = node
                 && !mounted.contains(&index)
             {
-                durable.clone_from(live);
+                content.sync();
             }
         }
         Ok(())
@@ -326,7 +336,7 @@ impl Disk {
     fn follow(&self, node: usize) -> io::Result<usize> {
         match &self.nodes[node] {
             Node::Link { target } => self.find(target),
-            Node::File { .. } | Node::Dir { .. } => Ok(node),
+            Node::File(_) | Node::Dir { .. } => Ok(node),
         }
     }
 
@@ -340,7 +350,7 @@ impl Disk {
     fn names(&self, node: usize) -> io::Result<&Names> {
         match &self.nodes[node] {
             Node::Dir { live, .. } => Ok(live),
-            Node::File { .. } | Node::Link { .. } => Err(io::ErrorKind::NotADirectory.into()),
+            Node::File(_) | Node::Link { .. } => Err(io::ErrorKind::NotADirectory.into()),
         }
     }
 
@@ -348,7 +358,7 @@ impl Disk {
         for (dir, name, node) in &names {
             match &mut self.nodes[*dir] {
                 Node::Dir { live, .. } => set(live, name, *node),
-                Node::File { .. } | Node::Link { .. } => {
+                Node::File(_) | Node::Link { .. } => {
                     return Err(io::ErrorKind::NotADirectory.into());
                 }
             }
@@ -375,10 +385,7 @@ fn set(names: &mut Names, name: &str, node: Option<usize>) {
 
 impl Node {
     fn file() -> Self {
-        Self::File {
-            live: Vec::new(),
-            durable: Vec::new(),
-        }
+        Self::File(Content::default())
     }
 
     fn dir() -> Self {
@@ -392,26 +399,37 @@ impl Node {
         match self {
             Self::Link { .. } => {}
             Self::Dir { live, durable } => live.clone_from(durable),
-            Self::File { live, durable } => {
-                let grown_or_cut = keeps();
-                let len = if grown_or_cut {
-                    live.len()
-                } else {
-                    durable.len()
-                };
-                let mut found = durable.clone();
-                found.resize(len, 0);
-                for (index, block) in found.chunks_mut(BLOCK).enumerate() {
-                    let written = live.get(index * BLOCK..).unwrap_or_default();
-                    let count = block.len().min(written.len());
-                    if block[..count] != written[..count] && keeps() {
-                        block[..count].copy_from_slice(&written[..count]);
-                    }
-                }
-                live.clone_from(&found);
-                *durable = found;
+            Self::File(content) => content.crash(keeps),
+        }
+    }
+}
+
+impl Content {
+    fn sync(&mut self) {
+        self.durable.clone_from(&self.live);
+        self.shortest = self.live.len();
+    }
+
+    fn crash(&mut self, keeps: &mut dyn FnMut() -> bool) {
+        let mut found = std::mem::take(&mut self.durable);
+        let has_new_len = keeps();
+        if self.shortest < found.len() && keeps() {
+            found.truncate(self.shortest);
+        }
+        if has_new_len {
+            found.resize(self.live.len(), 0);
+        } else if found.len() + 1 < self.live.len() && keeps() {
+            found.resize(found.len().midpoint(self.live.len()), 0);
+        }
+        for (index, block) in found.chunks_mut(BLOCK).enumerate() {
+            let written = self.live.get(index * BLOCK..).unwrap_or_default();
+            let count = block.len().min(written.len());
+            if block[..count] != written[..count] && keeps() {
+                block[..count].copy_from_slice(&written[..count]);
             }
         }
+        self.live = found;
+        self.sync();
     }
 }
 
@@ -421,9 +439,9 @@ struct CrashFile {
 }
 
 impl CrashFile {
-    fn with<T>(&self, work: impl FnOnce(&mut Vec<u8>, &mut Vec<u8>) -> T) -> io::Result<T> {
+    fn with<T>(&self, work: impl FnOnce(&mut Content) -> T) -> io::Result<T> {
         match &mut self.fs.disk().nodes[self.node] {
-            Node::File { live, durable } => Ok(work(live, durable)),
+            Node::File(content) => Ok(work(content)),
             Node::Dir { .. } | Node::Link { .. } => Err(io::ErrorKind::IsADirectory.into()),
         }
     }
@@ -431,7 +449,7 @@ impl CrashFile {
 
 impl File for CrashFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        self.with(|live, _| {
+        self.with(|Content { live, .. }| {
             let rest = live.get(at as usize..).unwrap_or_default();
             let count = rest.len().min(buf.len());
             buf[..count].copy_from_slice(&rest[..count]);
@@ -446,7 +464,7 @@ impl File for CrashFile {
     fn write_vectored_at(&self, bufs: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
         self.fs.before_change();
         let bytes: Vec<u8> = bufs.iter().flat_map(|buf| buf.iter().copied()).collect();
-        self.with(|live, _| {
+        self.with(|Content { live, .. }| {
             let (at, end) = (at as usize, at as usize + bytes.len());
             live.resize(live.len().max(end), 0);
             live[at..end].copy_from_slice(&bytes);
@@ -456,16 +474,19 @@ impl File for CrashFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.fs.before_change();
-        self.with(|live, durable| durable.clone_from(live))
+        self.with(Content::sync)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.fs.before_change();
-        self.with(|live, _| live.resize(len as usize, 0))
+        self.with(|content| {
+            content.live.resize(len as usize, 0);
+            content.shortest = content.shortest.min(len as usize);
+        })
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.with(|live, _| live.len() as u64)
+        self.with(|content| content.live.len() as u64)
     }
 
     fn reserve(&self, _at: u64, _len: u64) -> io::Result<()> {
@@ -517,6 +538,19 @@ mod tests {
             torn.iter()
                 .any(|bytes| bytes.len() == 1000 && bytes[900] == 2)
         );
+    }
+
+    #[test]
+    fn a_file_that_was_written_again_may_be_old_empty_short_zeroed_or_new() {
+        let fs = CrashFs::default();
+        crate::fs::write_atomically(&fs, Path::new("/f"), b"old!").unwrap();
+        let file = fs.open(Path::new("/f"), OpenMode::Truncate).unwrap();
+        write_all_at(&*file, &[b"new!"], 0).unwrap();
+        let outcomes: std::collections::BTreeSet<_> = (0..200)
+            .filter_map(|seed| content(&fs.crash(seed, 50), "/f"))
+            .collect();
+        let expected: [&[u8]; 6] = [b"old!", b"", b"ne", &[0; 2], &[0; 4], b"new!"];
+        assert_eq!(outcomes, expected.map(<[u8]>::to_vec).into());
     }
 
     #[test]
