@@ -43,6 +43,7 @@ QUIET = {
     "last_applied_record_lag_ms": "a single node applies its metadata as it writes them",
     "offlinelogdirectorycount": "no disk fails",
     "ottla_log_dir_full": "no disk is full",
+    "ottla_log_dir_records_lost": "no disk is damaged",
     "uncleanablepartitionscount": "the cleaner can compact all",
     "timesincelastrunms": "the cleaner looks all the time",
     "ottla_page_cache_miss_reads_total": "all records are in the page cache",

@@ -83,6 +83,12 @@ groups:
         annotations:
           summary: "{{ $value }} data directories of {{ $labels.instance }} have failed"
           description: "Their disk returned an error; the partitions on them are offline on this broker."
+      - alert: OttlaRecordsLost
+        expr: ottla_log_dir_records_lost == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.path }} on {{ $labels.instance }} may lack acknowledged records"
+          description: "The broker has found damage at its start. Its log says what was found and which files were kept. Check the disk."
       - alert: OttlaDiskFull
         expr: ottla_log_dir_full == 1
         labels: {severity: critical}

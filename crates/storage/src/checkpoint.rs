@@ -12,6 +12,7 @@
 //! offsets. `replication-offset-checkpoint`: high watermarks. `cleaner-offset-checkpoint`: start of the dirty part of
 //! compacted logs. Files are replaced atomically by rename.
 
+pub mod lost_records;
 pub mod partition_metadata;
 pub(crate) mod uuid_text;
 

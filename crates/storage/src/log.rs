@@ -13,6 +13,7 @@ pub(crate) mod closed_segment;
 pub(crate) mod dir_name;
 pub(crate) mod flush;
 mod follower_append;
+mod inherited;
 mod invariants;
 pub(crate) mod journal_mark;
 pub(crate) mod kept_tail;
@@ -68,6 +69,11 @@ pub struct Log {
     producers: ProducerState,
     /// Offsets of the producer snapshots in the directory.
     snapshots: BTreeSet<Offset>,
+    /// Base offsets of the segments whose producer snapshots have not been synced yet. Recovery can do without any other
+    /// snapshot, but these are all that is left of a producer once the segments before them are deleted.
+    unsynced_snapshots: Vec<Offset>,
+    /// Offsets of the producer snapshots that an earlier process has written, and that were not checked yet.
+    unchecked_snapshots: Vec<Offset>,
     /// Log end offset.
     end: Offset,
     /// Everything below this offset is on disk.
@@ -91,6 +97,9 @@ pub struct Log {
     unflushed_since: Option<Timestamp>,
     /// The log has been appended to or truncated since it was opened or last checkpointed.
     changed: bool,
+    /// The log was checkpointed since it was opened or closed. That leaves the indexes of the active segment incomplete and
+    /// not synced.
+    needs_close: bool,
     /// Segments below the log start offset whose files still exist, oldest first, each with its end offset. Readers do
     /// not see them.
     hidden: Vec<(Arc<Segment>, Offset)>,

@@ -7,6 +7,7 @@
 //! one atomic value, so that readers always see a consistent pair.
 
 pub(crate) mod batch_scan;
+mod index_check;
 pub(crate) mod lazy_file;
 pub(crate) mod offset_index;
 pub(crate) mod segment_set;
@@ -16,7 +17,7 @@ pub(crate) mod transaction_index;
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
@@ -26,6 +27,7 @@ use crate::error::ReadError;
 use crate::fs::{File, Fs, Source, read_up_to_via};
 use crate::lock::lock;
 use crate::segment::batch_scan::{BatchScan, FoundBatch, plausible};
+use crate::segment::index_check::IndexTrust;
 use crate::segment::lazy_file::{LazyFile, LogPath};
 use crate::segment::offset_index::OffsetIndex;
 use crate::segment::time_index::{TimeIndex, TimestampOffset};
@@ -82,6 +84,9 @@ pub(crate) struct Segment {
     pub(crate) txn_index: TransactionIndex,
     /// The largest timestamp and its offset; `None` until it has been read from the time index.
     max_timestamp: Mutex<Option<TimestampOffset>>,
+    /// The largest timestamp of the last batches, if [`Self::read_tail`] has read them.
+    max_of_tail: OnceLock<TimestampOffset>,
+    index_trust: IndexTrust,
     /// Number of bytes that this process had appended to the log before position 0 of this segment. May be negative if
     /// the segment existed at startup.
     pub(crate) appended_before: i64,
@@ -112,6 +117,8 @@ impl Segment {
             time_index: TimeIndex::new(base, file(TIME_INDEX_SUFFIX)),
             txn_index: TransactionIndex::new(file(TXN_INDEX_SUFFIX)),
             max_timestamp: Mutex::new(None),
+            max_of_tail: OnceLock::new(),
+            index_trust: IndexTrust::default(),
             appended_before: appended as i64 - i64::from(size),
             appended_from: size,
             may_end_early: false,
@@ -127,6 +134,8 @@ impl Segment {
         Self {
             appended_before: self.appended_before,
             appended_from: self.appended_from,
+            max_of_tail: self.max_of_tail.clone(),
+            index_trust: self.index_trust.clone(),
             ..copy
         }
     }
@@ -154,7 +163,7 @@ impl Segment {
             return Ok((size, self.base.plus(relative.into())));
         }
         source.needs_disk()?;
-        let next = self.find_next_offset(size)?;
+        let (next, _) = self.scan_tail(size)?;
         let relative = (next.0 - self.base.0) as u32;
         // Only the end of an old, unchanged segment is unknown. If it was changed in the meantime, keep the newer
         // value.
@@ -165,6 +174,19 @@ impl Segment {
             Ordering::Acquire,
         );
         Ok((size, next))
+    }
+
+    /// Read the last batches of a segment that is about to be appended to, and return its end offset. Their timestamps count
+    /// for the largest one, because an older release may have left the time index without its final entry.
+    pub(crate) fn read_tail(&self) -> Result<Offset, ReadError> {
+        let size = self.size();
+        if size == 0 {
+            return Ok(self.base);
+        }
+        let (next, max) = self.scan_tail(size)?;
+        self.max_of_tail.get_or_init(|| max);
+        self.publish(size, next);
+        Ok(next)
     }
 
     /// Make the batches up to position `size` visible to readers. `next` is the new end offset.
@@ -233,7 +255,7 @@ impl Segment {
     /// have no checksum, so an entry is ignored if its batch does not exist.
     pub(crate) fn end_at(&self, at: Timestamp, source: Source) -> Result<Offset, ReadError> {
         let entry = self.time_index.lookup_via(at, source)?;
-        if entry.timestamp.0 < 0 {
+        if entry.timestamp.0 < 0 || self.has_wrong_indexes() {
             return Ok(self.base);
         }
         let batch = self.find(entry.offset, self.size(), source)?;
@@ -272,10 +294,20 @@ impl Segment {
                 self.lock_max()
             }
         };
-        match *known {
-            Some(max) => Ok(max),
-            None => Ok(*known.insert(self.time_index.last_via(source)?)),
+        self.load_max(&mut known, source)
+    }
+
+    fn load_max(
+        &self,
+        known: &mut Option<TimestampOffset>,
+        source: Source,
+    ) -> io::Result<TimestampOffset> {
+        if let Some(max) = *known {
+            return Ok(max);
         }
+        let indexed = self.time_index.last_via(source)?;
+        let tail = self.max_of_tail.get().copied();
+        Ok(*known.insert(tail.map_or(indexed, |tail| indexed.or_later(tail))))
     }
 
     /// The largest timestamp of the batches below offset `below`, or [`Timestamp::NONE`] if there is none.
@@ -287,6 +319,7 @@ impl Segment {
         let file = self.log.get()?;
         let entry = self.time_index.lookup_offset(below.plus(-1))?;
         let from = self.find(entry.offset, size, Source::Disk)?;
+        let from = from.filter(|_| !self.has_wrong_indexes());
         let from = from.map_or(0, |batch| batch.position);
         let mut batches = BatchScan::headers(&*file, from, size.into());
         let mut max = Timestamp::NONE;
@@ -300,10 +333,9 @@ impl Segment {
 
     /// Update the largest timestamp for an appended batch.
     pub(crate) fn observe_timestamp(&self, seen: TimestampOffset) -> io::Result<()> {
-        let max = self.max_timestamp()?;
-        if seen.timestamp > max.timestamp {
-            *self.lock_max() = Some(seen);
-        }
+        let mut known = self.lock_max();
+        let max = self.load_max(&mut known, Source::Disk)?;
+        *known = Some(max.or_later(seen));
         Ok(())
     }
 
@@ -378,14 +410,16 @@ impl Segment {
         }
     }
 
-    fn find_next_offset(&self, size: u32) -> Result<Offset, ReadError> {
+    /// Read the batches from the last entry of the offset index on. Returns their end offset and their largest timestamp.
+    fn scan_tail(&self, size: u32) -> Result<(Offset, TimestampOffset), ReadError> {
         let file = self.log.get()?;
         let hint = self.offset_index.last()?.map_or(0, |entry| entry.position);
         let from = self.checked_hint(&*file, hint, size, Offset(i64::MAX), Source::Disk)?;
         let mut scan = BatchScan::headers(&*file, from.into(), size.into());
-        let mut next = self.base;
+        let (mut next, mut max) = (self.base, TimestampOffset::none(self.base));
         while let Some(batch) = scan.next()? {
             next = batch.header.next_offset();
+            max = max.or_later(TimestampOffset::of(&batch.header));
         }
         if scan.position() != u64::from(size) {
             return Err(self.corrupt(scan.position(), "no valid batch where one is expected"));
@@ -393,7 +427,13 @@ impl Segment {
         if next > self.base && !self.can_hold(next.plus(-1)) {
             return Err(self.corrupt(0, "the last offset is too far above the base offset"));
         }
-        Ok(next)
+        Ok((next, max))
+    }
+
+    /// Put the offset index and the time index on disk, as far as they are written.
+    pub(crate) fn sync_indexes(&self) -> io::Result<()> {
+        self.offset_index.file().get()?.sync_data()?;
+        self.time_index.file().get()?.sync_data()
     }
 
     fn lock_max(&self) -> std::sync::MutexGuard<'_, Option<TimestampOffset>> {

@@ -80,6 +80,23 @@ impl Partition {
         }
     }
 
+    /// Flush what a killed broker has left in the page cache, before a partition without other replicas is served. Some of
+    /// these records may have been waiting for their flush, and consumers must not see those before they are on disk.
+    pub(super) fn flush_recovered(&self) {
+        if !self.rules().flush_on_acks_all || self.is_flushed(self.log.reader().log_end_offset()) {
+            return;
+        }
+        match self.log.flush() {
+            Ok(upto) => {
+                let _log = self.log.lock();
+                self.flushed_offset.advance(upto);
+            }
+            Err(error) => {
+                tracing::warn!(partition = %self.id, %error, "cannot flush the recovered log");
+            }
+        }
+    }
+
     /// Flush the log on this thread, commit the flushed records and complete the requests waiting for them. True if
     /// the caller must queue another flush.
     pub(super) fn flush(&self) -> bool {

@@ -37,6 +37,8 @@ struct Dir {
     failure: Arc<LogDirFailure>,
     /// The failure has been logged.
     failure_logged: AtomicBool,
+    /// The start has found that acknowledged records may be missing.
+    has_lost_records: AtomicBool,
 }
 
 /// Whether a data directory can be used.
@@ -66,7 +68,7 @@ impl LogDirs {
     pub fn new(config: &BrokerConfig, logs: &LogManager, lost: Vec<PathBuf>) -> Self {
         let reserve = u64::try_from(config.ottla.ottla_disk_reserve_bytes).unwrap_or(0);
         let dirs = logs.dirs().zip(logs.dir_failures()).zip(logs.journals());
-        let dirs = dirs.map(|((dir, failure), journal)| {
+        let dirs = dirs.enumerate().map(|(index, ((dir, failure), journal))| {
             let total = dir.total().unwrap_or(u64::MAX);
             Dir {
                 path: dir.path().to_owned(),
@@ -75,6 +77,7 @@ impl LogDirs {
                 journal: Arc::clone(journal),
                 failure: Arc::clone(failure),
                 failure_logged: AtomicBool::new(false),
+                has_lost_records: AtomicBool::new(logs.has_found_loss_in(index)),
             }
         });
         Self {
@@ -101,6 +104,7 @@ impl LogDirs {
     pub fn check(&self, logs: &LogManager, now: Timestamp) -> Result<(), Fatal> {
         let mut online = 0;
         for (index, (dir, log_dir)) in self.dirs.iter().zip(logs.dirs()).enumerate() {
+            (dir.has_lost_records).store(logs.has_found_loss_in(index), Ordering::Relaxed);
             if let Some(error) = dir.failure.error() {
                 dir.log_failure(error);
                 if dir.path == self.metadata_dir {
@@ -146,10 +150,19 @@ impl LogDirs {
         known.chain(lost.map(|path| (path.as_path(), LogDirState::Failed)))
     }
 
+    /// The directories that may lack acknowledged records, as far as this process has found.
+    pub(crate) fn with_lost_records(&self) -> impl Iterator<Item = &Path> {
+        let dirs = self.dirs.iter();
+        let dirs = dirs.filter(|dir| dir.has_lost_records.load(Ordering::Relaxed));
+        dirs.map(|dir| dir.path.as_path())
+    }
+
     /// Report the metrics of disk space and journal for each directory.
     pub fn collect(&self, page: &mut Page) {
         for dir in &self.dirs {
             let path = dir.path.to_string_lossy();
+            let has_lost_records = dir.has_lost_records.load(Ordering::Relaxed);
+            page.flag(Name::LogDirRecordsLost, &[&path], has_lost_records);
             page.flag(Name::LogDirFull, &[&path], dir.space.is_full());
             page.integer(Name::LogDirRefused, &[&path], dir.space.refused());
             let journal = dir.journal.stats();

@@ -61,6 +61,8 @@ pub(super) struct BrokerFacts {
     pub(super) findings: Vec<(&'static str, String)>,
     /// The data directories.
     pub(super) directories: Vec<Directory>,
+    /// Paths of the data directories that may lack acknowledged records.
+    pub(super) with_lost_records: Vec<String>,
     /// Partitions with too few in-sync replicas: fewer than there are replicas, and fewer than `min.insync.replicas`.
     pub(super) under_replicated: (u64, u64),
     /// Clients that were refused lately.
@@ -125,6 +127,13 @@ pub(super) fn find(facts: &BrokerFacts) -> Vec<Problem> {
             add(is_urgent, what, advice);
         }
     });
+    for path in &facts.with_lost_records {
+        add(
+            false,
+            format!("The data directory {path} was damaged, and may lack acknowledged records."),
+            "The log of this start says what was found and which files were kept. Other replicas restore the records that they have. Check the disk.",
+        );
+    }
     let (under_replicated, under_min) = facts.under_replicated;
     if under_min > 0 {
         let partitions = counted(under_min, "partition has", "partitions have");
@@ -329,6 +338,16 @@ mod tests {
             }],
             ..BrokerFacts::default()
         }
+    }
+
+    #[test]
+    fn a_directory_that_may_lack_records_is_named() {
+        let facts = BrokerFacts {
+            with_lost_records: vec!["/data".to_owned()],
+            ..healthy()
+        };
+        let expected = "The data directory /data was damaged, and may lack acknowledged records.";
+        assert_eq!(found(&facts), [expected]);
     }
 
     /// What is wrong, in plain spaces; urgent problems begin with an exclamation mark.

@@ -321,6 +321,9 @@ impl Reader<'_> {
             is_loaded: partitions.is_loaded(),
             findings: failed.chain(health.findings()).collect(),
             directories: self.directories(),
+            with_lost_records: (partitions.dirs().with_lost_records())
+                .map(|path| path.display().to_string())
+                .collect(),
             under_replicated: self.under_replicated(),
             refusals,
             lagging: self.lagging(groups),

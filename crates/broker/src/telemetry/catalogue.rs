@@ -174,6 +174,7 @@ catalogue! {
     LogDirFull Gauge "ottla_log_dir_full" ["path"] "1 while the broker rejects produce requests because only ottla.disk.reserve.bytes of disk space are left";
     TopicTrashBytes Gauge "ottla_topic_trash_bytes" [] "Size of the deleted topics that are kept for ottla.topic.trash.retention.ms";
     LogDirRefused Counter "ottla_log_dir_full_refused_batches_total" ["path"] "Produced batches rejected because the disk is full";
+    LogDirRecordsLost Gauge "ottla_log_dir_records_lost" ["path"] "1 if this start has found that the data directory may lack acknowledged records: its journal was damaged, or a log ends below what was on disk";
     JournalSize Gauge "ottla_journal_size_bytes" ["path"] "Size of the journal of a data directory, bytes; 0 while it is not in use";
     JournalUsed Gauge "ottla_journal_used_bytes" ["path"] "Part of the journal whose segments are not synced yet, bytes";
     JournalWrites Counter "ottla_journal_writes_total" ["path"] "Writes to the journal, each for all partitions that were waiting";

@@ -32,8 +32,8 @@ pub fn parse(text: &str) -> Option<TopicId> {
     (version.trim() == "0" && !id.is_nil()).then_some(TopicId(id))
 }
 
-/// Read the topic id of the log in `dir`, if it has one. An empty file or one with zeros counts as missing: a power
-/// failure leaves it if the file was never synced.
+/// Read the topic id of the log in `dir`, if it has one. A file that was not written to its end counts as missing: a
+/// power failure leaves it if the file was never synced.
 pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<TopicId>, OpenError> {
     let path = dir.join(FILE_NAME);
     let io = |error| OpenError::Io {
@@ -41,7 +41,7 @@ pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<TopicId>, OpenError
         error,
     };
     let bytes = read_small(fs, &path, MAX_FILE).map_err(io)?;
-    let Some(bytes) = bytes.filter(|bytes| bytes.iter().any(|byte| *byte != 0)) else {
+    let Some(bytes) = bytes.filter(|bytes| !is_unfinished(bytes)) else {
         return Ok(None);
     };
     let parsed = std::str::from_utf8(&bytes).ok().and_then(parse);
@@ -49,6 +49,16 @@ pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<TopicId>, OpenError
         path,
         what: "contains no valid topic id".to_owned(),
     })
+}
+
+/// Whether these bytes are only the beginning of the file, or nothing, perhaps followed by zeros.
+fn is_unfinished(bytes: &[u8]) -> bool {
+    let written = bytes.iter().rposition(|byte| *byte != 0);
+    let written = &bytes[..written.map_or(0, |last| last + 1)];
+    let whole = format(TopicId::METADATA);
+    let before_id = whole.rfind(' ').map_or(0, |space| space + 1);
+    let head = &written[..written.len().min(before_id)];
+    written.len() < whole.len() && whole.as_bytes().starts_with(head)
 }
 
 /// Check that the topic id `found` in `dir` is the expected one, or write it if there is none. Returns the id, and
@@ -72,7 +82,23 @@ pub(crate) fn check(
             })?;
             Ok((Some(expected), true))
         }
+        (None, None) => {
+            remove_unfinished(fs, dir).map_err(|error| OpenError::Io {
+                dir: dir.to_owned(),
+                error,
+            })?;
+            Ok((None, false))
+        }
         (found, _) => Ok((found, false)),
+    }
+}
+
+/// Delete a file that has no topic id, because Apache Kafka does not start with it.
+fn remove_unfinished(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    let path = dir.join(FILE_NAME);
+    match fs.stat(&path)? {
+        Some(_) => fs.remove_file(&path),
+        None => Ok(()),
     }
 }
 
@@ -85,6 +111,16 @@ fn write(fs: &dyn Fs, dir: &Path, topic_id: TopicId) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_beginning_of_the_file_is_unfinished_and_nothing_else_is() {
+        let text = format(TopicId::METADATA).into_bytes();
+        for len in 0..text.len() {
+            assert!(is_unfinished(&text[..len]));
+            assert!(is_unfinished(&[&text[..len], &[0; 43]].concat()));
+        }
+        assert!(!is_unfinished(&text) && !is_unfinished(b"version: 1\n"));
+    }
 
     #[test]
     fn formatted_text_can_be_parsed() {

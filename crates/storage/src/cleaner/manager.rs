@@ -298,7 +298,10 @@ fn state_of(log: &PartitionLog, config: &LogConfig, stable: Offset) -> Result<Lo
     let mut segments = Vec::with_capacity(set.all().len());
     for segment in set.all() {
         let max_timestamp = match config.min_compaction_lag_ms > 0 {
-            true => segment.newest_timestamp()?,
+            true => {
+                segment.check_indexes()?;
+                segment.newest_timestamp()?
+            }
             false => Timestamp::NONE,
         };
         let first_timestamp = match config.max_compaction_lag_ms < i64::MAX {

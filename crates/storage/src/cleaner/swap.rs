@@ -86,6 +86,8 @@ fn undo(fs: &dyn Fs, dir: &Path, base: Offset, old: &ReplacedSegments) {
 }
 
 fn to_swap(fs: &dyn Fs, dir: &Path, new: &Segment) -> io::Result<()> {
+    // After a power cut each file must have one of its two names. Otherwise the others would pass for the whole segment.
+    fs.sync_dir(dir)?;
     for suffix in SUFFIXES {
         let from = cleaned_path(dir, new.base(), suffix);
         rename_if_exists(fs, &from, &swap_path(dir, new.base(), suffix))?;

@@ -25,6 +25,8 @@ pub struct Entries<'a, E> {
     block: Vec<u8>,
     /// Number of bytes of the block that were already decoded.
     used: usize,
+    /// Zeros at the end of the file are no entries.
+    may_be_preallocated: bool,
 }
 
 /// The entries of an offset index whose segment has this base offset.
@@ -43,7 +45,10 @@ pub fn time_index(file: &dyn File, base: Offset) -> Entries<'_, TimestampOffset>
 
 /// The entries of a transaction index; `None` for an entry of an unknown version.
 pub fn transaction_index(file: &dyn File) -> Entries<'_, Option<AbortedTxn>> {
-    Entries::new(file, ENTRY_SIZE, AbortedTxn::decode)
+    Entries {
+        may_be_preallocated: false,
+        ..Entries::new(file, ENTRY_SIZE, AbortedTxn::decode)
+    }
 }
 
 impl<'a, E> Entries<'a, E> {
@@ -55,11 +60,12 @@ impl<'a, E> Entries<'a, E> {
             at: 0,
             block: Vec::new(),
             used: 0,
+            may_be_preallocated: true,
         }
     }
 
     /// The next entry. `None` if no whole entry is left, or if the rest of the file is zeros, which Kafka preallocates
-    /// for later entries.
+    /// for later entries of an offset index or a time index.
     pub fn next_entry(&mut self) -> io::Result<Option<E>> {
         if self.used + self.size > self.block.len() {
             self.at += self.used as u64;
@@ -71,7 +77,10 @@ impl<'a, E> Entries<'a, E> {
         let Some(bytes) = self.block.get(self.used..self.used + self.size) else {
             return Ok(None);
         };
-        if bytes.iter().all(|byte| *byte == 0) && self.only_zeros_left()? {
+        if self.may_be_preallocated
+            && bytes.iter().all(|byte| *byte == 0)
+            && self.only_zeros_left()?
+        {
             return Ok(None);
         }
         let entry = (self.decode)(&self.block[self.used..self.used + self.size]);

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::TopicPartition;
 
-use super::verify::{Finding, Severity};
+use super::verify::{Finding, Remedy, Severity};
 use crate::fs::Fs;
 pub use crate::journal::FILE_NAME;
 use crate::journal::replay::Replay;
 use crate::log_dir::CLEAN_SHUTDOWN_FILE;
 
 /// What is wrong with the journal of the data directory `dir`, and which of its batches the segments lack: those of
-/// one partition, or of all. [`replay`] repairs the warnings.
+/// one partition, or of all. [`replay`] repairs the warnings, and the errors that have a remedy.
 pub fn verify(fs: &dyn Fs, dir: &Path, only: Option<&TopicPartition>) -> Vec<Finding> {
     let finding = |severity, what| Finding {
         severity,
@@ -27,9 +27,15 @@ pub fn verify(fs: &dyn Fs, dir: &Path, only: Option<&TopicPartition>) -> Vec<Fin
         let Some(replay) = read(fs, dir)? else {
             return Ok(findings);
         };
-        if replay.is_damaged() {
-            let what = "its header is damaged; the next start replays the entries that it finds";
-            findings.push(finding(Severity::Warning, what.to_owned()));
+        for (path, damage) in replay.damage() {
+            let what = format!(
+                "{damage}. Acknowledged records may be missing. A start or `ottla log repair --yes` replays what is whole, and keeps the file"
+            );
+            findings.push(Finding {
+                path: path.to_owned(),
+                remedy: Some(Remedy::RemoveFile),
+                ..finding(Severity::Error, what)
+            });
         }
         for (partition, bytes) in replay.missing(fs)? {
             if only.is_none_or(|only| *only == partition) {

@@ -9,17 +9,16 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{Offset, Timestamp};
 
 use super::verify::{Finding, Remedy};
 use super::{BatchWalk, FileKind};
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::leader_epoch::LeaderEpochs;
-use crate::log::producer_state::ProducerState;
+use crate::log::producer_state::{ProducerState, snapshot};
 use crate::log::recovery::files::REMOVED_SUFFIX;
 use crate::log::recovery::removed::copy;
 use crate::log_dir::CLEAN_SHUTDOWN_FILE;
-use crate::segment::transaction_index::AbortedTxn;
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, file_name, parse_offset};
 
 /// One step of a repair.
@@ -135,6 +134,8 @@ pub fn plan<'a>(
         let position = finding.position.unwrap_or(0);
         match (finding.remedy, FileKind::of(&path)) {
             (None, _) => {}
+            // A replay takes what is whole out of a damaged journal, and then renames it.
+            _ if is_journal(&path) => {}
             (Some(Remedy::Truncate), _) => {
                 let len = fs.stat(&path)?.map_or(0, |stat| stat.len);
                 truncations.push(Step::Truncate {
@@ -188,6 +189,11 @@ pub fn plan<'a>(
     steps.extend(removals);
     steps.extend(rebuilt);
     Ok(steps)
+}
+
+fn is_journal(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.is_some_and(|name| name.starts_with(crate::journal::FILE_NAME))
 }
 
 impl Step {
@@ -258,23 +264,27 @@ fn rebuild_transaction_index(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     let mut bytes = Vec::new();
     let mut state: Option<ProducerState> = None;
     for_each_batch(fs, parent(path), |base, walk, batch| {
-        let state = state.get_or_insert_with(|| ProducerState::starting_at(base));
+        let state = state.get_or_insert_with(|| {
+            // Transactions may have begun in segments that were deleted, or are in the remote tier.
+            let entries = snapshot::load(fs, parent(path), base).unwrap_or_default();
+            ProducerState::restore(base, entries, i64::MAX, Timestamp(0))
+        });
         let marker = walk.marker(batch)?;
         let completed = state.apply(&batch.header, marker);
-        if let Some(txn) = completed.filter(|txn| txn.aborted && base == wanted) {
-            let entry = AbortedTxn {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-                last_offset: txn.last_offset,
-                last_stable_offset: txn.last_stable_offset,
-            };
-            bytes.extend_from_slice(&entry.encode());
+        if let Some(txn) = completed.and_then(|txn| txn.index_entry())
+            && base == wanted
+        {
+            bytes.extend_from_slice(&txn.encode());
         }
         Ok(base <= wanted)
     })?;
-    rename_as_removed(fs, path)?;
+    // The old file is copied: a crash after a rename would leave the segment without aborted transactions.
+    if let Some(old) = crate::fs::read_small(fs, path, usize::MAX)? {
+        crate::fs::write_atomically(fs, &removed_path(fs, path, "")?, &old)?;
+    }
     if bytes.is_empty() {
-        return Ok(());
+        crate::fs::remove_if_exists(fs, path)?;
+        return fs.sync_dir(parent(path));
     }
     crate::fs::write_atomically(fs, path, &bytes)
 }

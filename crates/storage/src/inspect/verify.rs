@@ -4,11 +4,11 @@
 //! What a crash or power failure can leave behind and recovery repairs is a warning. Damage that makes records
 //! unreadable, hides them or would make deleted records reappear is an error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::{Offset, TopicId};
+use ottla_protocol::ids::{Offset, ProducerId, TopicId};
 
 use crate::checkpoint::partition_metadata;
 use crate::fs::{EntryKind, Fs, OpenMode};
@@ -160,6 +160,7 @@ pub fn verify_log(fs: &dyn Fs, dir: &Path, opening: &Opening) -> io::Result<LogR
         names,
         report,
         epochs: None,
+        in_transaction: HashSet::new(),
     };
     if let Err(error) = check.run() {
         let what = unreadable(&error);
@@ -182,6 +183,8 @@ struct LogCheck<'a> {
     report: LogReport,
     /// `None` if they cannot be read.
     epochs: Option<LeaderEpochs>,
+    /// The producers with records of a transaction whose marker has not come yet.
+    in_transaction: HashSet<ProducerId>,
 }
 
 impl LogCheck<'_> {
@@ -197,6 +200,12 @@ impl LogCheck<'_> {
 
     fn read_topic_id(&mut self) -> io::Result<()> {
         match partition_metadata::read(self.fs, self.dir) {
+            Ok(None) if self.names.contains(partition_metadata::FILE_NAME) => self.report.add_finding(
+                Severity::Warning,
+                self.dir.join(partition_metadata::FILE_NAME),
+                "was not written to its end: the next start writes it again, but Apache Kafka does not start with it".to_owned(),
+                Some(Remedy::RemoveFile),
+            ),
             Ok(id) => self.report.topic_id = id,
             Err(crate::error::OpenError::Io { error, .. }) => return Err(error),
             Err(_) => self.report.add_finding(
@@ -306,8 +315,8 @@ impl LogCheck<'_> {
                     }
                 }
             };
-            // Snapshots are not synced, because recovery can use an older one. After a clean shutdown they are
-            // complete.
+            // The latest snapshots are not synced, because recovery can use an older one. After a clean shutdown all
+            // are complete.
             let severity = match self.opening.clean {
                 true => Severity::Error,
                 false => Severity::Warning,

@@ -4,6 +4,9 @@
 //! after any interruption, because the journal is emptied only once all segments are synced. Batches that a segment seems
 //! to have are written, too: after a kill they may only be in the page cache, and after a failed sync the kernel no longer
 //! knows that.
+//!
+//! Of a damaged journal all whole frames are replayed. Batches that would leave a hole in their segment are kept in a file
+//! instead, and so is the journal itself.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,12 +15,13 @@ use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, TopicId, TopicPartition};
 use ottla_protocol::record::BatchHeader;
+use ottla_protocol::record::stored::split_stored;
 
 use super::FILE_NAME;
-use super::format::{
-    BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, NoHeader, entries_of, peek_frame,
-};
-use crate::checkpoint::{RECOVERY_POINT_FILE, partition_metadata, read_offsets};
+use super::format::{Entry, Header};
+use super::frames::{self, Damage, Summary};
+use super::side_files::{self, PendingWriter};
+use crate::checkpoint::{RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets};
 use crate::error::ReadError;
 use crate::fs::{File, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at};
 use crate::lock::{lock, unpoisoned};
@@ -31,11 +35,19 @@ use crate::segment::{LOG_SUFFIX, Segment, file_name};
 /// The entries of a journal that were not replayed yet.
 pub(crate) struct Replay {
     dir: PathBuf,
-    file: Arc<dyn File>,
-    /// `None` if it is damaged.
-    header: Option<Header>,
-    has_frames: bool,
+    /// The journal and the files with pending entries.
+    files: Vec<JournalFile>,
     segments: BTreeMap<Generation, Journaled>,
+    /// For the logs that were replayed: everything below this offset was durable.
+    durable_ends: Vec<(TopicPartition, Offset)>,
+    /// Held while lost records are noted.
+    noting: Mutex<()>,
+}
+
+struct JournalFile {
+    path: PathBuf,
+    file: Arc<dyn File>,
+    summary: Summary,
 }
 
 /// The entries for one segment.
@@ -51,102 +63,96 @@ struct Journaled {
 /// Where the batches of an entry are in the journal.
 #[derive(Clone, Copy)]
 struct Piece {
+    /// Index of the file.
+    file: usize,
     at: u64,
     len: u32,
 }
 
 impl Replay {
-    /// Read the journal of the data directory `dir`, if it has one. Nothing is opened for writing.
+    /// Read the journal of the data directory `dir` and its pending entries, if it has any. Nothing is opened for writing.
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
-        let path = dir.join(FILE_NAME);
-        let file = match fs.open(&path, OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            file => file?,
-        };
+        let mut paths = side_files::pending(fs, dir)?;
+        paths.push(dir.join(FILE_NAME));
+        let replay = Self::read_files(fs, dir, paths)?;
+        Ok((!replay.files.is_empty()).then_some(replay))
+    }
+
+    fn read_files(fs: &dyn Fs, dir: &Path, paths: Vec<PathBuf>) -> io::Result<Self> {
         let mut replay = Self {
             dir: dir.to_owned(),
-            file,
-            header: None,
-            has_frames: false,
+            files: Vec::new(),
             segments: BTreeMap::new(),
+            durable_ends: Vec::new(),
+            noting: Mutex::default(),
         };
-        let named = |error: io::Error| {
-            let what = format!("{}: {error}", path.display());
-            io::Error::new(error.kind(), what)
-        };
-        replay.read_frames().map_err(named)?;
-        Ok(Some(replay))
-    }
-
-    fn read_frames(&mut self) -> io::Result<()> {
-        let mut bytes = [0; HEADER_LEN];
-        read_up_to(&*self.file, &mut bytes, 0)?;
-        match Header::decode(&bytes) {
-            Ok(header) => self.follow(header),
-            Err(NoHeader::Damaged) => self.search(),
-            Err(NoHeader::Version(version)) => {
-                let what = format!(
-                    "a later release has written this journal (version {version}): start that release once, and stop it cleanly"
-                );
-                Err(io::Error::new(io::ErrorKind::InvalidData, what))
-            }
+        for path in paths {
+            let file = match fs.open(&path, OpenMode::Read) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                file => file?,
+            };
+            let summary = frames::read(&*file, &mut |entry, at| replay.add(entry, at));
+            let summary = summary.map_err(|error| {
+                let what = format!("{}: {error}", path.display());
+                io::Error::new(error.kind(), what)
+            })?;
+            replay.files.push(JournalFile {
+                path,
+                file,
+                summary,
+            });
         }
+        Ok(replay)
     }
 
-    /// Read the frames from the oldest one that is needed to the first that was not written completely.
-    fn follow(&mut self, header: Header) -> io::Result<()> {
-        self.header = Some(header);
-        let (mut at, mut sequence, mut frame) = (header.position, header.sequence, Vec::new());
-        loop {
-            if !self.read_frame(at, Some(sequence), &mut frame)? {
-                at = header.block as u64;
-                if !self.read_frame(at, Some(sequence), &mut frame)? {
-                    return Ok(());
+    /// Copy the entries of these partitions from the journal of `dir` to a file of pending entries, whose path is returned.
+    /// The journal must not be written meanwhile.
+    pub(crate) fn save_pending(
+        fs: &dyn Fs,
+        dir: &Path,
+        partitions: &[TopicPartition],
+    ) -> io::Result<PathBuf> {
+        let mut replay = Self::read_files(fs, dir, vec![dir.join(FILE_NAME)])?;
+        (replay.segments).retain(|_, segment| partitions.contains(&segment.partition));
+        replay.write_pending(fs)
+    }
+
+    fn write_pending(&self, fs: &dyn Fs) -> io::Result<PathBuf> {
+        PendingWriter::write(fs, &self.dir, &|writer| {
+            let mut bytes = Vec::new();
+            for segment in self.segments.values() {
+                for (position, piece) in &segment.pieces {
+                    self.read_piece(*piece, &mut bytes)?;
+                    let entry = Entry {
+                        generation: segment.generation,
+                        topic_id: segment.topic_id,
+                        topic: &segment.partition.topic,
+                        partition: segment.partition.partition,
+                        segment: segment.base,
+                        position: *position,
+                        len: piece.len,
+                    };
+                    writer.add(&entry, &bytes)?;
                 }
             }
-            at += frame.len().next_multiple_of(header.block) as u64;
-            sequence = sequence.wrapping_add(1);
-        }
+            Ok(())
+        })
     }
 
-    /// Read all frames in the file. Those that are no longer needed do no harm.
-    fn search(&mut self) -> io::Result<()> {
-        let mut frame = Vec::new();
-        for at in (0..self.file.len()?).step_by(BLOCKS[0]) {
-            self.read_frame(at, None, &mut frame)?;
-        }
+    /// Move the entries that could not be replayed to a file of their own, and empty the journal for the other logs.
+    pub(crate) fn leave_ring(&mut self, fs: &dyn Fs) -> io::Result<()> {
+        let pending = Self::read_files(fs, &self.dir, vec![self.write_pending(fs)?])?;
+        self.finish(fs)?;
+        (self.files, self.segments) = (pending.files, pending.segments);
         Ok(())
     }
 
-    /// Read the frame at position `at` into `frame`, and add its entries. False if there is none with this sequence number.
-    fn read_frame(
-        &mut self,
-        at: u64,
-        sequence: Option<u64>,
-        frame: &mut Vec<u8>,
-    ) -> io::Result<bool> {
-        let mut head = [0; FRAME_HEADER_LEN];
-        if i64::try_from(at).is_ok() {
-            read_up_to(&*self.file, &mut head, at)?;
-        }
-        let is_next = |(_, found): &(usize, u64)| sequence.is_none_or(|next| next == *found);
-        let Some((len, _)) = peek_frame(&head).filter(is_next) else {
-            return Ok(false);
-        };
-        frame.resize(len, 0);
-        let read = read_up_to(&*self.file, frame, at)?;
-        let Some(mut entries) = entries_of(&frame[..read]) else {
-            return Ok(false);
-        };
-        while let Some(entry) = Entry::decode(&mut entries) {
-            let end = at + (read - entries.len()) as u64;
-            self.add(&entry, end - u64::from(entry.len));
-        }
-        self.has_frames = true;
-        Ok(true)
+    /// Whether the file of the ring has entries for this replay, so that it must not be written.
+    pub(crate) fn needs_ring(&self) -> bool {
+        self.files.iter().any(JournalFile::is_ring)
     }
 
-    /// Add an entry whose batches are at position `at` of the journal.
+    /// Add an entry whose batches are at position `at` of the file that is being read.
     fn add(&mut self, entry: &Entry<'_>, at: u64) {
         let generation = entry.generation;
         let segment = self
@@ -162,16 +168,23 @@ impl Replay {
                 base: entry.segment,
                 pieces: BTreeMap::new(),
             });
-        let new = Piece { at, len: entry.len };
+        let (file, len) = (self.files.len(), entry.len);
+        let new = Piece { file, at, len };
         let piece = segment.pieces.entry(entry.position).or_insert(new);
         if new.len > piece.len {
             *piece = new;
         }
     }
 
-    /// Whether the header could not be read.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.header.is_none()
+    /// The damaged files, and what is wrong with them.
+    pub(crate) fn damage(&self) -> impl Iterator<Item = (&Path, Damage)> {
+        let files = self.files.iter();
+        files.filter_map(|file| Some((&*file.path, file.summary.damage?)))
+    }
+
+    /// For the logs that were replayed since the last call: everything below this offset was durable.
+    pub(crate) fn take_durable_ends(&mut self) -> Vec<(TopicPartition, Offset)> {
+        std::mem::take(&mut self.durable_ends)
     }
 
     /// Whether all entries were replayed.
@@ -227,51 +240,55 @@ impl Replay {
         });
         let mut first_error = Ok(());
         for (generation, outcome) in unpoisoned(outcomes.into_inner()) {
-            if outcome.is_ok() {
-                self.segments.remove(&generation);
+            if let Ok(end) = &outcome
+                && let Some(segment) = self.segments.remove(&generation)
+            {
+                (self.durable_ends).extend(end.map(|end| (segment.partition, end)));
             }
-            first_error = first_error.and(outcome);
+            first_error = first_error.and(outcome.map(drop));
         }
         first_error
     }
 
-    /// Empty the journal, once [all entries were replayed](Self::is_done).
-    pub(crate) fn finish(&self, fs: &dyn Fs) -> io::Result<()> {
-        let path = self.dir.join(FILE_NAME);
-        let Some(header) = self.header else {
-            tracing::warn!(path = %path.display(), "the header of the journal is damaged: replayed all entries that were found, and deleting it");
-            remove_if_exists(fs, &path)?;
-            return fs.sync_dir(&self.dir);
-        };
-        if !self.has_frames {
-            return Ok(());
+    /// Empty the journal and delete the pending entries, once [all entries were replayed](Self::is_done). A damaged file
+    /// is kept under another name.
+    pub(crate) fn finish(&mut self, fs: &dyn Fs) -> io::Result<()> {
+        while let Some(file) = self.files.last() {
+            file.finish(fs, &self.dir)?;
+            self.files.pop();
         }
-        let sequence = random_bits();
-        let file = fs.open(&path, OpenMode::Write)?;
-        write_all_at(&*file, &[&Header { sequence, ..header }.encode()], 0)?;
-        file.sync_data()
+        Ok(())
     }
 
-    fn replay(&self, fs: &Arc<dyn Fs>, segment: &Journaled) -> io::Result<()> {
+    /// Write the batches of one segment. Returns their end offset, or `None` if they no longer count.
+    fn replay(&self, fs: &Arc<dyn Fs>, segment: &Journaled) -> io::Result<Option<Offset>> {
         let Some(file) = self.open_segment(&**fs, segment, OpenMode::Write)? else {
-            return Ok(());
+            return Ok(None);
         };
         let (mut bytes, mut found, mut restored) = (Vec::new(), Vec::new(), 0);
-        for (index, (position, piece)) in segment.pieces.iter().enumerate() {
+        let mut written_to = None;
+        for (position, piece) in &segment.pieces {
             self.read_piece(*piece, &mut bytes)?;
             if !holds(&*file, *position, &bytes, &mut found)? {
-                if index == 0 && !self.follows(fs, segment, *position, &bytes)? {
-                    return self.set_aside(&**fs, segment, *position);
+                // What is between two entries was flushed, or was in a damaged frame.
+                let is_after_gap = written_to.is_none_or(|end| end < *position);
+                if is_after_gap && !self.follows(fs, segment, *position, &bytes)? {
+                    self.set_aside(&**fs, segment, *position)?;
+                    break;
                 }
                 restored += bytes.len();
             }
             write_all_at(&*file, &[&bytes], (*position).into())?;
+            written_to = written_to.max(Some(position + piece.len));
         }
         file.sync_data()?;
         if restored > 0 {
             tracing::info!(partition = %segment.partition, bytes = restored, "restored batches from the journal");
         }
-        Ok(())
+        if let Some(last) = segment.pieces.values().next_back() {
+            self.read_piece(*last, &mut bytes)?;
+        }
+        Ok(end_offset(&bytes))
     }
 
     fn log_dir(&self, segment: &Journaled) -> PathBuf {
@@ -343,11 +360,19 @@ impl Replay {
     /// Keep batches that cannot be put in their place, which is from `position` on, like those that recovery removes.
     fn set_aside(&self, fs: &dyn Fs, segment: &Journaled, position: u32) -> io::Result<()> {
         let dir = self.log_dir(segment);
+        let reason = format!(
+            "{} lacks batches before those in the journal",
+            segment.partition
+        );
+        // Several segments are replayed at a time.
+        let one_at_a_time = lock(&self.noting);
+        lost_records::note(fs, &self.dir, &reason)?;
+        drop(one_at_a_time);
         let path = unused_path(fs, &dir, segment.base, position.into())?;
         let out = fs.open(&path, OpenMode::Truncate)?;
         let keep = || {
             let (mut bytes, mut at) = (Vec::new(), 0);
-            for piece in segment.pieces.values() {
+            for (_, piece) in segment.pieces.range(position..) {
                 self.read_piece(*piece, &mut bytes)?;
                 write_all_at(&*out, &[&bytes], at)?;
                 at += u64::from(piece.len);
@@ -362,11 +387,50 @@ impl Replay {
 
     fn read_piece(&self, piece: Piece, bytes: &mut Vec<u8>) -> io::Result<()> {
         bytes.resize(piece.len as usize, 0);
-        match read_up_to(&*self.file, bytes, piece.at)? == bytes.len() {
+        match read_up_to(&*self.files[piece.file].file, bytes, piece.at)? == bytes.len() {
             true => Ok(()),
             false => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
+}
+
+impl JournalFile {
+    fn is_ring(&self) -> bool {
+        self.path.ends_with(FILE_NAME)
+    }
+
+    /// Make sure that no later start replays this file.
+    fn finish(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+        match (self.summary.damage, self.summary.header) {
+            (Some(damage), _) => {
+                let reason = format!("{}: {damage}", self.path.display());
+                lost_records::note(fs, dir, &reason)?;
+                let kept = side_files::keep_damaged(fs, dir, &self.path)?;
+                tracing::error!(path = %self.path.display(), %damage, kept = %kept.display(), "the journal is damaged, so acknowledged records may be missing: its whole frames were replayed, and the file is kept");
+                fs.sync_dir(dir)
+            }
+            (None, Some(_)) if self.is_ring() && !self.summary.has_frames => Ok(()),
+            (None, Some(header)) if self.is_ring() => {
+                let sequence = random_bits();
+                let file = fs.open(&self.path, OpenMode::Write)?;
+                write_all_at(&*file, &[&Header { sequence, ..header }.encode()], 0)?;
+                file.sync_data()
+            }
+            (None, _) => {
+                remove_if_exists(fs, &self.path)?;
+                fs.sync_dir(dir)
+            }
+        }
+    }
+}
+
+/// The offset after the last of these batches.
+fn end_offset(mut batches: &[u8]) -> Option<Offset> {
+    let mut end = None;
+    while let Some((header, _, rest)) = split_stored(batches) {
+        (end, batches) = (Some(header.next_offset()), rest);
+    }
+    end
 }
 
 /// Whether `file` has `bytes` at `position`. They are read into `found`.

@@ -17,12 +17,11 @@ use crate::log::producer_append::{Verdict, validate};
 use crate::log::producer_state::BatchMetadata;
 use crate::segment::batch_scan::parse_marker;
 use crate::segment::time_index::TimestampOffset;
-use crate::segment::transaction_index::AbortedTxn;
 
 /// Bytes preallocated at once after the write position.
 const RESERVE_STEP: u64 = 8 << 20;
 /// A segment must have grown by this many bytes before space is preallocated, so that idle partitions use none.
-const RESERVE_AFTER: u64 = 1 << 20;
+pub(super) const RESERVE_AFTER: u64 = 1 << 20;
 
 /// Result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -240,15 +239,10 @@ impl Log {
         if header.producer_id() == ProducerId::NONE {
             return Ok(());
         }
-        if let Some(txn) = completed.filter(|txn| txn.aborted) {
+        if let Some(txn) = completed.and_then(|txn| txn.index_entry()) {
             // The first entry creates the index file.
             self.dir_changes += u64::from(self.active.txn_index.is_empty()?);
-            self.active.txn_index.append(&AbortedTxn {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-                last_offset: txn.last_offset,
-                last_stable_offset: txn.last_stable_offset,
-            })?;
+            self.active.txn_index.append(&txn)?;
         }
         self.publish_first_unstable();
         Ok(())

@@ -10,7 +10,7 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::partition_metadata;
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, Source, is_no_space, remove_if_exists};
+use crate::fs::{File, Fs, OpenMode, is_no_space, remove_if_exists};
 use crate::lock::lock;
 use crate::log::Log;
 use crate::log::journal_mark::{Generation, SegmentEnd};
@@ -23,6 +23,10 @@ use crate::segment::Segment;
 pub struct FlushPlan {
     end: SegmentEnd,
     files: Vec<Arc<dyn File>>,
+    /// Ids of the inactive segments whose files are among them.
+    segments: Vec<u64>,
+    /// Offsets of the producer snapshots among them.
+    snapshots: Vec<Offset>,
     fs: Arc<dyn Fs>,
     dir: Arc<PathBuf>,
     /// Set if the directory must be synced: the number of changes in it so far.
@@ -120,10 +124,10 @@ impl Log {
         if let Some(mark) = plan.outdated_mark {
             self.mark_removed(mark);
         }
+        (self.unsynced_snapshots).retain(|at| !plan.snapshots.contains(at));
+        // A segment that was rolled meanwhile has its batches on disk, but not its indexes.
         self.unsynced.retain(|segment| {
-            let synced = segment
-                .end(Source::Disk)
-                .is_ok_and(|(_, end)| end <= plan.upto());
+            let synced = plan.segments.contains(&segment.id());
             if synced {
                 segment.offset_index.file().close();
                 segment.time_index.file().close();
@@ -169,6 +173,7 @@ impl Log {
         prepared.map_err(|error| self.io_error(error))?;
         let plan = self.flush_plan()?;
         self.changed = false;
+        self.needs_close = true;
         Ok(Some(plan))
     }
 
@@ -180,6 +185,7 @@ impl Log {
             if let Some(plan) = plan {
                 let outcome = plan.run().and_then(|()| self.sync_active_indexes());
                 self.flushed(&plan, outcome)?;
+                self.needs_close = false;
             }
         }
         self.leave_journal()?;
@@ -192,8 +198,8 @@ impl Log {
     /// [`Self::close_synced`], or calls `close`.
     pub(crate) fn prepare_close(&mut self) -> Result<bool, AppendError> {
         self.check_online()?;
-        let names_changed = self.dir_synced < self.dir_changes;
-        if !self.changed && !names_changed && self.recovery_point == self.end {
+        let names_changed = self.dir_synced < self.dir_changes || self.new_dir;
+        if !self.changed && !self.needs_close && !names_changed && self.recovery_point == self.end {
             return Ok(false);
         }
         self.changed = true;
@@ -227,7 +233,9 @@ impl Log {
         self.new_dir = false;
         self.recovery_point = self.end;
         self.unsynced.clear();
+        self.unsynced_snapshots.clear();
         self.unflushed_since = None;
+        self.needs_close = false;
         self.changed = false;
         if let Some(end) = self.only_in_journal() {
             self.segment_synced(&end);
@@ -252,13 +260,16 @@ impl Log {
             let path = self.dir.join(partition_metadata::FILE_NAME);
             files.push(self.fs.open(&path, OpenMode::Write)?);
         }
+        for segment in &self.unsynced {
+            files.push(segment.log.get()?);
+            files.push(segment.offset_index.file().get()?);
+            files.push(segment.time_index.file().get()?);
+            push_txn_index(segment, &mut files)?;
+        }
+        for at in &self.unsynced_snapshots {
+            files.extend(self.open_snapshot(*at)?);
+        }
         if self.recovery_point < self.end {
-            for segment in &self.unsynced {
-                files.push(segment.log.get()?);
-                files.push(segment.offset_index.file().get()?);
-                files.push(segment.time_index.file().get()?);
-                push_txn_index(segment, &mut files)?;
-            }
             files.push(self.active.log.get()?);
             push_txn_index(&self.active, &mut files)?;
         }
@@ -269,6 +280,8 @@ impl Log {
             end: self.active_end(),
             outdated_mark,
             files,
+            segments: self.unsynced.iter().map(|segment| segment.id()).collect(),
+            snapshots: self.unsynced_snapshots.clone(),
             fs: Arc::clone(&self.fs),
             dir: self.dir.get(),
             dir_changes: names_change.then_some(self.dir_changes),
@@ -302,13 +315,17 @@ impl Log {
     }
 
     fn sync_active_indexes(&self) -> io::Result<()> {
-        self.active.offset_index.file().get()?.sync_data()?;
-        self.active.time_index.file().get()?.sync_data()?;
-        let path = self.dir.join(&snapshot::file_name(self.producers.end()));
+        self.active.sync_indexes()?;
+        let snapshot = self.open_snapshot(self.producers.end())?;
+        snapshot.map_or(Ok(()), |file| file.sync_data())
+    }
+
+    /// Open the producer snapshot as of `at`, if there is one.
+    fn open_snapshot(&self, at: Offset) -> io::Result<Option<Arc<dyn File>>> {
+        let path = self.dir.join(&snapshot::file_name(at));
         match self.fs.open(&path, OpenMode::Write) {
-            Ok(file) => file.sync_data(),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => file.map(Some),
         }
     }
 }

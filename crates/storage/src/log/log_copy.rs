@@ -401,6 +401,7 @@ impl Log {
         self.reader.remembered.clear();
         self.hidden.clear();
         self.unsynced.clear();
+        self.unsynced_snapshots.clear();
         self.recovery_point = self.end;
         self.mark = None;
         self.reserved = 0;

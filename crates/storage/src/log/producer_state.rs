@@ -11,6 +11,7 @@ use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp
 use ottla_protocol::record::{BatchHeader, EndTxnMarker};
 
 use self::expiration::has_expired;
+use crate::segment::transaction_index::AbortedTxn;
 
 mod expiration;
 pub mod snapshot;
@@ -129,6 +130,18 @@ pub(crate) struct CompletedTxn {
     pub aborted: bool,
     /// First offset of the oldest open transaction of another producer, or the offset after the marker.
     pub last_stable_offset: Offset,
+}
+
+impl CompletedTxn {
+    /// Its entry in the transaction index, if it was aborted.
+    pub(crate) fn index_entry(&self) -> Option<AbortedTxn> {
+        self.aborted.then_some(AbortedTxn {
+            producer_id: self.producer_id,
+            first_offset: self.first_offset,
+            last_offset: self.last_offset,
+            last_stable_offset: self.last_stable_offset,
+        })
+    }
 }
 
 /// State of all producers of one log.

@@ -4,6 +4,10 @@
 //! and their CRC is checked. The log is truncated after the last valid batch, and segments after a gap are removed;
 //! all but a torn tail is kept in files (`removed`). A log with a batch of an unknown format is not opened.
 //! Indexes, leader epochs and producer state are rebuilt up to the same offset.
+//!
+//! A file that was not synced may be absent, short, full of zeros, or ahead of its segment. That can be so for the indexes of
+//! the active segment, for all files of the segments that end at or above the recovery point, and for the producer snapshots
+//! from there on.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,6 +19,7 @@ use ottla_protocol::ids::{Offset, Timestamp, TopicId};
 use crate::checkpoint::partition_metadata;
 use crate::error::{OpenError, ReadError};
 use crate::fs::{Fs, OpenMode};
+use crate::log::append::RESERVE_AFTER;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
 use crate::log::producer_state::ProducerState;
@@ -26,14 +31,15 @@ use crate::segment::{
     INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, file_name,
 };
 
+mod aborted;
 pub(crate) mod files;
 mod producers;
 pub(crate) mod removed;
 mod scan;
 
 use files::Files;
-pub(crate) use producers::Rebuild;
-pub(crate) use scan::{Indexer, rebuild_indexes};
+pub(crate) use producers::{Rebuild, load_or_delete};
+pub(crate) use scan::{Indexer, rebuild_indexes, replace_indexes};
 
 /// What is known about a log before it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +161,8 @@ impl Log {
         loading.load_segments(&files)?;
         let end = loading.recover().map_err(|error| read_error(dir, error))?;
         let (start, end) = loading.resolve_start(&files, end).map_err(io)?;
+        (loading.recover_first_epochs(start)).map_err(|error| read_error(dir, error))?;
+        loading.release_preallocation().map_err(io)?;
         let producers = loading
             .load_producers(&files, end, now)
             .map_err(|error| read_error(dir, error))?;
@@ -183,10 +191,13 @@ impl Log {
         };
         let set = SegmentSet::new(loading.segments);
         let active = Arc::clone(set.active());
-        let mut unsynced = Vec::new();
-        if recovery_point < end {
-            unsynced.extend_from_slice(set.from(recovery_point));
+        let (mut unsynced, mut unsynced_snapshots) = (Vec::new(), Vec::new());
+        if !opening.clean {
+            // A killed process may have left them in the page cache.
+            unsynced.extend_from_slice(set.from(recovery_point.plus(-1)));
             unsynced.pop();
+            let bases = set.from(recovery_point).iter().map(|it| it.base());
+            unsynced_snapshots.extend(bases.filter(|base| *base >= recovery_point));
         }
         let dir = loading.dir.get();
         let changed =
@@ -207,7 +218,9 @@ impl Log {
             reserved: 0,
             epochs: loading.epochs,
             producers,
+            unchecked_snapshots: snapshots.iter().copied().collect(),
             snapshots,
+            unsynced_snapshots,
             end,
             recovery_point,
             mark: None,
@@ -220,6 +233,7 @@ impl Log {
             saved_epochs: Arc::new(Mutex::new(0)),
             unflushed_since: None,
             changed: changed || loading.epochs_changed,
+            needs_close: false,
             hidden: Vec::new(),
             garbage: Vec::new(),
             failure: Arc::default(),
@@ -271,6 +285,7 @@ impl Loading<'_> {
                 what: format!("{len} bytes exceed the maximum size of a segment"),
             })?;
             let segment = Arc::new(Segment::new(self.fs, &self.dir, base, size, 0));
+            segment.doubt_indexes();
             let has = |suffix| files.names.contains(&file_name(base, suffix));
             if !has(TXN_INDEX_SUFFIX) {
                 segment.txn_index.set_empty();
@@ -282,6 +297,18 @@ impl Loading<'_> {
             self.segments.push(segment);
         }
         Ok(())
+    }
+
+    /// Release the space that a process that did not stop cleanly may have preallocated after the active segment.
+    fn release_preallocation(&self) -> io::Result<()> {
+        let Some(active) = self.segments.last().filter(|_| !self.opening.clean) else {
+            return Ok(());
+        };
+        let size = u64::from(active.size());
+        match size >= RESERVE_AFTER || self.config.preallocate {
+            true => active.log.get()?.set_len(size),
+            false => Ok(()),
+        }
     }
 
     /// Base offset of the segment with the checkpointed log start offset, or 0 if all segments are above it.

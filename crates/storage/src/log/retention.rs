@@ -17,6 +17,7 @@
 //! A check reads the time index or the offset index and a few batch headers. If nothing has expired, the first batch is
 //! cached, so that the next check reads nothing.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
@@ -200,13 +201,15 @@ impl View {
             if segment.size() == 0 || end <= from {
                 continue;
             }
-            let newest = segment.newest_timestamp()?;
-            if !policy.is_expired(newest, now) {
-                let (until, timestamp) = expired_in(segment, from, newest, policy, now)?;
-                // The newest batch may be below the log start offset.
-                if until < end {
-                    return Ok((until, timestamp));
-                }
+            let is_in_doubt = segment.has_unchecked_indexes() || segment.has_wrong_indexes();
+            let mut kept = first_kept(segment, from..end, policy, now)?;
+            // Nothing is deleted on the word of an index that a power cut may have shortened.
+            if is_in_doubt && kept.is_none_or(|(until, _)| until > from) {
+                segment.check_indexes()?;
+                kept = first_kept(segment, from..end, policy, now)?;
+            }
+            if let Some(kept) = kept {
+                return Ok(kept);
             }
             from = end;
         }
@@ -225,6 +228,22 @@ impl View {
         }
         Ok(self.end)
     }
+}
+
+/// As [`View::start_by_time`], for these offsets of one segment. `None` if all of them have expired.
+fn first_kept(
+    segment: &Segment,
+    offsets: Range<Offset>,
+    policy: &Retention,
+    now: Timestamp,
+) -> Result<Option<(Offset, Timestamp)>, ReadError> {
+    let newest = segment.newest_timestamp()?;
+    if policy.is_expired(newest, now) {
+        return Ok(None);
+    }
+    let (until, timestamp) = expired_in(segment, offsets.start, newest, policy, now)?;
+    // The newest batch may be below the log start offset.
+    Ok((until < offsets.end).then_some((until, timestamp)))
 }
 
 /// As [`View::start_by_time`], for a segment that has not expired as a whole.

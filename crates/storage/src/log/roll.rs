@@ -9,6 +9,7 @@ use ottla_protocol::record::BatchHeader;
 
 use crate::error::AppendError;
 use crate::fs::{OpenMode, Source, remove_if_exists};
+use crate::log::append::RESERVE_AFTER;
 use crate::log::producer_state::snapshot;
 use crate::log::{Log, RollState, jitter_ms};
 use crate::segment::segment_set::SegmentSet;
@@ -73,6 +74,10 @@ impl Log {
     pub(crate) fn roll_for(&mut self, base: Offset, now: Timestamp) -> Result<(), AppendError> {
         if self.active.size() == 0 && self.active.base() == base {
             return Ok(());
+        }
+        if u64::from(self.active.appended_from) >= RESERVE_AFTER {
+            // An older release may have left preallocated space.
+            self.reserved = u64::MAX;
         }
         self.seal_active().map_err(|error| self.io_error(error))?;
         self.sync_before_roll()?;
@@ -169,6 +174,7 @@ impl Log {
     pub(crate) fn create_segment(&mut self, base: Offset) -> io::Result<Arc<Segment>> {
         self.producers.set_end(base);
         self.save_snapshot()?;
+        self.unsynced_snapshots.push(base);
         let dir = self.dir.get();
         for suffix in [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
             let path = dir.join(file_name(base, suffix));

@@ -304,13 +304,15 @@ impl Log {
 
 /// Truncate the files of one segment.
 fn cut_segment(segment: &Segment, position: u32, end: Offset) -> Result<(), ReadError> {
-    segment.log.get()?.set_len(position.into())?;
+    let file = segment.log.get()?;
+    file.set_len(position.into())?;
+    // Otherwise a power cut could leave aborted records without their entries in the transaction index.
+    file.sync_data()?;
     segment.offset_index.truncate_position(position)?;
     segment.time_index.truncate_offset(end)?;
     segment.txn_index.truncate(end)?;
     // The largest timestamp is that of the last entry in the time index, or of a later batch.
     let mut max = segment.time_index.last()?;
-    let file = segment.log.get()?;
     let from = segment
         .offset_index
         .lookup(max.offset, Source::Disk)?

@@ -31,10 +31,12 @@ mod future_log;
 mod high_watermarks;
 mod hold;
 mod incomplete;
+mod inherited;
 mod journal;
 mod kept_tails;
 mod load;
 mod load_order;
+mod lost_records;
 mod removal;
 mod shared_dirs;
 mod tiered;
@@ -47,6 +49,7 @@ pub use future_log::{Assign, FutureLog};
 pub use journal::{Journal, JournalStats};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
+use lost_records::LostRecords;
 use removal::{PendingDelete, RenamedFiles};
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
@@ -195,6 +198,7 @@ struct Dir {
     whole_fs: Option<Box<dyn WholeFs>>,
     /// The last shutdown was clean.
     was_clean: bool,
+    lost_records: LostRecords,
     /// New logs are created in other directories, if there are any.
     is_cordoned: AtomicBool,
     /// Number of logs in the directory.
@@ -336,6 +340,9 @@ impl LogManager {
         let opened = (self.journals[dir].replay_for(partition, &path))
             .and_then(|()| Log::open_as(fs, &path, topic_id, config, opening, now));
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;
+        if is_known {
+            self.check_complete(partition, dir, &opening, &log)?;
+        }
         let log = Arc::new(PartitionLog::new(partition.clone(), dir, log, self));
         self.register(&log);
         Ok(log)
@@ -391,6 +398,7 @@ impl LogManager {
     /// delete segments below the checkpointed log start offsets. A log that fails goes offline and keeps its old
     /// recovery point. Idle file descriptors are closed, and reopened when needed.
     pub fn checkpoint(&self) -> io::Result<()> {
+        self.mend_inherited_files();
         let changed = Mutex::new(BTreeSet::new());
         self.for_each(&self.list(), |log| {
             if let Ok(true) = log.checkpoint() {

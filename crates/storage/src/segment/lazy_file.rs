@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_protocol::ids::Timestamp;
 
-use crate::fs::{File, Fs, OpenMode, Source};
+use crate::fs::{File, Fs, OpenMode, Source, write_atomically};
 
 /// The directory of one log, shared by its segments. It changes when the directory is renamed for deletion.
 pub(crate) struct LogPath(ArcSwap<PathBuf>);
@@ -106,6 +106,14 @@ impl LazyFile {
     /// Allow the file to be closed again, because it can be reopened by name.
     pub(crate) fn unpin(&self) {
         self.pinned.store(false, Ordering::SeqCst);
+    }
+
+    /// Replace the file atomically by one with this content. A backup that shares the old file keeps it. The file must not
+    /// be pinned.
+    pub(crate) fn replace(&self, bytes: &[u8]) -> io::Result<()> {
+        let replaced = write_atomically(&*self.fs, &self.path(), bytes);
+        self.close();
+        replaced
     }
 
     /// Length of the file, without opening it; 0 if it does not exist.

@@ -123,23 +123,31 @@ impl OffsetIndex {
         offset: Offset,
         size: u64,
     ) -> io::Result<Option<OffsetPosition>> {
-        let mut last: Option<Entry> = None;
-        let mut count = 0;
+        let (mut last, mut count) = (None, 0);
         self.index.for_each(|entry| {
-            let ascending = last.is_none_or(|last| {
-                entry.relative > last.relative && entry.position > last.position
-            });
-            let fits = entry.relative >= 0
+            let is_trusted = entry.follows(last)
                 && u64::from(entry.position) < size
                 && self.base.plus(entry.relative.into()) < offset;
-            if ascending && fits {
+            if is_trusted {
                 last = Some(entry);
                 count += 1;
             }
-            ascending && fits
+            is_trusted
         })?;
         self.index.truncate_to(count)?;
         Ok(last.map(|entry| self.absolute(Some(entry))))
+    }
+
+    /// All entries, or `None` unless they are whole and ascending.
+    pub(crate) fn ascending_entries(&self) -> io::Result<Option<Vec<OffsetPosition>>> {
+        let (mut last, mut entries) = (None, Vec::new());
+        let mut is_ascending = !self.index.has_surplus()?;
+        self.index.for_each(|entry| {
+            is_ascending &= entry.follows(last.replace(entry));
+            entries.push(self.absolute(Some(entry)));
+            is_ascending
+        })?;
+        Ok(is_ascending.then_some(entries))
     }
 
     /// Remove all entries.
@@ -191,6 +199,14 @@ impl OffsetIndex {
 struct Entry {
     relative: i32,
     position: u32,
+}
+
+impl Entry {
+    /// Whether this can be the entry after `last`. The first batch has no entry, so zeros are none.
+    fn follows(self, last: Option<Self>) -> bool {
+        let (relative, position) = last.map_or((-1, 0), |last| (last.relative, last.position));
+        self.relative > relative && self.position > position
+    }
 }
 
 impl IndexEntry for Entry {

@@ -3,6 +3,9 @@
 //! The newest entries are buffered in memory, so that an append needs no system call for its index entry. They are
 //! written to the file when the segment is rolled or closed, or when there are [`SPILL`] of them. After a crash they
 //! are rebuilt from the log. As in Kafka, there is no checksum, so readers must verify every entry.
+//!
+//! A file that loses entries is synced at once. Otherwise a power cut could bring them back after other batches have taken
+//! the offsets that they describe.
 
 use std::io;
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
@@ -42,6 +45,8 @@ struct State<E> {
     tail: Vec<E>,
     /// The last entry.
     last: Option<E>,
+    /// The file ended within an entry when it was loaded.
+    has_surplus: bool,
 }
 
 impl<E: IndexEntry> SparseIndex<E> {
@@ -123,15 +128,19 @@ impl<E: IndexEntry> SparseIndex<E> {
     /// Keep the first `count` entries.
     pub(crate) fn truncate_to(&self, count: u32) -> io::Result<()> {
         let mut state = self.write()?;
-        if count >= state.len() && count >= state.stored {
+        if count >= state.len() && !state.has_surplus {
             return Ok(());
         }
         state.tail_start = state.tail_start.min(count);
         let in_tail = (count - state.tail_start) as usize;
         state.tail.truncate(in_tail);
-        state.stored = state.stored.min(count);
-        let stored = u64::from(state.stored);
-        self.file.get()?.set_len(stored * E::SIZE as u64)?;
+        if count < state.stored || state.has_surplus {
+            state.stored = state.stored.min(count);
+            let file = self.file.get()?;
+            file.set_len(u64::from(state.stored) * E::SIZE as u64)?;
+            file.sync_data()?;
+            state.has_surplus = false;
+        }
         state.last = match state.tail.last() {
             Some(last) => Some(*last),
             None => self.entry_in_file(&state)?,
@@ -146,6 +155,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         // ext4 writes a file to disk when it is closed after a truncation to 0, even if it was empty before.
         if !file.is_empty()? {
             file.set_len(0)?;
+            file.sync_data()?;
         }
         *state = State::empty();
         Ok(())
@@ -191,6 +201,11 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok(())
     }
 
+    /// Whether the file ends within an entry.
+    pub(crate) fn has_surplus(&self) -> io::Result<bool> {
+        Ok(self.read(Source::Disk)?.has_surplus)
+    }
+
     pub(crate) fn file(&self) -> &LazyFile {
         &self.file
     }
@@ -207,6 +222,7 @@ impl<E: IndexEntry> SparseIndex<E> {
         let file = self.file.get_or_create()?;
         write_all_at(&*file, &[&bytes], u64::from(state.stored) * E::SIZE as u64)?;
         state.stored = state.len();
+        state.has_surplus = false;
         Ok(())
     }
 
@@ -269,7 +285,9 @@ impl<E: IndexEntry> SparseIndex<E> {
     }
 
     fn load(&self, state: &mut State<E>) -> io::Result<()> {
-        let entries = self.file.len()? / E::SIZE as u64;
+        let len = self.file.len()?;
+        let entries = len / E::SIZE as u64;
+        state.has_surplus = len % E::SIZE as u64 != 0;
         // Positions in a segment fit in 31 bits, so no valid index has that many entries.
         let entries = u32::try_from(entries).unwrap_or(u32::MAX / 16);
         state.stored = entries;
@@ -317,6 +335,7 @@ impl<E> State<E> {
             tail_start: 0,
             tail: Vec::new(),
             last: None,
+            has_surplus: false,
         }
     }
 

@@ -14,6 +14,7 @@
 use std::io;
 
 use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::record::BatchHeader;
 
 use crate::fs::Source;
 use crate::segment::lazy_file::LazyFile;
@@ -26,6 +27,32 @@ pub struct TimestampOffset {
     pub timestamp: Timestamp,
     /// Last offset of the first batch with this timestamp.
     pub offset: Offset,
+}
+
+impl TimestampOffset {
+    /// That of a segment without timestamps.
+    pub(crate) fn none(base: Offset) -> Self {
+        Self {
+            timestamp: Timestamp::NONE,
+            offset: base,
+        }
+    }
+
+    /// That of one batch.
+    pub(crate) fn of(header: &BatchHeader) -> Self {
+        Self {
+            timestamp: header.max_timestamp(),
+            offset: header.last_offset(),
+        }
+    }
+
+    /// `other` if its timestamp is larger, otherwise this.
+    pub(crate) fn or_later(self, other: Self) -> Self {
+        match other.timestamp > self.timestamp {
+            true => other,
+            false => self,
+        }
+    }
 }
 
 /// Time index of one segment.
@@ -113,25 +140,32 @@ impl TimeIndex {
             .truncate(|entry| i64::from(entry.relative) < relative)
     }
 
-    /// Keep the entries that are ascending and not above `offset`. All entries from the first invalid one on are
-    /// removed.
-    pub(crate) fn trust_up_to(&self, offset: Offset) -> io::Result<()> {
-        let mut last: Option<Entry> = None;
-        let mut count = 0;
+    /// Keep the entries that are ascending and below `offset`. All entries from the first invalid one on are removed.
+    /// Returns the last remaining entry.
+    pub(crate) fn trust_below(&self, offset: Offset) -> io::Result<Option<TimestampOffset>> {
+        let (mut last, mut count) = (None, 0);
         self.index.for_each(|entry| {
-            let ascending = last.is_none_or(|last| {
-                entry.timestamp > last.timestamp && entry.relative >= last.relative
-            });
-            let fits = entry.relative >= 0
-                && entry.timestamp >= 0
-                && self.base.plus(entry.relative.into()) <= offset;
-            if ascending && fits {
+            let is_trusted = entry.follows(last) && self.base.plus(entry.relative.into()) < offset;
+            if is_trusted {
                 last = Some(entry);
                 count += 1;
             }
-            ascending && fits
+            is_trusted
         })?;
-        self.index.truncate_to(count)
+        self.index.truncate_to(count)?;
+        Ok(last.map(|entry| self.absolute(Some(entry))))
+    }
+
+    /// All entries, or `None` unless they are whole and ascending.
+    pub(crate) fn ascending_entries(&self) -> io::Result<Option<Vec<TimestampOffset>>> {
+        let (mut last, mut entries) = (None, Vec::new());
+        let mut is_ascending = !self.index.has_surplus()?;
+        self.index.for_each(|entry| {
+            is_ascending &= entry.follows(last.replace(entry));
+            entries.push(self.absolute(Some(entry)));
+            is_ascending
+        })?;
+        Ok(is_ascending.then_some(entries))
     }
 
     /// Remove all entries.
@@ -163,16 +197,10 @@ impl TimeIndex {
     }
 
     fn absolute(&self, entry: Option<Entry>) -> TimestampOffset {
-        entry.map_or(
-            TimestampOffset {
-                timestamp: Timestamp::NONE,
-                offset: self.base,
-            },
-            |entry| TimestampOffset {
-                timestamp: Timestamp(entry.timestamp),
-                offset: self.base.plus(entry.relative.into()),
-            },
-        )
+        entry.map_or(TimestampOffset::none(self.base), |entry| TimestampOffset {
+            timestamp: Timestamp(entry.timestamp),
+            offset: self.base.plus(entry.relative.into()),
+        })
     }
 }
 
@@ -180,6 +208,14 @@ impl TimeIndex {
 struct Entry {
     timestamp: i64,
     relative: i32,
+}
+
+impl Entry {
+    /// Whether this can be the entry after `last`.
+    fn follows(self, last: Option<Self>) -> bool {
+        let (timestamp, relative) = last.map_or((-1, 0), |last| (last.timestamp, last.relative));
+        self.timestamp > timestamp && self.relative >= relative
+    }
 }
 
 impl IndexEntry for Entry {

@@ -10,6 +10,11 @@
 //! | i64 | offset of the first record in the transaction |
 //! | i64 | offset of the abort marker |
 //! | i64 | last stable offset when the marker was written |
+//!
+//! There is no checksum, and a power cut can leave zeros in the place of entries. Zeros would read as "producer 0 has
+//! aborted from offset 0", and 0 is a real producer id. They are told from an entry by their offsets: a marker comes after
+//! the first record of its transaction. Readers skip such entries, also in copies of the file that cannot be rebuilt, such as
+//! those in a remote tier.
 
 use std::io;
 use std::sync::{Mutex, TryLockError};
@@ -83,27 +88,50 @@ impl TransactionIndex {
         Ok(complete)
     }
 
-    /// Remove the entries whose marker is at or above `offset`.
+    /// Remove the entries whose marker is at or above `offset`. If there are any, the file is synced: a power cut must not
+    /// bring them back after other batches have taken their offsets.
     pub(crate) fn truncate(&self, offset: Offset) -> io::Result<()> {
-        let mut kept = 0;
-        self.for_each(Source::Disk, |txn| {
-            let keep = txn.last_offset < offset;
-            kept += u64::from(keep);
-            keep
+        let (mut slots, mut len) = (0, 0);
+        self.for_each_slot(Source::Disk, |entry| {
+            slots += 1;
+            match entry {
+                Some(txn) if txn.last_offset >= offset => return false,
+                Some(_) => len = slots * ENTRY_SIZE as u64,
+                None => {}
+            }
+            true
         })?;
-        let len = kept * ENTRY_SIZE as u64;
         if len < self.len(Source::Disk)? || self.file.len()? > len {
-            self.file.get_or_create()?.set_len(len)?;
+            let file = self.file.get_or_create()?;
+            file.set_len(len)?;
             self.set_len(len);
+            file.sync_data()?;
         }
         Ok(())
     }
 
-    /// Visit the entries in order until `visit` returns false or an entry is invalid.
+    /// Replace all entries atomically. Nothing else may use the index meanwhile.
+    pub(crate) fn replace(&self, entries: &[AbortedTxn]) -> io::Result<()> {
+        let bytes: Vec<u8> = entries.iter().flat_map(AbortedTxn::encode).collect();
+        let replaced = self.file.replace(&bytes);
+        *lock(&self.len) = None;
+        replaced
+    }
+
+    /// Visit the valid entries in order until `visit` returns false.
     pub(crate) fn for_each(
         &self,
         source: Source,
         mut visit: impl FnMut(AbortedTxn) -> bool,
+    ) -> io::Result<()> {
+        self.for_each_slot(source, |entry| entry.is_none_or(&mut visit))
+    }
+
+    /// Visit all entries in order until `visit` returns false. An invalid one is `None`.
+    fn for_each_slot(
+        &self,
+        source: Source,
+        mut visit: impl FnMut(Option<AbortedTxn>) -> bool,
     ) -> io::Result<()> {
         let len = self.len(source)?;
         if len == 0 {
@@ -116,9 +144,8 @@ impl TransactionIndex {
             let want = block.len().min((len - at) as usize);
             let read = read_up_to_via(source, &*file, &mut block[..want], at)?;
             for bytes in block[..read].chunks_exact(ENTRY_SIZE) {
-                match AbortedTxn::decode(bytes) {
-                    Some(txn) if visit(txn) => {}
-                    _ => return Ok(()),
+                if !visit(AbortedTxn::decode(bytes).filter(AbortedTxn::is_possible)) {
+                    return Ok(());
                 }
             }
             if read < want {
@@ -132,6 +159,11 @@ impl TransactionIndex {
     /// Treat the index as empty, even if a file with its name exists.
     pub(crate) fn set_empty(&self) {
         self.set_len(0);
+    }
+
+    /// False if the index is known to be empty. This does not look at the file.
+    pub(crate) fn may_exist(&self) -> bool {
+        *lock(&self.len) != Some(0)
     }
 
     pub(crate) fn is_empty(&self) -> io::Result<bool> {
@@ -169,6 +201,11 @@ impl TransactionIndex {
 }
 
 impl AbortedTxn {
+    /// Whether a log can have such a transaction. That is never so for zeros.
+    pub(crate) fn is_possible(&self) -> bool {
+        self.producer_id.0 >= 0 && (Offset(0)..self.last_offset).contains(&self.first_offset)
+    }
+
     /// Encode an entry.
     pub(crate) fn encode(&self) -> [u8; ENTRY_SIZE] {
         let mut bytes = [0; ENTRY_SIZE];

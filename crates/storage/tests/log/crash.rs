@@ -22,7 +22,7 @@ use ottla_storage::{
     AppendOrigin, Disposition, File, Fs, LogConfig, LogDir, LogManager, PartitionLog, Retention,
 };
 
-use crate::support::read_on;
+use crate::support::{read_on, stop_and_verify};
 
 mod scenarios;
 
@@ -288,6 +288,7 @@ fn check(image: &CrashFs, model: &Model) {
         .skip_while(|bytes| header(bytes).last_offset() < model.start)
         .collect();
     check_producers(&partition_log, &again);
+    stop_and_verify(&manager, image);
 }
 
 fn check_content(log: &PartitionLog, model: &Model) -> Vec<Vec<u8>> {

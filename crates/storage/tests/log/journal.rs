@@ -21,6 +21,7 @@ use crate::manager::{id, tp};
 use crate::support::{append, read_on};
 
 mod crash;
+mod damage;
 
 const NOW: Timestamp = Timestamp(0);
 const DIR: &str = "/data";
@@ -386,14 +387,19 @@ fn a_log_that_cannot_be_replayed_is_not_opened_and_keeps_its_entries() {
     assert_eq!(stored(&other), broker.content()[1]);
     manager.journals()[0].maintain(&|_| true);
     manager.checkpoint().unwrap();
-    assert!(!manager.journals()[0].is_ready());
-    assert_eq!(restart(&disk.crash(0, 0), 2).content(), broker.content());
+    let others = [other];
+    let taken = (0..100).map(|_| {
+        produce(&others[0], 100);
+        acknowledge(&manager, &others)
+    });
+    assert_eq!(taken.sum::<usize>(), 99, "the journal serves the other log");
+    let expected = [broker.content().remove(0), stored(&others[0])];
+    assert_eq!(restart(&disk.crash(0, 0), 2).content(), expected);
 
     faulty.heal();
     let log = manager.create(&tp("t", 0), Some(id(1)), LogConfig::default(), NOW);
     assert_eq!(stored(&log.unwrap()), broker.content()[0]);
-    manager.journals()[0].maintain(&|_| true);
-    assert!(manager.journals()[0].is_ready());
+    assert!(!names(&disk, DIR).iter().any(|it| it.ends_with(".pending")));
 }
 
 /// A warm broker on a disk on which changes below `path` fail from now on, after one more round.
@@ -425,7 +431,7 @@ fn a_failed_write_takes_the_directory_offline_unless_it_only_lacks_space() {
 }
 
 #[test]
-fn entries_of_a_segment_whose_sync_has_failed_are_never_overwritten() {
+fn entries_of_a_segment_whose_sync_has_failed_are_kept_and_do_not_block_the_others() {
     let disk = CrashFs::default();
     let fault = Fault::FailedSync(io::ErrorKind::StorageFull);
     let (broker, faulty) = failing(&disk, Path::new(SEGMENT), fault);
@@ -436,7 +442,31 @@ fn entries_of_a_segment_whose_sync_has_failed_are_never_overwritten() {
         produce(&broker.logs[1], 100);
         acknowledge(&broker.manager, &broker.logs[1..])
     });
-    assert!((20..64).contains(&taken.sum::<usize>()), "until it is full");
+    assert_eq!(taken.sum::<usize>(), 100, "more than one lap");
+    let left = disk.crash(0, 0);
+    assert_eq!(restart(&left, 2).content(), broker.content());
+    assert!(!names(&left, DIR).iter().any(|it| it.ends_with(".pending")));
+}
+
+#[test]
+fn entries_of_a_failed_log_are_never_overwritten_if_no_other_file_can_take_them() {
+    let disk = CrashFs::default();
+    let fault = Fault::FailedSync(io::ErrorKind::StorageFull);
+    let (broker, faulty) = failing(&disk, Path::new(DIR), fault);
+    assert!(broker.logs[0].flush().is_err());
+    faulty.only_below(Path::new("/data/ottla.journal.pending.tmp"));
+    let taken = |rounds| {
+        let taken = (0..rounds).map(|_| {
+            produce(&broker.logs[1], 100);
+            acknowledge(&broker.manager, &broker.logs[1..])
+        });
+        taken.sum::<usize>()
+    };
+    assert!((20..64).contains(&taken(100)), "until it is full");
+    assert_eq!(restart(&disk.crash(0, 0), 2).content(), broker.content());
+    faulty.heal();
+    broker.manager.checkpoint().unwrap();
+    assert_eq!(taken(100), 100);
     assert_eq!(restart(&disk.crash(0, 0), 2).content(), broker.content());
 }
 

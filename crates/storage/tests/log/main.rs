@@ -23,6 +23,8 @@ mod future_logs;
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]
+mod inherited;
+#[cfg(test)]
 mod inspect;
 #[cfg(test)]
 mod journal;
@@ -35,6 +37,8 @@ mod legacy;
 mod manager;
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod power_cuts;
 #[cfg(test)]
 mod recovery;
 #[cfg(test)]

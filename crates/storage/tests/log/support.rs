@@ -8,8 +8,11 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequen
 use ottla_protocol::record::{BatchBuilder, BatchHeader, EndTxnMarker, ValidBatch};
 use ottla_protocol::testing::Random;
 use ottla_storage::error::AppendError;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::inspect::verify::Finding;
+use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::{AppendInfo, AppendOrigin};
-use ottla_storage::{Fs, Log, LogConfig, LogReader, LogSlice, OsFs};
+use ottla_storage::{Fs, Log, LogConfig, LogManager, LogReader, LogSlice, OsFs};
 
 pub(crate) use ottla_storage::Opening;
 
@@ -143,4 +146,31 @@ pub(crate) fn read_on(
         all.extend(found);
     }
     all
+}
+
+/// Stops cleanly and cuts the power. `ottla log verify` must then find nothing in any data directory.
+pub(crate) fn stop_and_verify(manager: &LogManager, disk: &CrashFs) {
+    manager.checkpoint().unwrap();
+    manager.housekeeping(Timestamp(i64::MAX)).unwrap();
+    manager.close(1).unwrap();
+    let image = disk.crash(0, 0);
+    let is_compacted = |finding: &Finding| {
+        let logs = manager.list();
+        let mut logs = logs.iter().map(|log| log.lock());
+        logs.any(|log| log.config().compact && finding.path.starts_with(&*log.dir()))
+    };
+    // These directories are not formatted, and deleted or moving logs may wait for the broker.
+    let is_expected = |finding: &&Finding| {
+        let what = &finding.what;
+        finding.path.ends_with("meta.properties")
+            || what.contains("removed by compaction") && is_compacted(finding)
+            || what.contains("renamed for deletion")
+            || what.contains("a deleted log")
+            || finding.path.to_string_lossy().contains("-future")
+    };
+    for dir in manager.dirs() {
+        let report = verify_dir(&image, dir.path(), 1).unwrap();
+        let findings: Vec<_> = (report.all_findings().filter(|it| !is_expected(it))).collect();
+        assert!(report.clean && findings.is_empty(), "{findings:#?}");
+    }
 }

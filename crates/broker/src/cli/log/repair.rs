@@ -5,11 +5,12 @@ use std::io::{self, Write, stdout};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_storage::checkpoint::lost_records;
 use ottla_storage::fs::{Fs, LockError, LockGuard, OsFs};
 use ottla_storage::inspect::journal;
 use ottla_storage::inspect::repair::{Step, plan};
 use ottla_storage::inspect::verify::dir::DirReport;
-use ottla_storage::inspect::verify::{Finding, Severity};
+use ottla_storage::inspect::verify::{Finding, Remedy, Severity};
 use ottla_storage::log_dir::LOCK_FILE;
 use ottla_storage::meta_properties;
 use serde_json::{Value, json};
@@ -51,6 +52,13 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
         };
         stdout().lock().write_all(text.as_bytes())?;
         if yes {
+            if let Some(data) = target.data_dir().filter(|_| removes_records(&report)) {
+                lost_records::note(
+                    &OsFs,
+                    data,
+                    "`ottla log repair` has removed damaged batches",
+                )?;
+            }
             for step in &steps {
                 step.perform(&OsFs)?;
             }
@@ -73,6 +81,12 @@ fn replay_journal(target: &Target, yes: bool) -> io::Result<Option<String>> {
         journal::replay(&(Arc::new(OsFs) as _), data)?;
     }
     let path = data.join(journal::FILE_NAME);
+    if findings.iter().any(|it| it.remedy.is_some()) {
+        return Ok(Some(format!(
+            "{}: it is damaged; the batches that can be read are written to their segments, and it is kept as a .removed file",
+            path.display()
+        )));
+    }
     let is_needed = findings.iter().any(|it| it.severity == Severity::Warning);
     Ok(is_needed.then(|| {
         format!(
@@ -96,6 +110,17 @@ fn lock(data: &Path) -> Result<Box<dyn LockGuard>, (Exit, String)> {
             }
             LockError::Io(error) => (Exit::Io, format!("{}: {error}", data.display())),
         })
+}
+
+/// Whether the repair removes batches that were on disk, as opposed to a torn tail.
+fn removes_records(report: &DirReport) -> bool {
+    report.all_findings().any(|finding| {
+        let removes = matches!(
+            finding.remedy,
+            Some(Remedy::Truncate | Remedy::RemoveBatch(_))
+        );
+        removes && finding.severity == Severity::Error
+    })
 }
 
 /// Errors without a known repair.

@@ -230,6 +230,8 @@ impl PartitionManager {
                 let topic_id = partition.topic_id;
                 if slot.has_other_replicas() {
                     partition.continue_from(self.logs.high_watermark(partition.log()));
+                } else {
+                    partition.flush_recovered();
                 }
                 slot.apply_to(&partition);
                 self.write_kept_markers(&partition);

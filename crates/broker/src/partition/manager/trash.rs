@@ -56,8 +56,21 @@ impl PartitionManager {
     pub(super) fn find_trash(&self, image: &MetadataImage) {
         for (id, note) in self.logs.notes() {
             let deleted = DeletedTopic::read(&*self.fs, &note.join(TOPIC_FILE));
+            let existing = image.topics.get(id);
+            if let Some(topic) = existing
+                && let Err(error) = self.logs.take_back_all(topic.name(), id)
+            {
+                tracing::error!(topic = %topic.name(), %error, "cannot take a log back from the trash");
+            }
             let deleted = match deleted {
                 Ok(deleted) if deleted.topic().is_some_and(|topic| topic.id() == id) => deleted,
+                // The logs of a topic that exists do not depend on its note.
+                _ if existing.is_some() => {
+                    if let Err(error) = self.logs.remove_note(id) {
+                        tracing::warn!(note = %note.display(), %error, "cannot remove a damaged note from the trash");
+                    }
+                    continue;
+                }
                 Ok(_) => {
                     self.discard(id);
                     continue;
@@ -68,12 +81,6 @@ impl PartitionManager {
                     continue;
                 }
             };
-            let existing = image.topics.get(id);
-            if let Some(topic) = existing
-                && let Err(error) = self.logs.take_back_all(topic.name(), id)
-            {
-                tracing::error!(topic = %topic.name(), %error, "cannot take a log back from the trash");
-            }
             if existing.is_none() && !self.keeps_deleted() {
                 self.discard(id);
             } else if let Some(topic) = deleted.topic() {

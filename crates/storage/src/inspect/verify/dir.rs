@@ -14,6 +14,7 @@ use crate::checkpoint::{
 };
 use crate::fs::{EntryKind, Fs, read_small};
 use crate::inspect::journal;
+use crate::journal::side_files;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
@@ -73,6 +74,10 @@ pub fn verify_dir(fs: &dyn Fs, dir: &Path, threads: usize) -> io::Result<DirRepo
     read_offsets(fs, dir, HIGH_WATERMARK_FILE, &mut report);
     read_offsets(fs, dir, CLEANER_FILE, &mut report);
     report.findings.extend(journal::verify(fs, dir, None));
+    for path in side_files::damaged(fs, dir)? {
+        let what = "a damaged journal that was kept, because acknowledged records may be missing from the logs; delete it when you no longer need it";
+        report.add_warning(path, what);
+    }
     let mut logs = Vec::new();
     let mut links = Vec::new();
     for entry in entries.iter().filter(|entry| entry.kind != EntryKind::File) {

@@ -38,9 +38,7 @@ pub(super) fn check(log: &mut LogCheck<'_>, base: Offset, active: bool) -> io::R
         .as_deref()
         .map(|file| IndexCheck::new(log, base, file));
     let mut times = times.as_deref().map(|file| TimeCheck::new(log, base, file));
-    let mut aborted = aborted
-        .as_deref()
-        .map(|file| TxnCheck::new(log, base, file));
+    let mut aborted = TxnCheck::new(log, base, aborted.as_deref());
     let end = check_batches(
         log,
         base,
@@ -58,9 +56,9 @@ pub(super) fn check(log: &mut LogCheck<'_>, base: Offset, active: bool) -> io::R
         check.finish(log)?;
     }
     if let Some(check) = times {
-        check.finish(log, end)?;
+        check.finish(log, end, active)?;
     }
-    aborted.map_or(Ok(()), |check| check.finish(log))
+    aborted.finish(log)
 }
 
 /// Check the batches of a segment. Returns their end offset, or `None` if one has an unknown format.
@@ -70,7 +68,7 @@ fn check_batches(
     file: &dyn File,
     positions: &mut Option<IndexCheck<'_>>,
     times: &mut Option<TimeCheck<'_>>,
-    aborted: &mut Option<TxnCheck<'_>>,
+    aborted: &mut TxnCheck<'_>,
     active: bool,
 ) -> io::Result<Option<Offset>> {
     let path = log.dir.join(file_name(base, LOG_SUFFIX));
@@ -111,11 +109,8 @@ fn check_batches(
         if let Some(check) = times {
             check.batch(log, &batch)?;
         }
-        if let Some(check) = aborted {
-            let marker = walk.marker(&batch)?;
-            let aborts = marker.is_some_and(|marker| !marker.committed);
-            check.batch(log, &batch, aborts)?;
-        }
+        let marker = walk.marker(&batch)?;
+        aborted.batch(log, &batch, marker.is_some_and(|marker| !marker.committed))?;
         end = header.next_offset();
     }
     log.report.end = log.report.end.max(end);
@@ -296,10 +291,19 @@ impl<'a> TimeCheck<'a> {
         Ok(())
     }
 
-    fn finish(mut self, log: &mut LogCheck<'_>, end: Offset) -> io::Result<()> {
+    fn finish(mut self, log: &mut LogCheck<'_>, end: Offset, active: bool) -> io::Result<()> {
+        let indexed = self.last.map_or(Timestamp(0), |last| last.timestamp);
         match self.peek()? {
             Some(entry) => self.add_fault(log, entry, &format!("but the segment ends at {end}")),
             None if self.done => Ok(()),
+            // Retention and searches by time take the last entry for the largest timestamp.
+            None if !active && indexed < self.max => {
+                let what = format!("lacks an entry for the largest timestamp, {}", self.max);
+                let severity = log.severity_at(end);
+                log.report
+                    .add_finding(severity, self.path, what, Some(Remedy::Rebuild));
+                Ok(())
+            }
             None => check_surplus(log, &self.path, self.entries.surplus()?),
         }
     }
@@ -331,7 +335,8 @@ impl<'a> TimeCheck<'a> {
 
 /// Checks the transaction index against the transaction markers.
 struct TxnCheck<'a> {
-    entries: Entries<'a, Option<AbortedTxn>>,
+    /// `None` if the segment has no such file.
+    entries: Option<Entries<'a, Option<AbortedTxn>>>,
     path: PathBuf,
     next: Option<AbortedTxn>,
     last: Option<Offset>,
@@ -339,9 +344,9 @@ struct TxnCheck<'a> {
 }
 
 impl<'a> TxnCheck<'a> {
-    fn new(log: &LogCheck<'_>, base: Offset, file: &'a dyn File) -> Self {
+    fn new(log: &LogCheck<'_>, base: Offset, file: Option<&'a dyn File>) -> Self {
         Self {
-            entries: entries::transaction_index(file),
+            entries: file.map(entries::transaction_index),
             path: log.dir.join(file_name(base, TXN_INDEX_SUFFIX)),
             next: None,
             last: None,
@@ -351,9 +356,13 @@ impl<'a> TxnCheck<'a> {
 
     fn batch(&mut self, log: &mut LogCheck<'_>, batch: &Batch, aborts: bool) -> io::Result<()> {
         let header = &batch.header;
+        let had_records = header.is_control() && log.in_transaction.remove(&header.producer_id());
+        if header.is_transactional() && !header.is_control() && header.records_count() > 0 {
+            log.in_transaction.insert(header.producer_id());
+        }
         while let Some(txn) = self.peek(log)? {
             if txn.last_offset > header.last_offset() {
-                return Ok(());
+                break;
             }
             let ascending = self.last.is_none_or(|last| txn.last_offset > last);
             let is_marker = aborts && txn.last_offset == header.last_offset();
@@ -363,20 +372,47 @@ impl<'a> TxnCheck<'a> {
             self.last = Some(txn.last_offset);
             self.next = None;
         }
+        if aborts && had_records && !self.done && self.last != Some(header.last_offset()) {
+            (self.next, self.done) = (None, true);
+            let (ProducerId(id), offset) = (header.producer_id(), header.last_offset());
+            let what = format!(
+                "lacks the transaction that producer {id} has aborted at offset {offset}, so its records count as committed"
+            );
+            let severity = log.severity_at(offset);
+            log.report
+                .add_finding(severity, self.path.clone(), what, Some(Remedy::Rebuild));
+        }
         Ok(())
     }
 
     fn finish(mut self, log: &mut LogCheck<'_>) -> io::Result<()> {
         match self.peek(log)? {
             Some(txn) => self.add_fault(log, &txn, "after the end of the segment"),
-            None if self.done => Ok(()),
-            None => check_surplus(log, &self.path, self.entries.surplus()?),
+            None => match self.entries.filter(|_| !self.done) {
+                Some(entries) => check_surplus(log, &self.path, entries.surplus()?),
+                None => Ok(()),
+            },
         }
     }
 
     fn peek(&mut self, log: &mut LogCheck<'_>) -> io::Result<Option<AbortedTxn>> {
-        if self.next.is_none() && !self.done {
-            self.next = match self.entries.next_entry()? {
+        if let Some(entries) = &mut self.entries
+            && self.next.is_none()
+            && !self.done
+        {
+            self.next = match entries.next_entry()? {
+                Some(Some(txn)) if !txn.is_possible() => {
+                    self.done = true;
+                    let what = "has an entry that describes no transaction, such as the zeros that a power cut leaves; the next start rebuilds the file".to_owned();
+                    let severity = match log.opening.clean {
+                        true => Severity::Error,
+                        false => Severity::Warning,
+                    };
+                    let remedy = Some(Remedy::Rebuild);
+                    log.report
+                        .add_finding(severity, self.path.clone(), what, remedy);
+                    None
+                }
                 Some(None) => {
                     self.done = true;
                     let what = "has an entry with an unknown version".to_owned();

@@ -146,7 +146,7 @@ pub(crate) fn parse_file_name(name: &str) -> Option<Offset> {
 }
 
 /// Write a snapshot of `state` to the log's directory, without a sync. If a crash leaves it incomplete, the checksum
-/// does not match and an older snapshot is used.
+/// does not match and an older snapshot is used. The next flush syncs one that is at the base offset of a segment.
 pub(crate) fn save(fs: &dyn Fs, dir: &Path, state: &ProducerState) -> io::Result<()> {
     let file = fs.open(&dir.join(file_name(state.end())), OpenMode::Truncate)?;
     write_all_at(&*file, &[&encode(state)], 0)

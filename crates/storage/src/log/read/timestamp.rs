@@ -51,6 +51,7 @@ impl LogReader {
             if segment.base() >= below {
                 break;
             }
+            segment.check_indexes()?;
             if segment.max_timestamp()?.timestamp < at {
                 continue;
             }
@@ -80,6 +81,7 @@ impl LogReader {
                 if segment.base() >= below {
                     break;
                 }
+                segment.check_indexes()?;
                 let max = segment.max_timestamp_below(below)?;
                 if max > latest.map_or(Timestamp::NONE, |(_, max)| max) {
                     latest = Some((segment, max));
@@ -140,6 +142,7 @@ impl LogReader {
     fn latest(&self, set: &SegmentSet, below: Offset) -> Result<Option<TimestampMatch>, ReadError> {
         let mut latest: Option<(&Arc<Segment>, Timestamp)> = None;
         for segment in set.from(self.log_start_offset()) {
+            segment.check_indexes()?;
             let max = segment.max_timestamp()?.timestamp;
             if max > latest.map_or(Timestamp::NONE, |(_, max)| max) {
                 latest = Some((segment, max));
@@ -161,8 +164,11 @@ pub(super) fn first_in_segment(
 ) -> Result<Option<TimestampMatch>, ReadError> {
     let size = segment.size();
     // Records with a later timestamp than the index entry are after its batch; those with the same one may be in it.
-    let entry = segment.time_index.lookup(at)?;
-    let Some(first) = segment.find(entry.offset.max(start), size, Source::Disk)? else {
+    let from = match segment.has_wrong_indexes() {
+        true => start,
+        false => segment.time_index.lookup(at)?.offset.max(start),
+    };
+    let Some(first) = segment.find(from, size, Source::Disk)? else {
         return Ok(None);
     };
     let file = segment.log.get()?;

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use crate::checkpoint::partition_metadata;
-use crate::fs::{Entry, EntryKind, Fs, remove_if_exists, unreachable_link};
+use crate::fs::{Entry, EntryKind, Fs, OpenMode, remove_if_exists, unreachable_link};
 use crate::log::dir_name::DirName;
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
+use crate::log::recovery::removed::unused_path;
 use crate::segment::lazy_file::LogPath;
-use crate::segment::{LOG_SUFFIX, SUFFIXES, Segment, file_name, parse_offset};
+use crate::segment::{LOG_SUFFIX, SUFFIXES, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
 
 /// Suffix of a file renamed for deletion.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
@@ -48,6 +49,10 @@ pub(crate) fn tidy(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<Files> {
     remove_deleted_dirs(&**fs, dir, &found)?;
     let mut entries = files_among(dir, found)?;
     let mut names = names_of(&entries);
+    if reject_damaged_swap(&**fs, dir, &names)? {
+        entries = files_among(dir, fs.list(dir)?)?;
+        names = names_of(&entries);
+    }
     if remove_temporary(&**fs, dir, &names)? | finish_swap(fs, dir, &names)? {
         fs.sync_dir(dir)?;
         entries = files_among(dir, fs.list(dir)?)?;
@@ -88,9 +93,15 @@ pub(crate) fn is_removed(name: &str) -> bool {
 
 /// Delete the files of a segment.
 pub(crate) fn remove_segment(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<()> {
-    SUFFIXES
-        .iter()
-        .try_for_each(|suffix| remove_if_exists(fs, &dir.join(file_name(base, suffix))))
+    for suffix in SUFFIXES {
+        let path = dir.join(file_name(base, suffix));
+        if suffix == TXN_INDEX_SUFFIX && fs.stat(&path)?.is_some() {
+            // If a power cut brought back only the batches, the aborted ones would count as committed.
+            fs.sync_dir(dir)?;
+        }
+        remove_if_exists(fs, &path)?;
+    }
+    Ok(())
 }
 
 fn files_among(dir: &Path, mut entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
@@ -185,17 +196,60 @@ fn segment_of(name: &str) -> Option<Offset> {
 fn remove_temporary(fs: &dyn Fs, dir: &Path, names: &HashSet<String>) -> io::Result<bool> {
     let cleaned = |name: &str| segment_of(name.strip_suffix(CLEANED_SUFFIX)?);
     let first_cleaned = names.iter().filter_map(|name| cleaned(name)).min();
-    let mut removed = false;
-    for name in names {
-        let unfinished = first_cleaned
+    let is_unfinished = |name: &&String| {
+        first_cleaned
             .zip(name.strip_suffix(SWAP_SUFFIX).and_then(segment_of))
-            .is_some_and(|(first, base)| base >= first);
-        if is_temporary(name) || unfinished {
-            remove_if_exists(fs, &dir.join(name))?;
-            removed = true;
-        }
+            .is_some_and(|(first, base)| base >= first)
+    };
+    let mut removed = false;
+    for name in names.iter().filter(is_unfinished) {
+        remove_if_exists(fs, &dir.join(name))?;
+        removed = true;
+    }
+    if removed {
+        // Only the `.cleaned` files show that these were unfinished.
+        fs.sync_dir(dir)?;
+    }
+    for name in names.iter().filter(|name| is_temporary(name)) {
+        remove_if_exists(fs, &dir.join(name))?;
+        removed = true;
     }
     Ok(removed)
+}
+
+/// Keep a `.swap` segment that the disk has damaged from replacing the original ones. It is set aside if their renaming
+/// has not begun; otherwise this fails and changes nothing. True if files were renamed or deleted.
+fn reject_damaged_swap(fs: &dyn Fs, dir: &Path, names: &HashSet<String>) -> io::Result<bool> {
+    let base_of = |name: &str, suffix: &str| {
+        parse_offset(name.strip_suffix(suffix)?.strip_suffix(LOG_SUFFIX)?)
+    };
+    let mut has_rejected = false;
+    for base in names.iter().filter_map(|name| base_of(name, SWAP_SUFFIX)) {
+        let swap = |suffix| dir.join(file_name(base, suffix) + SWAP_SUFFIX);
+        let path = swap(LOG_SUFFIX);
+        if Segment::is_intact(&*fs.open(&path, OpenMode::Read)?, base)? {
+            continue;
+        }
+        // The original with the same base offset is the first to be renamed.
+        if !names.contains(&file_name(base, LOG_SUFFIX)) {
+            let what = format!(
+                "{} is damaged, and the segments that it replaces were renamed with the suffix .deleted: rename them back if they exist and delete the .swap files, or remove the suffix .swap and run `ottla log repair`",
+                path.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        }
+        for suffix in SUFFIXES.into_iter().filter(|suffix| *suffix != LOG_SUFFIX) {
+            remove_if_exists(fs, &swap(suffix))?;
+        }
+        // Without their segment, these indexes would replace those of the original one.
+        fs.sync_dir(dir)?;
+        let kept = unused_path(fs, dir, base, 0)?;
+        fs.rename(&path, &kept)?;
+        fs.sync_dir(dir)?;
+        tracing::warn!(kept = %kept.display(), "the output of a compaction is damaged: the original segments stay");
+        has_rejected = true;
+    }
+    Ok(has_rejected)
 }
 
 /// Replace the original segments with the completed `.swap` segments.

@@ -1,6 +1,8 @@
 //! Restores the producer state from the latest snapshot and the batches after it.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
@@ -11,10 +13,9 @@ use super::files::Files;
 use crate::error::ReadError;
 use crate::fs::{Fs, Source, remove_if_exists};
 use crate::log::log_config::LogConfig;
-use crate::log::producer_state::{ProducerState, snapshot};
+use crate::log::producer_state::{ProducerEntry, ProducerState, snapshot};
 use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
-use crate::segment::transaction_index::AbortedTxn;
 
 impl Loading<'_> {
     /// Restore the producer state as of offset `end`. Also returns the offsets of the remaining snapshots.
@@ -35,15 +36,26 @@ impl Loading<'_> {
             snapshots.remove(&stray);
             remove_if_exists(&**self.fs, &dir.join(snapshot::file_name(stray)))?;
         }
-        if self.opening.clean && snapshots.is_empty() {
+        if !self.opening.clean {
+            // Each was written without a sync, and only one of them is loaded below.
+            let newer: Vec<Offset> = snapshots.range(durable..).copied().collect();
+            for at in newer {
+                if load_or_delete(&**self.fs, &dir, at)?.is_none() {
+                    snapshots.remove(&at);
+                }
+            }
+        }
+        let had_snapshots = !snapshots.is_empty();
+        self.mend_transaction_indexes(&mut snapshots, end, now)?;
+        if self.opening.clean && !had_snapshots {
             // Old versions of Kafka write no snapshot if there are no producers.
             return Ok((ProducerState::starting_at(end), snapshots));
         }
         // The transaction indexes are durable only below the recovery point, and are rebuilt from there.
         let reindex_from = (!self.opening.clean).then_some(durable);
         // A snapshot at a later offset cannot be used, because the index entries before it would not be rebuilt.
-        // Only the one at the first segment knows the transactions that began in the remote tier.
-        let first = self.segments.first().filter(|_| self.is_tiered);
+        // Only the one at the first segment knows the producers whose batches were deleted or are in the remote tier.
+        let first = self.segments.first();
         let latest = first.map_or(durable, |first| durable.max(first.base()));
         let usable = |at: Offset| at <= latest;
         let rebuild = Rebuild {
@@ -72,10 +84,26 @@ fn strays(snapshots: &BTreeSet<Offset>, segments: &[Arc<Segment>], end: Offset) 
     snapshots.iter().filter(stray).copied().collect()
 }
 
+/// Read the snapshot as of `at`. A corrupt one is deleted, because an earlier one and the batches take its place.
+pub(crate) fn load_or_delete(
+    fs: &dyn Fs,
+    dir: &Path,
+    at: Offset,
+) -> io::Result<Option<Vec<(ProducerId, ProducerEntry)>>> {
+    match snapshot::load(fs, dir, at) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+            tracing::warn!(dir = %dir.display(), %at, %error, "deleting a corrupt producer snapshot");
+            remove_if_exists(fs, &dir.join(snapshot::file_name(at)))?;
+            Ok(None)
+        }
+        loaded => loaded.map(Some),
+    }
+}
+
 /// Rebuilds producer state from snapshots and batches.
 pub(crate) struct Rebuild<'a> {
     pub(crate) fs: &'a Arc<dyn Fs>,
-    pub(crate) dir: &'a std::path::Path,
+    pub(crate) dir: &'a Path,
     pub(crate) segments: &'a [Arc<Segment>],
     pub(crate) config: &'a LogConfig,
     /// Rebuild the transaction indexes from this offset on.
@@ -118,18 +146,11 @@ impl Rebuild<'_> {
         now: Timestamp,
     ) -> Result<ProducerState, ReadError> {
         while let Some(at) = snapshots.iter().rev().copied().find(|at| usable(*at)) {
-            match snapshot::load(&**self.fs, self.dir, at) {
-                Ok(entries) => {
-                    let expiration_ms = self.config.producer_id_expiration_ms;
-                    return Ok(ProducerState::restore(at, entries, expiration_ms, now));
-                }
-                Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                    tracing::warn!(dir = %self.dir.display(), %at, %error, "deleting a corrupt producer snapshot");
-                    snapshots.remove(&at);
-                    remove_if_exists(&**self.fs, &self.dir.join(snapshot::file_name(at)))?;
-                }
-                Err(error) => return Err(error.into()),
+            if let Some(entries) = load_or_delete(&**self.fs, self.dir, at)? {
+                let expiration_ms = self.config.producer_id_expiration_ms;
+                return Ok(ProducerState::restore(at, entries, expiration_ms, now));
             }
+            snapshots.remove(&at);
         }
         let start = self.segments.first().map_or(Offset(0), |s| s.base());
         Ok(ProducerState::starting_at(start))
@@ -209,16 +230,10 @@ fn replay(
         batches += 1;
         let marker = scan.marker(&batch)?;
         let completed = state.apply(&batch.header, marker);
-        let Some(txn) = completed.filter(|txn| txn.aborted) else {
-            continue;
-        };
-        if reindex_from.is_some_and(|from| txn.last_offset >= from) {
-            segment.txn_index.append(&AbortedTxn {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
-                last_offset: txn.last_offset,
-                last_stable_offset: txn.last_stable_offset,
-            })?;
+        if let Some(txn) = completed.and_then(|txn| txn.index_entry())
+            && reindex_from.is_some_and(|from| txn.last_offset >= from)
+        {
+            segment.txn_index.append(&txn)?;
         }
     }
     Ok(batches)

@@ -3,12 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::Loading;
 use super::removed::{Tail, set_aside};
 use crate::error::ReadError;
 use crate::fs::{Source, remove_if_exists};
+use crate::log::leader_epoch::LeaderEpochs;
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
 use crate::segment::time_index::TimestampOffset;
 use crate::segment::{INDEX_SUFFIX, Segment, TIME_INDEX_SUFFIX, file_name};
@@ -21,6 +22,7 @@ impl Loading<'_> {
         }
         match self.segments.last() {
             None => Ok(None),
+            Some(active) if self.opening.clean => Ok(Some(active.read_tail()?)),
             Some(active) => Ok(Some(active.end(Source::Disk)?.1)),
         }
     }
@@ -30,6 +32,15 @@ impl Loading<'_> {
         let above = self
             .segments
             .partition_point(|segment| segment.base() <= recovery_point);
+        if let [.., before, last] = &self.segments[..above]
+            && last.base() == recovery_point
+        {
+            // It may have been flushed before it was rolled, and not since. Its batches are on disk, its indexes may not be.
+            before.check_indexes()?;
+            if before.has_wrong_indexes() {
+                replace_indexes(before, self.config.index_interval_bytes)?;
+            }
+        }
         let mut expected: Option<Offset> = None;
         for index in above.saturating_sub(1)..self.segments.len() {
             let segment = Arc::clone(&self.segments[index]);
@@ -68,12 +79,8 @@ impl Loading<'_> {
         };
         if from == 0 {
             segment.offset_index.reset()?;
-            segment.time_index.reset()?;
-        } else if let Some(entry) = trusted {
-            segment.time_index.trust_up_to(entry.offset)?;
         }
-        segment.set_max_timestamp(None);
-        let mut indexer = Indexer::new(self.config.index_interval_bytes, from);
+        let mut indexer = self.resume_time_index(segment, recovery_point, from)?;
         let mut scan = BatchScan::whole(&*file, from, size).not_below(segment.base());
         let mut end = from;
         let mut next = segment.base();
@@ -81,9 +88,7 @@ impl Loading<'_> {
             if !scan.has_valid_crc(&batch)? || !segment.can_hold(batch.header.last_offset()) {
                 break;
             }
-            if batch.position > from || from == 0 {
-                indexer.add(segment, &batch)?;
-            }
+            indexer.add(segment, &batch)?;
             let header = &batch.header;
             self.epochs_changed |= self.epochs.recover(
                 header.leader_epoch(),
@@ -94,17 +99,95 @@ impl Loading<'_> {
             end = batch.end();
             next = header.next_offset();
         }
-        // New entries of the active segment stay in memory until the next checkpoint, like those of appends.
-        if self.segments.last().map(|active| active.id()) != Some(segment.id()) {
+        // The size was checked to fit in 31 bits when the segment was loaded.
+        segment.publish(end as u32, next);
+        if indexer.max.is_some_and(|max| max.offset >= next) {
+            // The indexes name a batch that was flushed, and that the disk has damaged since.
+            rebuild_indexes(segment, self.config.index_interval_bytes)?;
+        } else if self.segments.last().map(|active| active.id()) != Some(segment.id()) {
+            // New entries of the active segment stay in memory until the next checkpoint, like those of appends.
             indexer.finish(segment)?;
             segment.offset_index.seal()?;
             segment.time_index.seal()?;
         }
         self.recovered.segments_scanned += 1;
         self.recovered.bytes_scanned += size - from;
-        // The size was checked to fit in 31 bits when the segment was loaded.
-        segment.publish(end as u32, next);
         Ok(())
+    }
+
+    /// Read the leader epochs of the batches from offset `start` up to the first known epoch. The file of the epochs can be
+    /// ahead of the checkpoint of the log start offset, and then lacks those of records that are in the log again.
+    pub(super) fn recover_first_epochs(&mut self, start: Offset) -> Result<(), ReadError> {
+        let known = self.epochs.entries();
+        let until = known.first().map_or(start, |first| first.start_offset);
+        if self.opening.clean || until <= start {
+            return Ok(());
+        }
+        let mut epochs = LeaderEpochs::default();
+        for segment in self.segments.iter().take_while(|it| it.base() < until) {
+            let file = segment.log.get()?;
+            let mut scan = BatchScan::headers(&*file, 0, segment.size().into());
+            while let Some(batch) = scan.next()?
+                && batch.header.base_offset() < until
+            {
+                let header = &batch.header;
+                if header.leader_epoch() == LeaderEpoch::NONE {
+                    // Messages of an old format have cleared the epochs on purpose.
+                    return Ok(());
+                }
+                if header.last_offset() >= start {
+                    epochs.assign(header.leader_epoch(), header.base_offset().max(start));
+                }
+            }
+        }
+        for entry in known {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        self.epochs_changed |= epochs != self.epochs;
+        self.epochs = epochs;
+        Ok(())
+    }
+
+    /// Keep what can be trusted of the time index, and complete it up to position `until`, where the offset index ends. The
+    /// two files reach the disk independently, so the time index may be far shorter.
+    fn resume_time_index(
+        &self,
+        segment: &Segment,
+        recovery_point: Offset,
+        until: u64,
+    ) -> Result<Indexer, ReadError> {
+        let mut last = segment.time_index.trust_below(recovery_point)?;
+        if let Some(entry) = last
+            && !segment.has_batch_for(entry)?
+        {
+            segment.time_index.reset()?;
+            last = None;
+        }
+        segment.set_max_timestamp(None);
+        let mut indexer = Indexer::new(self.config.index_interval_bytes, until);
+        indexer.max = last;
+        let from = match last {
+            Some(last) => segment.find(last.offset, segment.size(), Source::Disk)?,
+            None => None,
+        };
+        let from = from.map_or(0, |batch| batch.position);
+        let file = segment.log.get()?;
+        let mut scan = BatchScan::headers(&*file, from, until).not_below(segment.base());
+        let mut last_entry_at = from;
+        while let Some(batch) = scan.next()? {
+            let max = indexer.observe(segment, &batch)?;
+            if batch.position - last_entry_at > indexer.interval {
+                segment.time_index.maybe_append(max)?;
+                last_entry_at = batch.position;
+            }
+        }
+        // The batch at `until` has an entry in the offset index, so the time index must cover it.
+        let mut scan = BatchScan::headers(&*file, until, segment.size().into());
+        if let Some(batch) = scan.next()?.filter(|_| until > 0) {
+            let max = indexer.observe(segment, &batch)?;
+            segment.time_index.maybe_append(max)?;
+        }
+        Ok(indexer)
     }
 
     /// End the log after the valid batches of the segment at `index`, whose file has `size` bytes. Nothing is removed
@@ -175,7 +258,8 @@ impl Loading<'_> {
     /// Rebuild the indexes of a segment if one is missing, without checking the CRC of its batches.
     pub(super) fn recreate_indexes(&mut self, segment: &Segment) -> Result<(), ReadError> {
         tracing::warn!(dir = %self.dir.get().display(), base = %segment.base(), "missing index, rebuilding the indexes of the segment");
-        if let Err(error) = rebuild_indexes(segment, self.config.index_interval_bytes) {
+        let rebuilt = rebuild_indexes(segment, self.config.index_interval_bytes);
+        if let Err(error) = rebuilt.and_then(|()| Ok(segment.sync_indexes()?)) {
             // The next start would trust incomplete indexes.
             for suffix in [INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
                 let path = self.dir.join(&file_name(segment.base(), suffix));
@@ -190,6 +274,18 @@ impl Loading<'_> {
 }
 
 impl Segment {
+    /// Whether a segment file, which may have any name, has nothing but whole batches with valid CRCs.
+    pub(super) fn is_intact(file: &dyn crate::fs::File, base: Offset) -> io::Result<bool> {
+        let len = file.len()?;
+        let mut scan = BatchScan::whole(file, 0, len).not_below(base);
+        while let Some(batch) = scan.next()? {
+            if !scan.has_valid_crc(&batch)? {
+                return Ok(false);
+            }
+        }
+        Ok(scan.position() == len)
+    }
+
     /// The end offset of the last whole batch in a segment file, which may have any name.
     pub(super) fn scan_end(file: &dyn crate::fs::File, base: Offset) -> io::Result<Offset> {
         let mut scan = BatchScan::headers(file, 0, file.len()?).not_below(base);
@@ -218,9 +314,22 @@ pub(crate) fn rebuild_indexes(segment: &Segment, interval: u32) -> Result<(), Re
         next = batch.header.next_offset();
     }
     check_format(segment, scan.position(), next)?;
+    segment.set_max_timestamp(Some(
+        indexer.max.unwrap_or(TimestampOffset::none(segment.base())),
+    ));
     indexer.finish(segment)?;
     segment.offset_index.seal()?;
-    Ok(segment.time_index.seal()?)
+    segment.time_index.seal()?;
+    segment.trust_indexes();
+    Ok(())
+}
+
+/// As [`rebuild_indexes`], in new files, because a backup may share the old ones. They are on disk when this returns.
+pub(crate) fn replace_indexes(segment: &Segment, interval: u32) -> Result<(), ReadError> {
+    segment.offset_index.file().replace(&[])?;
+    segment.time_index.file().replace(&[])?;
+    rebuild_indexes(segment, interval)?;
+    Ok(segment.sync_indexes()?)
 }
 
 /// Return an error if the valid batches, which end at `position` and offset `end`, are followed by one that a later
@@ -253,13 +362,7 @@ impl Indexer {
     /// Add the next batch of the segment.
     pub(crate) fn add(&mut self, segment: &Segment, batch: &FoundBatch) -> io::Result<()> {
         let offset = batch.header.last_offset();
-        let seen = TimestampOffset {
-            timestamp: batch.header.max_timestamp(),
-            offset,
-        };
-        segment.observe_timestamp(seen)?;
-        let max = segment.max_timestamp()?;
-        self.max = Some(max);
+        let max = self.observe(segment, batch)?;
         // As in Kafka's recovery: add an entry if this batch is more than the interval after that of the last entry.
         if batch.position - self.last_entry_at > self.interval {
             // Positions in a segment fit in 31 bits.
@@ -268,6 +371,14 @@ impl Indexer {
             self.last_entry_at = batch.position;
         }
         Ok(())
+    }
+
+    /// Note the timestamp of a batch, and return the largest so far.
+    fn observe(&mut self, segment: &Segment, batch: &FoundBatch) -> io::Result<TimestampOffset> {
+        let seen = TimestampOffset::of(&batch.header);
+        segment.observe_timestamp(seen)?;
+        let max = self.max.map_or(seen, |max| max.or_later(seen));
+        Ok(*self.max.insert(max))
     }
 
     /// Write the final entry of the time index.

@@ -46,8 +46,9 @@ impl LogManager {
         };
         let path = future.path();
         if !self.is_copy_of(&path, topic_id)? {
-            future_logs.remove(partition);
-            self.discard_future(&future);
+            // It is all that is left of a log, and the metadata may be older than it.
+            drop(future_logs);
+            self.keep_as_stray(&future);
             return Ok(None);
         }
         let Dir {

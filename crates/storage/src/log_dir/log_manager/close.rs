@@ -33,6 +33,7 @@ impl LogManager {
     pub fn close(&self, broker_epoch: i64) -> io::Result<()> {
         self.unopened.stop();
         self.journals.iter().for_each(|journal| journal.stop());
+        self.mend_inherited_files();
         let closing = Mutex::new(Closing::default());
         self.for_each(&self.list(), |log| log.prepare_close(&closing));
         let mut closing = unpoisoned(closing.into_inner());
@@ -114,6 +115,10 @@ impl LogManager {
         }
         if failed.contains(&dir) {
             return Err(io::Error::other("a log was not closed cleanly"));
+        }
+        if broker_epoch >= 0 {
+            // The broker has registered since the loss was found.
+            self.forget_lost_records_in(dir)?;
         }
         let unopened = lock(checkpoints).unopened.clone();
         // A log from the trash may need recovery although the last shutdown was clean.

@@ -6,6 +6,7 @@
 //! It has no thread. The caller runs [`Journal::commit`] for those who wait, and [`Journal::maintain`] on another thread
 //! whenever [`Journal::take_due`] says so.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -58,8 +59,12 @@ pub struct Journal {
     maintenance: Mutex<Option<Box<dyn WholeFs>>>,
     /// Tells which logs are on the same file system.
     whole_fs: Option<Box<dyn WholeFs>>,
-    /// What a crash has left and could not be replayed yet. Until then the file is not written.
+    /// What a crash has left and could not be replayed yet. While that is in the file of the ring, the file is not written.
     unreplayed: Mutex<Option<Replay>>,
+    /// For the logs that were replayed and are not open yet: everything below this offset was durable.
+    durable_ends: Mutex<HashMap<TopicPartition, Offset>>,
+    /// The entries of failed logs could not be saved in another file. The next checkpoint tries again.
+    is_blocked: AtomicBool,
     used: AtomicU64,
     writes: AtomicU64,
     written: AtomicU64,
@@ -107,6 +112,8 @@ impl Journal {
             maintenance: Mutex::new(whole_fs()),
             whole_fs: whole_fs(),
             unreplayed: Mutex::default(),
+            durable_ends: Mutex::default(),
+            is_blocked: AtomicBool::new(false),
             used: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             written: AtomicU64::new(0),
@@ -265,13 +272,13 @@ impl Journal {
 
     fn open_ring(&self, take_space: &dyn Fn(u64) -> bool) -> io::Result<Option<Ring>> {
         let (fs, size) = (&*self.fs, self.size.load(Ordering::Relaxed));
-        if size == 0 || lock(&self.unreplayed).is_some() || self.failure.error().is_some() {
+        if size == 0 || self.has_unreplayed_entries() || self.failure.error().is_some() {
             return Ok(None);
         }
         if fs.stat(&self.path)?.is_some_and(|stat| stat.len == size) {
             let ring = Ring::open(fs, &self.path, size)?;
             // A killed broker may have given it its name.
-            fs.sync_dir(self.path.parent().unwrap_or(Path::new("")))?;
+            fs.sync_dir(self.dir())?;
             return Ok(Some(ring));
         }
         let is_wanted = || self.size.load(Ordering::Relaxed) > 0;
@@ -310,7 +317,7 @@ impl Journal {
         }
         let mut open = lock(&self.open);
         let Some(open) = open.as_mut() else { return };
-        if !unsynced.is_empty() || self.failure.error().is_some() {
+        if self.failure.error().is_some() || !self.save_entries_of(&unsynced) {
             // The journal has the only good copy of their batches, which the next start replays.
             return open.logs.append(&mut unsynced);
         }
@@ -318,6 +325,40 @@ impl Journal {
             self.give_up(error);
         }
         self.used.store(open.ring.used(), Ordering::Relaxed);
+    }
+
+    /// Copy the entries of logs that have failed to a file of their own, which the next start replays. False if the ring has
+    /// to keep them. The caller holds `open`.
+    fn save_entries_of(&self, failed: &[Weak<PartitionLog>]) -> bool {
+        if failed.is_empty() {
+            return true;
+        }
+        if self.is_blocked.load(Ordering::Relaxed) {
+            return false;
+        }
+        let logs = failed.iter().filter_map(Weak::upgrade);
+        let partitions: Vec<_> = logs.map(|log| log.topic_partition().clone()).collect();
+        let saved = Replay::save_pending(&*self.fs, self.dir(), &partitions);
+        match &saved {
+            Ok(kept) => {
+                tracing::warn!(logs = partitions.len(), kept = %kept.display(), "moved the entries of failed logs from the journal to a file that the next start replays");
+            }
+            Err(error) => {
+                tracing::error!(path = %self.path.display(), %error, "cannot move the entries of failed logs out of the journal: once it is full, the other logs are flushed instead, which is slower");
+                self.is_blocked.store(true, Ordering::Relaxed);
+            }
+        }
+        saved.is_ok()
+    }
+
+    fn dir(&self) -> &Path {
+        self.path.parent().unwrap_or(Path::new(""))
+    }
+
+    fn has_unreplayed_entries(&self) -> bool {
+        lock(&self.unreplayed)
+            .as_ref()
+            .is_some_and(Replay::needs_ring)
     }
 
     /// Count a flush that a journal could have saved.
@@ -336,14 +377,22 @@ impl Journal {
     }
 
     /// Replay what a crash has left, with `threads` logs at a time. A log for which this fails is not opened until
-    /// [`Self::replay_for`] succeeds.
-    pub(super) fn recover(&self, dir: &LogDir, threads: usize) -> io::Result<()> {
+    /// [`Self::replay_for`] succeeds. Returns whether the journal is damaged.
+    pub(super) fn recover(&self, dir: &LogDir, threads: usize) -> io::Result<bool> {
         // Whoever has stopped cleanly had synced all logs, or deleted their marks.
-        if dir.clean_shutdown().is_none() {
-            *lock(&self.unreplayed) = Replay::read(&*self.fs, dir.path())?;
-            let _reported_with_its_log = self.replay(None, threads);
+        if dir.clean_shutdown().is_some() {
+            return Ok(false);
         }
-        Ok(())
+        let replay = Replay::read(&*self.fs, dir.path())?;
+        let is_damaged = (replay.as_ref()).is_some_and(|it| it.damage().next().is_some());
+        *lock(&self.unreplayed) = replay;
+        let _reported_with_its_log = self.replay(None, threads);
+        Ok(is_damaged)
+    }
+
+    /// The offset below which the journal has shown a log to be durable, for the one time that the log is opened.
+    pub(super) fn take_durable_end(&self, partition: &TopicPartition) -> Option<Offset> {
+        lock(&self.durable_ends).remove(partition)
     }
 
     /// Replay the entries of a partition if that has failed so far, before its log in `dir` is opened.
@@ -365,12 +414,21 @@ impl Journal {
             return Ok(());
         };
         let outcome = replay.run(&self.fs, only, threads);
-        if let Some(replay) = unreplayed.take_if(|replay| replay.is_done())
-            && let Err(error) = replay.finish(&*self.fs)
+        lock(&self.durable_ends).extend(replay.take_durable_ends());
+        if replay.is_done() {
+            match replay.finish(&*self.fs) {
+                Ok(()) => *unreplayed = None,
+                // The next checkpoint tries again, and the next start replays it again.
+                Err(error) => {
+                    let error = self.failure.report_error(error);
+                    tracing::warn!(path = %self.path.display(), %error, "cannot empty the journal");
+                }
+            }
+        } else if only.is_none()
+            && replay.needs_ring()
+            && let Err(error) = replay.leave_ring(&*self.fs)
         {
-            // The next start replays it again.
-            let error = self.failure.report_error(error);
-            tracing::warn!(path = %self.path.display(), %error, "cannot empty the journal");
+            tracing::error!(path = %self.path.display(), %error, "cannot move entries that could not be replayed out of the journal: the other logs are flushed instead, which is slower");
         }
         outcome
     }
@@ -379,6 +437,7 @@ impl Journal {
     pub(super) fn checkpoint(&self) {
         if self.failure.error().is_none() {
             let _reported_with_its_log = self.replay(None, 1);
+            self.is_blocked.store(false, Ordering::Relaxed);
             self.free(&mut lock(&self.maintenance));
         }
     }
@@ -393,7 +452,7 @@ impl Journal {
     /// Give the journal `size` bytes from now on, and delete files that are of no use for that.
     fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Relaxed);
-        let is_needed = lock(&self.unreplayed).is_some() || self.failure.error().is_some();
+        let is_needed = self.has_unreplayed_entries() || self.failure.error().is_some();
         for (path, wanted) in [(&self.path, Some(size)), (&temporary(&self.path), None)] {
             if let Ok(Some(stat)) = self.fs.stat(path)
                 && Some(stat.len) != wanted

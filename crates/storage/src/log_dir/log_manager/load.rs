@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use super::future_log::FutureLogs;
 use super::load_order::LoadOrder;
+use super::lost_records::LostRecords;
 use super::shared_dirs::check_targets;
 use super::trash::FoundTrash;
 use super::unopened::{Found, OnceOpened, Unopened};
@@ -94,14 +95,17 @@ impl LogManager {
         let mut found = FoundLogs::default();
         let mut scanned_dirs = Vec::with_capacity(dirs.len());
         let mut journals = Vec::with_capacity(dirs.len());
+        let mut damaged_journals = Vec::with_capacity(dirs.len());
         for (index, log_dir) in dirs.into_iter().enumerate() {
             let failure = Arc::<LogDirFailure>::default();
             let scanned = found.scan_dir(index, &log_dir, now);
             let state = failure.or_failed(scanned)?.unwrap_or_default();
             let journal = Journal::new(&fs, log_dir.path(), &failure);
-            if failure.error().is_none() {
-                failure.or_failed(journal.recover(&log_dir, threads))?;
-            }
+            let is_damaged = match failure.error() {
+                None => failure.or_failed(journal.recover(&log_dir, threads))?,
+                Some(_) => None,
+            };
+            damaged_journals.push(is_damaged == Some(true));
             journals.push(Arc::new(journal));
             failure.or_failed(log_dir.clear_clean_shutdown())?;
             // If this is not available, files are synced separately.
@@ -111,6 +115,7 @@ impl LogManager {
                 failure,
                 whole_fs,
                 was_clean: state.clean,
+                lost_records: LostRecords::default(),
                 is_cordoned: AtomicBool::new(false),
                 logs: AtomicUsize::new(0),
                 checkpoints: Mutex::new(Checkpoints {
@@ -133,7 +138,18 @@ impl LogManager {
             lock(&dir.checkpoints).unopened.insert(partition.clone());
             dir.logs.fetch_add(1, Ordering::Relaxed);
         }
-        let (trash, garbage) = found.trash.sort(&*fs);
+        let (trash, mut garbage) = found.trash.sort(&*fs);
+        if scanned_dirs.iter().any(|dir| dir.failure.error().is_some()) {
+            // The note that keeps a deleted log in the trash may be in the directory that has failed.
+            garbage.clear();
+        }
+        for future in found.second_future_logs {
+            if found.logs.contains_key(future.topic_partition()) {
+                garbage.push(future.path());
+            } else {
+                tracing::warn!(dir = %future.path().display(), "found a second copy of a log that is missing: it is kept, but not used");
+            }
+        }
         let garbage = garbage.into_iter();
         let garbage = garbage.map(|path| PendingDelete { path, due: now });
         found.pending_deletes.extend(garbage);
@@ -157,6 +173,9 @@ impl LogManager {
             future_logs: FutureLogs::new(found.future_logs),
             tiered: Mutex::default(),
         };
+        for (dir, is_damaged) in damaged_journals.into_iter().enumerate() {
+            manager.find_lost_records(dir, is_damaged);
+        }
         manager.hide_future_logs();
         manager.check_dirs()?;
         Ok(manager)
@@ -295,6 +314,7 @@ impl LogManager {
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
+        self.check_complete(tp, dir, &opening, &log)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
         self.register(&log);
         if recovered != Recovered::default() {
@@ -336,6 +356,8 @@ struct FoundLogs {
     pending_deletes: Vec<PendingDelete>,
     trash: FoundTrash,
     future_logs: BTreeMap<TopicPartition, Arc<FutureLog>>,
+    /// A move to a third directory was begun, and the copy in the second one could not be deleted.
+    second_future_logs: Vec<Arc<FutureLog>>,
 }
 
 impl FoundLogs {
@@ -347,12 +369,7 @@ impl FoundLogs {
             if let Some(partition) = parse_future(&entry.name) {
                 let future = FutureLog::new(partition.clone(), index, path());
                 let other = self.future_logs.insert(partition, Arc::new(future));
-                // A move to a third directory was begun, and the copy in the second one could not be deleted.
-                let garbage = other.map(|other| PendingDelete {
-                    path: other.path(),
-                    due: now,
-                });
-                self.pending_deletes.extend(garbage);
+                self.second_future_logs.extend(other);
                 continue;
             }
             match DirName::parse(&entry.name) {

@@ -21,6 +21,9 @@ impl PartitionLog {
         base: Offset,
         now: Timestamp,
     ) -> Result<Option<ClosedSegment>, ReadError> {
+        // The copy in the tier expires by its largest timestamp, and its indexes are never rebuilt.
+        self.reader.segment_set().from(base)[0].check_indexes()?;
+        self.lock().rebuild_wrong_indexes()?;
         let mut segments = self.lock().closed_segments();
         let Some(segment) = segments.open(base, now)? else {
             return Ok(None);

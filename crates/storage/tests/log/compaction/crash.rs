@@ -16,6 +16,7 @@ use ottla_storage::{Fs, LogCleaner, PartitionLog};
 use super::DIR;
 use super::oracle::{Bench, LIMITS, Oracle, config, partition, start, view};
 use crate::crash::{Plant, Planted};
+use crate::support::stop_and_verify;
 
 /// Data that must be on disk.
 #[derive(Clone, Copy, Default)]
@@ -100,6 +101,7 @@ fn check(image: &CrashFs, oracle: &Oracle, promise: Promise) {
     assert_eq!(log.reader().log_end_offset(), end, "after another restart");
     check_content(&log, oracle);
     check_producers(&log, oracle);
+    stop_and_verify(&manager, image);
 }
 
 /// An unflushed segment may be missing. In a compacted log, recovery cannot distinguish this from a gap of compaction.

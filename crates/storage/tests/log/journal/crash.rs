@@ -22,6 +22,7 @@ use ottla_storage::{
 
 use super::{NOW, acknowledge, is_mark, stored};
 use crate::manager::{id, tp};
+use crate::support::stop_and_verify;
 
 const DIRS: [&str; 2] = ["/one", "/two"];
 const TOPICS: [&str; 3] = ["a", "b", "compacted"];
@@ -140,7 +141,7 @@ fn check(manager: &LogManager, model: &Model) {
 }
 
 /// Start on what a power failure has left. With `again`, the power also fails during that start, and after it.
-fn check_start(image: &CrashFs, model: &Model, again: Option<u64>) {
+fn check_start(image: &CrashFs, model: &Model, again: Option<u64>) -> LogManager {
     if let Some(seed) = again {
         let (model, point) = (model.clone(), AtomicU64::new(0));
         image.observe(Box::new(move |disk| {
@@ -154,6 +155,10 @@ fn check_start(image: &CrashFs, model: &Model, again: Option<u64>) {
         check_start(&image.crash(0, 0), model, None);
     }
     check(&manager, model);
+    // A truncation lowers the checkpointed recovery point only after it has removed the batches.
+    let is_changing = model.iter().any(|histories| histories.len() > 1);
+    assert!(is_changing || !manager.may_have_lost_records());
+    manager
 }
 
 /// What all lives of the broker share.
@@ -186,7 +191,11 @@ impl Workload {
             let seed = seen.seed ^ point << 20;
             let model = seen.model.lock().unwrap().clone();
             let again = point.is_multiple_of(41).then_some(seed);
-            check_start(&disk.crash(seed, percent), &model, again);
+            let image = disk.crash(seed, percent);
+            let manager = check_start(&image, &model, again);
+            if point.is_multiple_of(3) {
+                stop_and_verify(&manager, &image);
+            }
         }));
         let fs = Planted::new(&disk, world.plant);
         fs.is_active.store(

@@ -131,6 +131,16 @@ fn reported(manager: &PartitionManager, image: &MetadataImage) -> Vec<Uuid> {
 }
 
 #[test]
+fn records_that_a_killed_broker_had_not_flushed_are_on_disk_before_they_are_served() {
+    let mut site = Site::new(directory(1));
+    append(&site.start(&[1], 0));
+    site.disk = site.disk.kill();
+    assert_eq!(end(&site.start(&[1], 0)), Ok(Offset(1)));
+    site.disk = site.disk.crash(0, 0);
+    assert_eq!(end(&site.start(&[1], 0)), Ok(Offset(1)));
+}
+
+#[test]
 fn the_broker_reports_directories_that_the_metadata_do_not_know() {
     let unknown = [
         DIRECTORY_MIGRATING,
