@@ -48,6 +48,8 @@ struct JournalFile {
     path: PathBuf,
     file: Arc<dyn File>,
     summary: Summary,
+    /// No later start replays it.
+    is_finished: bool,
 }
 
 /// The entries for one segment.
@@ -100,6 +102,7 @@ impl Replay {
                 path,
                 file,
                 summary,
+                is_finished: false,
             });
         }
         Ok(replay)
@@ -253,9 +256,9 @@ impl Replay {
     /// Empty the journal and delete the pending entries, once [all entries were replayed](Self::is_done). A damaged file
     /// is kept under another name.
     pub(crate) fn finish(&mut self, fs: &dyn Fs) -> io::Result<()> {
-        while let Some(file) = self.files.last() {
+        for file in self.files.iter_mut().filter(|file| !file.is_finished) {
             file.finish(fs, &self.dir)?;
-            self.files.pop();
+            file.is_finished = true;
         }
         Ok(())
     }

@@ -342,6 +342,8 @@ impl LogManager {
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;
         if is_known {
             self.check_complete(partition, dir, &opening, &log)?;
+        } else {
+            let _of_an_earlier_log = self.journals[dir].take_durable_end(partition);
         }
         let log = Arc::new(PartitionLog::new(partition.clone(), dir, log, self));
         self.register(&log);

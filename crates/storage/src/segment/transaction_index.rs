@@ -12,8 +12,8 @@
 //! | i64 | last stable offset when the marker was written |
 //!
 //! There is no checksum, and a power cut can leave zeros in the place of entries. Zeros would read as "producer 0 has
-//! aborted from offset 0", and 0 is a real producer id. They are told from an entry by their offsets: a marker comes after
-//! the first record of its transaction. Readers skip such entries, also in copies of the file that cannot be rebuilt, such as
+//! aborted from offset 0", and 0 is a real producer id. They are told from an entry by their offsets: no transaction with
+//! records has its marker at offset 0. Readers skip such entries, also in copies of the file that cannot be rebuilt, such as
 //! those in a remote tier.
 
 use std::io;
@@ -203,7 +203,10 @@ impl TransactionIndex {
 impl AbortedTxn {
     /// Whether a log can have such a transaction. That is never so for zeros.
     pub(crate) fn is_possible(&self) -> bool {
-        self.producer_id.0 >= 0 && (Offset(0)..self.last_offset).contains(&self.first_offset)
+        // Old releases of Apache Kafka also index a marker without records, with two equal offsets.
+        self.producer_id.0 >= 0
+            && self.last_offset > Offset(0)
+            && (Offset(0)..=self.last_offset).contains(&self.first_offset)
     }
 
     /// Encode an entry.

@@ -243,7 +243,7 @@ proptest! {
         index.truncate_position(bytes.len() as u32).unwrap();
         time.truncate_offset(Offset(bytes.len() as i64)).unwrap();
         index.trust_below(Offset(1000), 4000).unwrap();
-        time.trust_up_to(Offset(1000)).unwrap();
+        time.trust_below(Offset(1000)).unwrap();
         index.append(Offset(70), 7).unwrap();
         index.write_out().unwrap();
     }
