@@ -6,9 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_tiering::record::TOPIC;
 
 use super::image::{MetadataImage, TopicImage};
+use crate::config::remote_storage::MetadataTopicSettings;
 use crate::config::topic::{REMOTE_STORAGE_ENABLE, is_tiered};
 use crate::config::topic_key;
 
@@ -26,6 +29,24 @@ const DELAY: &str = "ottla.delivery.delay.ms";
 /// The message that refuses to delete the topic, or to add partitions to it.
 pub(crate) const IN_USE: &str = "The topic __remote_log_metadata is the only map of the remote tier. It cannot be deleted or \
                                  get more partitions while there are tiered topics or remote segments.";
+
+/// The topic as the broker creates it.
+pub(crate) fn creatable(settings: MetadataTopicSettings, is_cluster: bool) -> CreatableTopic {
+    let replicas = if is_cluster { settings.replicas } else { 1 };
+    let minimum = settings.min_in_sync_replicas.min(replicas).to_string();
+    let config = |(name, value): (&'static str, &str)| {
+        CreatableTopicConfig::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_value(Some(StrBytes::from_string(value.to_owned())))
+    };
+    let mut configs = Vec::from(REQUIRED.map(config));
+    configs.push(config(("min.insync.replicas", &minimum)));
+    CreatableTopic::default()
+        .with_name(StrBytes::from_static_str(TOPIC).into())
+        .with_num_partitions(settings.partitions.into())
+        .with_replication_factor(replicas)
+        .with_configs(configs)
+}
 
 /// The values that the topic needs in place of those in its own `configs`.
 pub(crate) fn corrections(configs: &BTreeMap<String, String>) -> Vec<(&'static str, &'static str)> {

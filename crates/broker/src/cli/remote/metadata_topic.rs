@@ -22,7 +22,8 @@ use crate::client::{
 };
 use crate::clock::{Clock, SystemClock};
 use crate::config::remote_storage::MetadataTopicSettings;
-use crate::housekeeping::tiering::metadata_topic::{BY_NAME, creatable, produce_request};
+use crate::housekeeping::tiering::metadata_topic::{BY_NAME, produce_request};
+use crate::metadata::tier_metadata::creatable;
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 

@@ -10,9 +10,8 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::handlers::mutation_quota::QuotaLimitedController;
-use crate::housekeeping::tiering::metadata_topic;
 use crate::metadata::service::MetadataService;
-use crate::metadata::topic_name;
+use crate::metadata::{tier_metadata, topic_name};
 
 /// How long a response waits for the controllers of a cluster to create topics.
 const CREATION_LIMIT: Duration = Duration::from_secs(1);
@@ -41,7 +40,7 @@ pub(super) async fn auto_create(
         creatable
             .map(|name| match metadata.config.remote_storage() {
                 Some(remote) if name.as_str() == ottla_tiering::record::TOPIC => {
-                    metadata_topic::creatable(
+                    tier_metadata::creatable(
                         remote.metadata_topic,
                         !metadata.config.is_single_node(),
                     )

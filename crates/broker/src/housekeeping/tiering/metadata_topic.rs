@@ -1,7 +1,6 @@
 //! Reads and writes `__remote_log_metadata`: in the log where this broker leads a partition, otherwise as a client of its
 //! leader.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
@@ -11,7 +10,6 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
-use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -24,10 +22,9 @@ use ottla_tiering::record::TOPIC;
 use super::BrokerHost;
 use crate::client::Lane;
 use crate::computation::spawn;
-use crate::config::remote_storage::MetadataTopicSettings;
-use crate::coordinator::internal_topic::{self, config};
+use crate::coordinator::internal_topic;
 use crate::coordinator::loader::read_range;
-use crate::metadata::tier_metadata;
+use crate::metadata::tier_metadata::creatable;
 use crate::partition::Partition;
 use crate::partition::pending_commits::PendingCommits;
 
@@ -198,22 +195,6 @@ impl BrokerHost {
         let answer = answer.ok_or_else(no_answer)?;
         check(answer.error_code).map(|()| Offset(answer.offset))
     }
-}
-
-/// The topic. Unlike Apache Kafka's, it takes nothing that could lose records from the defaults of the cluster.
-pub(crate) fn creatable(settings: MetadataTopicSettings, is_cluster: bool) -> CreatableTopic {
-    let replicas = if is_cluster { settings.replicas } else { 1 };
-    let required = tier_metadata::corrections(&BTreeMap::new()).into_iter();
-    let mut configs: Vec<_> = required.map(|(name, value)| config(name, value)).collect();
-    configs.push(config(
-        "min.insync.replicas",
-        settings.min_in_sync_replicas.min(replicas),
-    ));
-    CreatableTopic::default()
-        .with_name(name())
-        .with_num_partitions(settings.partitions.into())
-        .with_replication_factor(replicas)
-        .with_configs(configs)
 }
 
 /// A request of version [`BY_NAME`] or an older one that appends `batch` with acks=all.
