@@ -303,6 +303,8 @@ fn a_follower_rejoins_a_leader_whose_log_leaves_a_remote_segment_in_its_middle()
     nodes[1].stop();
     let shared = nodes[0].data_dir().join("t-0").join(&local(&nodes[0])[0]);
     let lost = format!("{}\n", "y".repeat(999)).repeat(RECORDS);
+    // A large batch would begin a new segment.
+    nodes[0].ask("produce t", "small\n").unwrap();
     nodes[0].ask("produce t", &lost).unwrap();
     until("a copy with records that get lost", || !shared.exists());
     nodes[0].kill();
