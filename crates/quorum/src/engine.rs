@@ -4,6 +4,8 @@
 //! errors, and turns its metrics into a [`View`].
 
 pub(crate) mod applier;
+mod candidacy;
+mod commits;
 pub(crate) mod disk;
 mod inbox;
 pub(crate) mod log_storage;
@@ -36,6 +38,7 @@ use crate::quorum::ChangeError;
 use crate::raft_types::{LeaderId, LogId, Proposal, Types};
 use crate::settings::Settings;
 use applier::Applier;
+use commits::HeardCommit;
 use disk::Disk;
 use inbox::Inbox;
 use log_storage::LogStorage;
@@ -61,6 +64,7 @@ pub(crate) struct Engine {
     settings: Arc<Settings>,
     raft: Raft,
     disk: Disk,
+    peers: Arc<Peers>,
     pub(crate) inbox: Inbox,
     /// Bytes that were applied since the last snapshot was begun.
     since_snapshot: Arc<AtomicU64>,
@@ -83,20 +87,23 @@ impl Engine {
         let applier = Applier::load(disk.clone(), Arc::clone(&since_snapshot)).await?;
         let config = config(&settings).validate().map_err(io::Error::other)?;
         let is_silent = Arc::new(AtomicBool::new(false));
+        let heard_commit = Arc::<HeardCommit>::default();
         let network = Network {
+            heard_commit: Arc::clone(&heard_commit),
             is_silent: Arc::clone(&is_silent),
             group: group.clone(),
-            peers,
+            peers: Arc::clone(&peers),
         };
         let log = LogStorage(disk.clone());
         let raft = Raft::new(id, Arc::new(config), network, log, applier).await;
         let raft = raft.map_err(|fatal| disk.error_or(&fatal))?;
         Ok(Self {
-            inbox: Inbox::new(id, group, raft.clone(), disk.clone()),
+            inbox: Inbox::new(id, group, raft.clone(), disk.clone(), heard_commit),
             id,
             settings,
             raft,
             disk,
+            peers,
             since_snapshot,
             leading_since: Mutex::default(),
             is_silent,
@@ -110,6 +117,9 @@ impl Engine {
             let running = metrics.borrow_watched().running_state.clone();
             if let Err(fatal) = running {
                 return self.disk.error_or(&fatal);
+            }
+            if self.inbox.has_diverged() {
+                return io::Error::other(commits::DIVERGED);
             }
             on_change();
             // Raft reports nothing while it waits for the disk, but a leader must resign then too.
@@ -325,6 +335,8 @@ fn config(settings: &Settings) -> Config {
         enable_pre_vote: Some(true),
         // A restarted leader needs a new term: it has forgotten what is committed, and a mandate must not come back.
         enable_leader_restore: Some(false),
+        // A member on an older disk image gets its entries again; see `commits`.
+        allow_log_reversion: Some(true),
         max_payload_entries: MAX_LIST_LEN as u64,
         // openraft counts entries; we count bytes.
         snapshot_policy: SnapshotPolicy::Never,

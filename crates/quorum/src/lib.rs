@@ -7,7 +7,7 @@
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `voter` | the running node: implements [`Quorum`], and carries out what `formation` decides |
+//! | `voter` | the running node: implements [`Quorum`], carries out what `formation` decides, and watches the leader |
 //! | `offline`, `fuzzing` | commands on the files of a stopped voter; the decoders for the fuzz targets |
 //! | `engine` | openraft with its storage, state machine and network |
 //! | `message` | what voters send each other |
@@ -28,8 +28,9 @@
 //! 6. A Raft message is accepted only by the member and the group that it names.
 //! 7. No timeout founds a cluster or shrinks a quorum, and a voter that was removed returns only on request.
 //!
-//! Two faults of a disk cannot be detected: a return to an older image of all files, and damage to the very last write
-//! of the log, which looks like a write that a power cut has interrupted.
+//! A member cannot detect two faults of its disk: a return to an older image of all files, and damage to the very last
+//! write of the log, which looks like a write that a power cut has interrupted. The leader sends it the entries again.
+//! An entry is lost only if a leader is elected before that by a majority in which nobody has the entry any more.
 //!
 //! openraft logs every failed message. This crate logs what an operator needs, so the target `openraft` can be off.
 
@@ -59,9 +60,9 @@ pub use member::{Contact, Group, MemberId, Peer};
 pub use offline::{Summary, inspect, recover};
 pub use problem::Problem;
 pub use quorum::{ChangeError, NotLeader, ProposeError, Quorum, TransferError};
-pub use settings::Settings;
+pub use settings::{Elections, Settings};
 pub use state_machine::{Founded, Origin, SnapshotWriter, StateMachine};
 pub use status::{Mandate, MemberStatus, Phase, State, Status};
 pub use store::{DIR_NAME, StoreError};
-pub use transport::{CallError, Lane, Transport};
-pub use voter::{StartError, start};
+pub use transport::{CallError, ConnectError, Lane, Transport};
+pub use voter::{StartError, start, start_with};

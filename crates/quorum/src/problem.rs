@@ -83,14 +83,14 @@ pub enum Problem {
     /// The leader answers, but its own messages do not arrive.
     #[error("the leader, node {0}, answers, but its messages do not reach this node")]
     NotReached(BrokerId),
-    /// The group has this node id with other Raft files.
+    /// The group has this node id with other Raft files: those of a predecessor, or of a successor.
     #[error(
-        "the quorum knows node {0} with other Raft files. This node takes its place once that one is silent; if it is running, two nodes have the same node.id"
+        "the quorum knows node {0} with other Raft files. If this disk was replaced and has been put back, stop the node, run `ottla quorum leave` on it, and start it again. A node with new Raft files takes the place of the known one once that is silent; if it is running, two nodes have the same node.id"
     )]
     Replacing(BrokerId),
     /// This node was removed from the voters, or never added.
     #[error(
-        "node {0} is not a voter: it was removed or replaced, or has not been added yet. It becomes one only by `ottla quorum add`"
+        "node {0} is not a voter: it was removed, or has not been added yet. It becomes one only by `ottla quorum add`"
     )]
     NotAVoter(BrokerId),
     /// The voter has stopped for lack of space, and tries to start again.

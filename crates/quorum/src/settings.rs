@@ -33,6 +33,16 @@ pub struct Settings {
     pub snapshot_bytes: u64,
 }
 
+/// When the followers replace a leader whose process is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Elections {
+    /// After [`Settings::fetch_timeout`], like any other leader that is silent.
+    AfterTimeout,
+    /// As soon as a majority finds that its connections are closed and new ones refused, or that it answers but does
+    /// not lead any more.
+    OnEvidence,
+}
+
 impl Settings {
     /// Check the limits, and sort the voters so that lists can be compared.
     pub(crate) fn checked(mut self) -> Result<Self, String> {

@@ -3,11 +3,13 @@
 mod changes;
 mod cluster;
 mod decisions;
+mod elections;
 mod faults;
 mod founding;
 mod leadership;
 mod ledger;
 mod messages;
+mod older_image;
 mod store;
 mod suite;
 mod threads;

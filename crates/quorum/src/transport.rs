@@ -25,6 +25,17 @@ pub enum CallError {
     Failed(String),
 }
 
+/// Why a new connection was not established.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConnectError {
+    /// The machine answers that nothing listens at the address.
+    #[error("it refuses connections")]
+    Refused,
+    /// Anything else, in words for an operator.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Carries requests to other voters.
 pub trait Transport: Send + Sync {
     /// Give `request` to [`Quorum::handle`](crate::Quorum::handle) of the node at `address`, and return its response.
@@ -37,4 +48,11 @@ pub trait Transport: Send + Sync {
         lane: Lane,
         request: Bytes,
     ) -> BoxFuture<'a, Result<Bytes, CallError>>;
+
+    /// Open a new connection to `address` as a broker would, with its handshake and login, and close it again. A
+    /// transport without connections has nothing to try.
+    fn try_connection<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), ConnectError>> {
+        let _ = address;
+        Box::pin(async { Ok(()) })
+    }
 }

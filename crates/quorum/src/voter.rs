@@ -2,6 +2,7 @@
 
 mod calls;
 mod driver;
+mod leader_watch;
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,7 +21,7 @@ use crate::lock::lock;
 use crate::member::{MemberId, Peer};
 use crate::problem::Problem;
 use crate::quorum::Quorum;
-use crate::settings::Settings;
+use crate::settings::{Elections, Settings};
 use crate::state_machine::{Origin, StateMachine};
 use crate::status::{Mandate, Phase, State};
 use crate::store::{Identity, Store, StoreError};
@@ -58,9 +59,22 @@ pub enum StartError {
 /// [`Quorum::watch`] tells how the voter gets on.
 ///
 /// The voter uses the timers and the blocking threads of the runtime. If these are busy for long, it loses elections.
-#[inline(never)]
 pub fn start(
     settings: Settings,
+    fs: Arc<dyn Fs>,
+    machine: Box<dyn StateMachine>,
+    transport: Arc<dyn Transport>,
+    runtime: &Handle,
+) -> Result<Arc<dyn Quorum>, StartError> {
+    let elections = Elections::AfterTimeout;
+    start_with(settings, elections, fs, machine, transport, runtime)
+}
+
+/// As [`start`], with a choice of when a leader that is gone is replaced.
+#[inline(never)]
+pub fn start_with(
+    settings: Settings,
+    elections: Elections,
     fs: Arc<dyn Fs>,
     mut machine: Box<dyn StateMachine>,
     transport: Arc<dyn Transport>,
@@ -73,6 +87,7 @@ pub fn start(
         id: store.identity().id,
         peers: Arc::new(Peers::new(Arc::clone(&settings), transport)),
         settings,
+        elections,
         local: Mutex::new((store.identity().clone(), origin)),
         engine: Mutex::default(),
         answers: Mutex::default(),
@@ -110,6 +125,7 @@ fn open(
 struct Voter {
     id: MemberId,
     settings: Arc<Settings>,
+    elections: Elections,
     peers: Arc<Peers>,
     /// What is on disk, for those who must not wait for it.
     local: Mutex<(Identity, Origin)>,

@@ -4,6 +4,7 @@
 //! caller has given up: a voter that is only slow then keeps its connections, and one with a slow login gets some at all.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ottla_protocol::declared::ottla_raft::OttlaRaftRequest;
 use ottla_protocol::schema::Blob;
-use ottla_quorum::{CallError, Lane, Transport};
+use ottla_quorum::{CallError, ConnectError, Lane, Transport};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 
@@ -98,6 +99,21 @@ impl Transport for RaftTransport {
             });
             let answered = answer.await.map_err(|_| stopping())?;
             answered.inspect(|response| self.counters.received(response.len()))
+        })
+    }
+
+    fn try_connection<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), ConnectError>> {
+        Box::pin(async move {
+            let endpoint = Endpoint::parse(address).map_err(ConnectError::Failed)?;
+            match Connection::open(&endpoint, &self.client).await {
+                Ok(_) => Ok(()),
+                Err(ClientError::Connect { error, .. })
+                    if error.kind() == ErrorKind::ConnectionRefused =>
+                {
+                    Err(ConnectError::Refused)
+                }
+                Err(error) => Err(ConnectError::Failed(error.for_log())),
+            }
         })
     }
 }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use ottla_protocol::ids::BrokerId;
-use ottla_quorum::{Contact, Peer, Phase, Problem, Settings, State, TransferError};
+use ottla_quorum::{Contact, Elections, Peer, Phase, Problem, Settings, State, TransferError};
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{sleep, timeout};
 
@@ -143,7 +143,13 @@ impl RunningVoter {
             Arc::new(client),
             Arc::clone(&replica.counters),
         ));
-        let quorum = ottla_quorum::start(settings, Arc::clone(fs), machine, transport, &handle);
+        // A timeout that the operator has chosen also holds for a leader whose process is gone.
+        let when = match config.setting("controller.quorum.fetch.timeout.ms") {
+            Some(_) => Elections::AfterTimeout,
+            None => Elections::OnEvidence,
+        };
+        let quorum =
+            ottla_quorum::start_with(settings, when, Arc::clone(fs), machine, transport, &handle);
         let quorum = quorum.map_err(|error| match error {
             ottla_quorum::StartError::Settings(fault) => JoinError::Config(fault).into(),
             error => failed(error),

@@ -1,31 +1,40 @@
 //! The messages that openraft receives, and the assembly of a snapshot from its pieces.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use ottla_storage::File;
 use ottla_storage::fs::write_all_at;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Raft;
 use super::applier::{Snapshot, SnapshotFile};
+use super::commits::{HeardCommit, contradict};
 use super::disk::{Disk, blocking};
 use crate::lock::lock;
 use crate::member::{Group, MemberId};
 use crate::message::{Message, Piece, Response};
-use crate::raft_types::Vote;
+use crate::raft_types::{LogId, Types, Vote};
 
 /// Passes messages on to Raft.
 pub(crate) struct Inbox {
     id: MemberId,
-    group: Group,
+    pub(super) group: Group,
     raft: Raft,
     disk: Disk,
     download: Arc<tokio::sync::Mutex<Option<Download>>>,
     /// The leader whose message was last accepted, and when.
     last_leader: Mutex<Option<(MemberId, Instant)>>,
+    pub(super) heard_commit: Arc<HeardCommit>,
+    /// A leader lacks an entry that this member has applied.
+    has_diverged: AtomicBool,
+    /// The vote of the leader that this member wants to have replaced.
+    given_up: watch::Sender<Option<Vote>>,
 }
 
 /// A snapshot that is arriving. There is one at a time; the first piece of another replaces it.
@@ -40,7 +49,13 @@ fn text(error: impl ToString) -> String {
 }
 
 impl Inbox {
-    pub(super) fn new(id: MemberId, group: Group, raft: Raft, disk: Disk) -> Self {
+    pub(super) fn new(
+        id: MemberId,
+        group: Group,
+        raft: Raft,
+        disk: Disk,
+        heard_commit: Arc<HeardCommit>,
+    ) -> Self {
         Self {
             id,
             group,
@@ -48,7 +63,39 @@ impl Inbox {
             disk,
             download: Arc::default(),
             last_leader: Mutex::default(),
+            heard_commit,
+            has_diverged: AtomicBool::new(false),
+            given_up: watch::Sender::new(None),
         }
+    }
+
+    pub(super) fn has_diverged(&self) -> bool {
+        self.has_diverged.load(Ordering::Relaxed)
+    }
+
+    /// Agree from now on to replace the leader with this vote, or no leader.
+    pub(crate) fn give_up_on(&self, leader: Option<Vote>) {
+        self.given_up.send_replace(leader);
+    }
+
+    pub(crate) fn has_given_up_on(&self, leader: Vote) -> bool {
+        *self.given_up.borrow() == Some(leader)
+    }
+
+    pub(crate) async fn until_given_up_on(&self, leader: Vote) {
+        // The sender is ours, so this cannot fail.
+        let mut changes = self.given_up.subscribe();
+        let _ = changes.wait_for(|it| *it == Some(leader)).await;
+    }
+
+    /// The vote and the last entry on the disk. A member that has never voted has the lowest vote.
+    pub(super) async fn position(&self) -> Result<(Vote, Option<LogId>), String> {
+        let never = Vote::new(0, self.id);
+        let read = self.disk.run(move |disk| {
+            let store = disk.store()?;
+            Ok((store.vote().unwrap_or(never), store.last_id()))
+        });
+        read.await.map_err(text)
     }
 
     /// The leader that was last heard from, unless that is `age` ago.
@@ -69,6 +116,10 @@ impl Inbox {
         Ok(match message {
             Message::Append(request) => {
                 let leader = request.vote.leader_id.node_id;
+                let ids = request.entries.iter().map(|entry| entry.log_id);
+                let ids = ids.chain(request.prev_log_id).chain(request.leader_commit);
+                self.check_leader(request.vote, ids.collect()).await?;
+                self.heard_commit.raise(request.leader_commit);
                 let response = match raft.append_entries(request).await.map_err(text)? {
                     AppendEntriesResponse::Success => Response::Done,
                     AppendEntriesResponse::Conflict => Response::Conflict,
@@ -82,17 +133,59 @@ impl Inbox {
                 *lock(&self.last_leader) = Some((leader, Instant::now()));
                 response
             }
-            Message::PreVote(request) => {
-                Response::Vote(raft.pre_vote(request).await.map_err(text)?)
+            Message::PreVote(request) | Message::Vote(request)
+                if !self.heard_commit.is_reached_by(request.last_log_id) =>
+            {
+                let (vote, last) = self.position().await?;
+                Response::Vote(VoteResponse::new(vote, last, false))
             }
+            Message::PreVote(request) => Response::Vote(self.pre_vote(request).await?),
             Message::Vote(request) => Response::Vote(raft.vote(request).await.map_err(text)?),
             Message::Transfer(request) => {
                 let result = raft.handle_transfer_leader(request).await;
                 result.map_err(text)?.map_err(text)?;
                 Response::Done
             }
-            Message::Snapshot(piece) => self.receive_piece(piece).await?,
+            Message::Snapshot(piece) => {
+                let last = piece.snapshot.meta.last_log_id;
+                self.check_leader(piece.vote, Vec::from_iter(last)).await?;
+                self.heard_commit.raise(last);
+                self.receive_piece(piece).await?
+            }
         })
+    }
+
+    /// Answer a pre-vote. One that proposes to replace the leader is not bound by the lease if this member has given up
+    /// on that leader too.
+    async fn pre_vote(&self, request: VoteRequest<Types>) -> Result<VoteResponse<Types>, String> {
+        if request.leadership_transfer {
+            let (vote, last) = self.position().await?;
+            if self.has_given_up_on(vote) {
+                let is_granted = request.vote > vote && request.last_log_id >= last;
+                return Ok(VoteResponse::new(vote, last, is_granted));
+            }
+        }
+        self.raft.pre_vote(request).await.map_err(text)
+    }
+
+    /// Refuse the leader with `vote` if its log, which has the entries `ids`, lacks one that is committed here.
+    async fn check_leader(&self, vote: Vote, ids: Vec<LogId>) -> Result<(), String> {
+        let committed = {
+            let receiver = self.raft.metrics();
+            let metrics = receiver.borrow_watched();
+            metrics.local_committed.max(metrics.snapshot)
+        };
+        if committed.is_some_and(|own| ids.iter().any(|id| contradict(id, &own))) {
+            // A former leader may lack it. Raft tells that one of its successor.
+            let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+            if vote >= own.map_err(text)? {
+                self.has_diverged.store(true, Ordering::Relaxed);
+            }
+        }
+        match self.has_diverged() {
+            true => Err(text("it has applied metadata that the leader lacks")),
+            false => Ok(()),
+        }
     }
 
     fn check_receiver(&self, group: &Group, receiver: MemberId) -> Result<(), String> {

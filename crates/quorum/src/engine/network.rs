@@ -21,12 +21,13 @@ use ottla_storage::fs::read_up_to;
 use uuid::Uuid;
 
 use super::applier::{Snapshot, SnapshotFile};
+use super::commits::HeardCommit;
 use super::disk::blocking;
 use super::peers::{Peers, unexpected};
 use crate::limits::PIECE_LEN;
 use crate::member::{Group, MemberId, Seat};
 use crate::message::{Message, Piece, Response};
-use crate::raft_types::{Companion, Types, Vote};
+use crate::raft_types::{Companion, LogId, Types, Vote};
 use crate::store::log::weight;
 use crate::transport::{CallError, Lane};
 
@@ -36,6 +37,7 @@ pub(super) struct Network {
     pub(super) peers: Arc<Peers>,
     /// The leader has resigned, and must not keep its followers from electing another.
     pub(super) is_silent: Arc<AtomicBool>,
+    pub(super) heard_commit: Arc<HeardCommit>,
 }
 
 /// Sends to one member.
@@ -45,6 +47,9 @@ pub(super) struct Client {
     receiver: Arc<(Group, MemberId, String)>,
     is_for_heartbeats: bool,
     is_silent: Arc<AtomicBool>,
+    heard_commit: Arc<HeardCommit>,
+    /// The last entry that the member has told this client that it has.
+    acknowledged: Option<LogId>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -56,6 +61,8 @@ impl RaftNetworkFactory<Types> for Network {
             receiver: Arc::new((self.group.clone(), id, seat.contact.address.clone())),
             is_for_heartbeats: false,
             is_silent: Arc::clone(&self.is_silent),
+            heard_commit: Arc::clone(&self.heard_commit),
+            acknowledged: None,
         }
     }
 
@@ -87,10 +94,34 @@ impl Client {
         (call.await).unwrap_or_else(|error| Err(CallError::Failed(error.to_string())))
     }
 
-    async fn ask_for_vote(&self, message: Message) -> Result<VoteResponse<Types>, CallError> {
-        match self.send_control(message).await? {
+    async fn ask_for_vote(
+        &self,
+        kind: fn(VoteRequest<Types>) -> Message,
+        request: VoteRequest<Types>,
+    ) -> Result<VoteResponse<Types>, CallError> {
+        if !self.heard_commit.is_reached_by(request.last_log_id) {
+            let reason = "this node lacks committed entries";
+            return Err(CallError::Failed(reason.to_owned()));
+        }
+        match self.send_control(kind(request)).await? {
             Response::Vote(response) => Ok(response),
             _ => Err(unexpected()),
+        }
+    }
+
+    /// The member lacks the entry `missing`. That is usual while a new leader looks for the end of its log.
+    fn note_conflict(&mut self, missing: Option<LogId>) {
+        if self
+            .acknowledged
+            .take_if(|it| missing <= Some(*it))
+            .is_some()
+        {
+            let (_, id, _) = &*self.receiver;
+            tracing::warn!(
+                "voter {} has lost metadata that it had stored, so its disk was probably set back to an older image. It \
+                 gets the metadata again",
+                id.node_id
+            );
         }
     }
 
@@ -153,7 +184,8 @@ impl RaftNetworkV2<Types> for Client {
         // This version of openraft can pair the vote of a former leadership with a commit of a later one.
         let leader = request.vote.leader_id;
         (request.leader_commit).take_if(|commit| commit.leader_id > leader);
-        let can_conflict = request.prev_log_id.is_some();
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|it| it.log_id).or(previous);
         let len = request.entries.iter().map(weight).sum::<usize>() as u64;
         let message = Message::Append(request);
         let response = match self.is_for_heartbeats {
@@ -161,8 +193,14 @@ impl RaftNetworkV2<Types> for Client {
             false => self.send(Lane::Log, message, len).await,
         };
         match response.map_err(unreachable)? {
-            Response::Done => Ok(AppendEntriesResponse::Success),
-            Response::Conflict if can_conflict => Ok(AppendEntriesResponse::Conflict),
+            Response::Done => {
+                self.acknowledged = last;
+                Ok(AppendEntriesResponse::Success)
+            }
+            Response::Conflict if previous.is_some() => {
+                self.note_conflict(previous);
+                Ok(AppendEntriesResponse::Conflict)
+            }
             Response::HigherVote(vote) => Ok(AppendEntriesResponse::HigherVote(vote)),
             _ => Err(unreachable(unexpected())),
         }
@@ -173,7 +211,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let response = self.ask_for_vote(Message::Vote(request)).await;
+        let response = self.ask_for_vote(Message::Vote, request).await;
         response.map_err(unreachable)
     }
 
@@ -182,7 +220,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let response = self.ask_for_vote(Message::PreVote(request)).await;
+        let response = self.ask_for_vote(Message::PreVote, request).await;
         response.map_err(unreachable)
     }
 

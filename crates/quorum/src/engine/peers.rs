@@ -14,7 +14,7 @@ use crate::lock::lock;
 use crate::member::{Group, MemberId, Peer, Seat};
 use crate::message::{Message, Request, Response};
 use crate::settings::Settings;
-use crate::transport::{CallError, Lane, Transport};
+use crate::transport::{CallError, ConnectError, Lane, Transport};
 
 /// Number of failures that are remembered; all members with both addresses take fewer.
 const MAX_FAILURES: usize = 128;
@@ -26,6 +26,18 @@ pub(crate) struct Peers {
     announced: Mutex<BTreeMap<MemberId, String>>,
     /// The receivers whose last call has failed, oldest first.
     failures: Mutex<Vec<Failure>>,
+}
+
+/// What a follower finds when it calls its leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Finding {
+    Leads,
+    /// It answers, but does not call itself the leader.
+    DoesNotLead,
+    /// It does not answer, and a new connection is refused.
+    Gone,
+    /// It does not answer or accepts no new connections, for this reason.
+    Unreachable(String),
 }
 
 struct Failure {
@@ -77,6 +89,83 @@ impl Peers {
         Answer { peer, report }
     }
 
+    /// Greet the leader `id`, and with `connects` also try a new connection. One address that works is enough.
+    pub(crate) async fn examine(
+        &self,
+        id: MemberId,
+        announced: &str,
+        own: &Report,
+        connects: bool,
+    ) -> Finding {
+        let first = self.examine_at(id, announced, own, connects).await;
+        let listed = self.listed_address(id).filter(|it| *it != announced);
+        match (&first, listed) {
+            (Finding::Gone | Finding::Unreachable(_), Some(listed)) => {
+                match self.examine_at(id, listed, own, connects).await {
+                    Finding::Unreachable(_) => first,
+                    second => second,
+                }
+            }
+            _ => first,
+        }
+    }
+
+    async fn examine_at(
+        &self,
+        id: MemberId,
+        address: &str,
+        own: &Report,
+        connects: bool,
+    ) -> Finding {
+        let (node_id, began) = (id.node_id, Instant::now());
+        let peer = Peer {
+            node_id,
+            address: address.to_owned(),
+        };
+        let report = match self.greet(peer, own).await.report {
+            Ok(report) if report.id.node_id == node_id => report,
+            Ok(report) => {
+                return Finding::Unreachable(format!("{address} is node {}", report.id.node_id));
+            }
+            Err(error) => {
+                let has_timed_out = began.elapsed() >= self.settings.fetch_timeout;
+                let is_gone =
+                    !has_timed_out && self.connect(address).await == Err(ConnectError::Refused);
+                return match is_gone {
+                    true => Finding::Gone,
+                    false => Finding::Unreachable(error.to_string()),
+                };
+            }
+        };
+        if connects && let Err(error) = self.connect(address).await {
+            return Finding::Unreachable(error.to_string());
+        }
+        let leader = report.joined().and_then(|it| it.leader.as_ref());
+        match report.id == id && leader.is_some_and(|it| it.node_id == node_id) {
+            true => Finding::Leads,
+            false => Finding::DoesNotLead,
+        }
+    }
+
+    /// Whether a member accepts a new connection at the address to which its messages go.
+    pub(super) async fn accepts_connections(&self, id: MemberId, announced: &str) -> bool {
+        let address = self.choose_address(id, announced);
+        self.connect(&address).await.is_ok()
+    }
+
+    async fn connect(&self, address: &str) -> Result<(), ConnectError> {
+        let attempt = self.transport.try_connection(address);
+        let late = |_| ConnectError::Failed("it accepts no connection in time".to_owned());
+        let result = tokio::time::timeout(self.settings.fetch_timeout, attempt).await;
+        result.map_err(late)?
+    }
+
+    fn listed_address(&self, id: MemberId) -> Option<&str> {
+        let mut listed = self.settings.voters.iter();
+        let peer = listed.find(|peer| peer.node_id == id.node_id)?;
+        Some(&peer.address)
+    }
+
     /// Send a message of Raft to a member, whose address was `address` when openraft asked for a connection.
     pub(super) async fn send(
         &self,
@@ -97,15 +186,14 @@ impl Peers {
     fn choose_address(&self, id: MemberId, known: &str) -> String {
         let announced = lock(&self.announced).get(&id).cloned();
         let announced = announced.unwrap_or_else(|| known.to_owned());
-        let mut listed = self.settings.voters.iter();
-        let Some(listed) = listed.find(|peer| peer.node_id == id.node_id) else {
+        let Some(listed) = self.listed_address(id) else {
             return announced;
         };
         let failures = lock(&self.failures);
         let failed = |address: &str| position(&failures, Some(id), address);
-        match failed(&announced) < failed(&listed.address) {
+        match failed(&announced) < failed(listed) {
             true => announced,
-            false => listed.address.clone(),
+            false => listed.to_owned(),
         }
     }
 

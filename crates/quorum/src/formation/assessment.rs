@@ -33,8 +33,14 @@ pub(crate) fn assess(own: &Report, view: &View, answers: &[Answer]) -> (Phase, O
     let was_voter = own.joined().is_some_and(|joined| joined.was_voter);
     if members.contains(&own.id) {
         (phase, Some(Problem::NotReached(leader)))
-    } else if !was_voter && members.iter().any(|id| id.node_id == node_id) {
-        (Phase::Learner, Some(Problem::Replacing(node_id)))
+    } else if members.iter().any(|id| id.node_id == node_id) {
+        // A disk that was replaced never takes its place back, and its node id cannot be added a second time.
+        let phase = if was_voter {
+            Phase::Outside
+        } else {
+            Phase::Learner
+        };
+        (phase, Some(Problem::Replacing(node_id)))
     } else {
         (Phase::Outside, Some(Problem::NotAVoter(node_id)))
     }

@@ -58,6 +58,12 @@ impl View {
         self.voters.contains(id) || self.outgoing.as_ref().is_some_and(|it| it.contains(id))
     }
 
+    /// Whether these members can elect a leader.
+    pub(crate) fn is_majority(&self, members: &BTreeSet<MemberId>) -> bool {
+        let mut sets = [&self.voters].into_iter().chain(&self.outgoing);
+        sets.all(|voters| 2 * voters.intersection(members).count() > voters.len())
+    }
+
     pub(crate) fn learners(&self) -> impl Iterator<Item = MemberId> {
         self.seats.keys().copied().filter(|id| !self.is_voter(id))
     }

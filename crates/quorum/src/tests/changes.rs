@@ -46,9 +46,18 @@ fn a_voter_with_an_empty_disk_is_swapped_in_and_its_old_disk_stays_out() {
     cluster.node(1).fs = old;
     cluster.start(1);
     cluster.run(seconds(10));
-    wait_until_outside(&mut cluster, 1);
+    let text = cluster.wait_for_problem(1, |it| matches!(it, Problem::Replacing(_)));
+    assert!(text.contains("`ottla quorum leave`") && !text.contains("quorum add"));
+    assert_eq!(cluster.state(1).phase, Phase::Outside);
     assert_eq!(cluster.state(2).voters[0].0, after.id);
     assert_eq!(cluster.status(2).members.len(), 3);
+
+    // The advice works.
+    cluster.kill(1);
+    let files = Path::new(DIR).join("raft");
+    cluster.nodes[&1].fs.remove_dir(&files).unwrap();
+    cluster.start(1);
+    cluster.settle(1..=3);
 }
 
 #[test]

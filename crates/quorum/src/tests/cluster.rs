@@ -28,8 +28,8 @@ use crate::lock::lock;
 use crate::message::{Message, Request, Response};
 use crate::store::Store;
 use crate::{
-    CallError, Contact, Lane, Mandate, Peer, Phase, Problem, ProposeError, Quorum, Settings,
-    StartError, State, Status, Transport,
+    CallError, ConnectError, Contact, Elections, Lane, Mandate, Peer, Phase, Problem, ProposeError,
+    Quorum, Settings, StartError, State, Status, Transport,
 };
 
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,6 +46,7 @@ type Reply = oneshot::Sender<Result<Bytes, CallError>>;
 enum Packet {
     Request(i32, String, Bytes, Reply),
     Response(i32, i32, Bytes, Reply),
+    Connect(i32, String, oneshot::Sender<Result<(), ConnectError>>),
 }
 
 /// The network as one process uses it.
@@ -71,6 +72,17 @@ impl Transport for Port {
             match response.await {
                 Ok(response) => response,
                 // Nobody tells the sender of a loss.
+                Err(_) => std::future::pending().await,
+            }
+        })
+    }
+
+    fn try_connection<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), ConnectError>> {
+        let (reply, result) = oneshot::channel();
+        lock(&self.sent).push(Packet::Connect(self.node, address.to_owned(), reply));
+        Box::pin(async move {
+            match result.await {
+                Ok(result) => result,
                 Err(_) => std::future::pending().await,
             }
         })
@@ -102,6 +114,12 @@ pub(super) struct Cluster {
     pub(super) nodes: BTreeMap<i32, Node>,
     /// Nothing gets from the first of two nodes to the second.
     pub(super) cut: BTreeSet<(i32, i32)>,
+    /// The requests of the first of two nodes do not get to the second, but its responses do.
+    pub(super) firewalled: BTreeSet<(i32, i32)>,
+    /// Nodes that accept no new connections, while the old ones work.
+    pub(super) expired: BTreeSet<i32>,
+    /// For the nodes that are started from now on.
+    pub(super) elections: Elections,
     /// Addresses of controllers of Apache Kafka.
     pub(super) foreign: BTreeSet<String>,
     pub(super) loss_percent: u64,
@@ -124,6 +142,9 @@ impl Cluster {
             now: Duration::ZERO,
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
+            firewalled: BTreeSet::new(),
+            expired: BTreeSet::new(),
+            elections: Elections::OnEvidence,
             foreign: BTreeSet::new(),
             loss_percent: 0,
             max_delay: Duration::ZERO,
@@ -214,7 +235,8 @@ impl Cluster {
         });
         let mut builder = Builder::new_current_thread();
         let runtime = builder.enable_time().start_paused(true).build().unwrap();
-        let quorum = crate::start(machine.settings.clone(), fs, ledger, port, runtime.handle())?;
+        let (settings, handle) = (machine.settings.clone(), runtime.handle());
+        let quorum = crate::start_with(settings, self.elections, fs, ledger, port, handle)?;
         self.node(node).process = Some(Process {
             quorum,
             runtime,
@@ -483,15 +505,30 @@ impl Cluster {
             Packet::Request(_, address, _, reply) if self.foreign.contains(&address) => {
                 drop(reply.send(Err(CallError::NotOttla)));
             }
-            Packet::Request(from, address, request, reply) => {
-                let is_there = |node: &i32| self.nodes[node].settings.contact.address == address;
-                match self.running().into_iter().find(is_there) {
-                    Some(to) if self.cut.contains(&(from, to)) => {}
-                    Some(to) => self.serve(from, to, request, reply),
-                    None => drop(reply.send(Err(CallError::Failed("refused".to_owned())))),
+            Packet::Request(from, address, request, reply) => match self.listener(&address) {
+                Some(to) if self.is_blocked(from, to) => {}
+                Some(to) => self.serve(from, to, request, reply),
+                None => drop(reply.send(Err(CallError::Failed("refused".to_owned())))),
+            },
+            Packet::Connect(from, address, reply) => match self.listener(&address) {
+                Some(to) if self.is_blocked(from, to) || self.cut.contains(&(to, from)) => {}
+                Some(to) if self.expired.contains(&to) => {
+                    drop(reply.send(Err(ConnectError::Failed("expired".to_owned()))));
                 }
-            }
+                Some(_) => drop(reply.send(Ok(()))),
+                None => drop(reply.send(Err(ConnectError::Refused))),
+            },
         }
+    }
+
+    /// The running node with this address.
+    fn listener(&self, address: &str) -> Option<i32> {
+        let is_there = |node: &i32| self.nodes[node].settings.contact.address == address;
+        self.running().into_iter().find(is_there)
+    }
+
+    fn is_blocked(&self, from: i32, to: i32) -> bool {
+        self.cut.contains(&(from, to)) || self.firewalled.contains(&(from, to))
     }
 
     fn serve(&self, from: i32, to: i32, request: Bytes, reply: Reply) {

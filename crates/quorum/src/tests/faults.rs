@@ -118,6 +118,7 @@ impl Run {
         if cluster.random.chance(percent) {
             cluster.note("mend the network");
             cluster.cut.clear();
+            cluster.firewalled.clear();
             (cluster.loss_percent, cluster.max_delay) = (0, Duration::ZERO);
         }
     }
@@ -167,6 +168,11 @@ impl Run {
             }
             12 if cluster.random.chance(30) => {
                 self.voters.iter().for_each(|node| cluster.cut_power(*node));
+            }
+            13 => {
+                cluster.note(format_args!("firewall before {node}"));
+                let links = self.voters.iter().map(|other| (*other, node));
+                cluster.firewalled.extend(links);
             }
             _ => {}
         }
@@ -278,6 +284,8 @@ fn lose_both_copies(cluster: &mut Cluster) -> (i32, i32, CrashFs) {
     cluster.commit(0);
     cluster.kill(leader);
     let old = cluster.wipe(wiped);
+    // A late message of the leader would tell the others that the entry is committed.
+    cluster.run(seconds(1));
     cluster.start(stale);
     (leader, wiped, old)
 }

@@ -11,7 +11,7 @@ use ottla_storage::Fs;
 use super::DIR;
 use super::cluster::{Cluster, FETCH_TIMEOUT, seconds};
 use crate::limits::{MAX_ENTRY_LEN, PIECE_LEN};
-use crate::{Mandate, Phase, Problem, ProposeError, TransferError, inspect};
+use crate::{Elections, Mandate, Phase, Problem, ProposeError, TransferError, inspect};
 
 fn leader_with_mandate(cluster: &Cluster) -> (i32, Mandate) {
     let leader = cluster.leader().unwrap();
@@ -24,7 +24,10 @@ fn wait_for_other_leader(cluster: &mut Cluster, old: i32) -> Duration {
 
 #[test]
 fn a_dead_leader_can_be_replaced_within_the_fetch_timeout() {
-    let mut cluster = Cluster::formed(1, 3);
+    let mut cluster = Cluster::new(1, 3);
+    cluster.elections = Elections::AfterTimeout;
+    (1..=3).for_each(|node| cluster.start(node));
+    cluster.settle(1..=3);
     let mut times = Vec::new();
     for _ in 0..5 {
         let (leader, _) = leader_with_mandate(&cluster);
@@ -35,6 +38,7 @@ fn a_dead_leader_can_be_replaced_within_the_fetch_timeout() {
     }
     // Two candidates at once can cost another round.
     assert!(times.iter().min() <= Some(&FETCH_TIMEOUT), "{times:?}");
+    assert!(times.iter().min() > Some(&(FETCH_TIMEOUT / 2)), "{times:?}");
 }
 
 #[test]

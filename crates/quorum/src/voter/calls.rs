@@ -169,7 +169,7 @@ impl Quorum for Voter {
 }
 
 impl Voter {
-    async fn until(&self, holds: impl FnMut(&State) -> bool) {
+    pub(super) async fn until(&self, holds: impl FnMut(&State) -> bool) {
         // The sender is ours, so this cannot fail.
         let _ = self.state.subscribe().wait_for(holds).await;
     }

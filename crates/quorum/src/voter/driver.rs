@@ -134,6 +134,7 @@ impl Voter {
             failed = self.keep_files(&engine, disk) => failed,
             never = engine.send_heartbeats() => match never {},
             never = self.look_for_leader(&engine) => match never {},
+            never = self.watch_leaders(&engine) => match never {},
             never = self.keep_members(&engine, greeted) => match never {},
         }
     }

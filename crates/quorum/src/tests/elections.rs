@@ -1,0 +1,111 @@
+//! Elections that do not wait for the fetch timeout, and leaders that can send but cannot be reached.
+//!
+//! A message takes a step of 20 ms each way here, which is most of the times that these tests allow.
+
+use std::time::Duration;
+
+use ottla_protocol::testing::seeds;
+
+use super::cluster::{Cluster, FETCH_TIMEOUT, seconds};
+use crate::Mandate;
+
+fn mandate(cluster: &Cluster) -> (i32, Option<Mandate>) {
+    let leader = cluster.leader().unwrap();
+    (leader, cluster.state(leader).mandate)
+}
+
+fn replaced(cluster: &mut Cluster, old: i32) -> Duration {
+    cluster.wait("a new leader", |it| it.leader().is_some_and(|it| it != old))
+}
+
+#[test]
+fn a_killed_leader_is_replaced_without_waiting_for_its_silence() {
+    for (seed, count) in seeds(4).zip([3, 5].into_iter().cycle()) {
+        let mut cluster = Cluster::formed(seed, count);
+        cluster.load_percent = 20;
+        for _ in 0..3 {
+            let pause = cluster.random.below(400);
+            cluster.run(Duration::from_millis(pause));
+            let (leader, _) = mandate(&cluster);
+            cluster.kill(leader);
+            let took = replaced(&mut cluster, leader);
+            assert!(took <= Duration::from_millis(700), "seed {seed}: {took:?}");
+            cluster.start(leader);
+            cluster.settle(1..=count);
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_is_back_before_it_was_missed_is_not_waited_for() {
+    let mut cluster = Cluster::formed(1, 3);
+    cluster.run(seconds(1));
+    let (leader, _) = mandate(&cluster);
+    cluster.kill(leader);
+    cluster.start(leader);
+    let took = cluster.wait("a leader", |it| it.leader().is_some());
+    assert!(took <= Duration::from_millis(700), "{took:?}");
+    cluster.settle(1..=3);
+}
+
+#[test]
+fn voters_that_start_together_elect_the_one_with_the_longest_log_at_once() {
+    for behind in 1..=3 {
+        let mut cluster = Cluster::formed(1, 3);
+        cluster.kill(behind);
+        cluster.commit(0);
+        (1..=3).for_each(|node| cluster.kill(node));
+        (1..=3).for_each(|node| cluster.start(node));
+        let took = cluster.wait("a leader", |it| it.leader().is_some());
+        assert!(took <= Duration::from_millis(500), "{took:?}");
+        assert_ne!(cluster.leader(), Some(behind));
+        cluster.settle(1..=3);
+    }
+}
+
+#[test]
+fn a_leader_behind_a_firewall_is_replaced_and_stays_so() {
+    for seed in seeds(3) {
+        let mut cluster = Cluster::formed(seed, 3);
+        cluster.load_percent = 10;
+        let (leader, _) = mandate(&cluster);
+        cluster.firewalled.extend((1..=3).map(|it| (it, leader)));
+        replaced(&mut cluster, leader);
+        let successor = mandate(&cluster);
+        cluster.run(seconds(10));
+        assert_eq!(mandate(&cluster), successor);
+        assert_eq!(cluster.state(leader).leader, None);
+        cluster.firewalled.clear();
+        cluster.settle(1..=3);
+    }
+}
+
+#[test]
+fn a_leader_that_accepts_no_new_connections_is_replaced_unless_nobody_does() {
+    let mut cluster = Cluster::formed(1, 3);
+    let before = mandate(&cluster);
+    cluster.expired.extend(1..=3);
+    cluster.run(seconds(15));
+    assert_eq!(mandate(&cluster), before);
+    cluster.expired.retain(|node| *node == before.0);
+    assert!(replaced(&mut cluster, before.0) <= FETCH_TIMEOUT);
+    cluster.settle(1..=3);
+}
+
+#[test]
+fn followers_that_miss_the_leader_one_at_a_time_change_nothing() {
+    let mut cluster = Cluster::formed(1, 3);
+    let before = mandate(&cluster);
+    for follower in (1..=3).filter(|node| *node != before.0) {
+        cluster.firewalled.insert((follower, before.0));
+        cluster.run(seconds(8));
+        cluster.firewalled.clear();
+        cluster.run(seconds(4));
+    }
+    // They have their usual patience again.
+    cluster.pause(before.0);
+    cluster.run(FETCH_TIMEOUT * 3 / 5);
+    cluster.resume(before.0);
+    cluster.run(seconds(5));
+    assert_eq!(mandate(&cluster), before);
+}
