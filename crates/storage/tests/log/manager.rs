@@ -8,6 +8,7 @@ use ottla_protocol::ids::{
 };
 use ottla_protocol::testing::Random;
 use ottla_storage::fs::Fs;
+use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::log_manager::Outcome;
 use ottla_storage::{
@@ -219,6 +220,27 @@ fn strays_are_renamed_and_corrupt_logs_reported() {
     assert_eq!(loaded.strays.len(), 1);
     assert!(dir.path().join(&loaded.strays[0]).is_dir());
     assert!(loaded.strays[0].starts_with("stray-0.") && loaded.strays[0].ends_with("-stray"));
+}
+
+#[test]
+fn on_a_full_disk_a_deleted_log_does_not_wait_for_its_delay() {
+    let (disk, path) = (CrashFs::default(), Path::new("/data"));
+    let fs: Arc<dyn Fs> = Arc::new(disk.clone());
+    let dirs = vec![LogDir::open(Arc::clone(&fs), path).unwrap()];
+    let decide = |_: &TopicPartition, id| Disposition::Open(small_config(), id);
+    let (manager, _) = LogManager::open(fs, dirs, &decide, 1, Timestamp(0)).unwrap();
+    let config = LogConfig {
+        file_delete_delay_ms: 100,
+        ..small_config()
+    };
+    (manager.create(&tp("t", 0), Some(id(1)), config, Timestamp(0))).unwrap();
+    assert!(manager.delete(&tp("t", 0), Timestamp(0)).unwrap());
+    for (available, is_kept) in [(1 << 30, true), (1 << 20, false)] {
+        disk.set_available(Some(available));
+        manager.housekeeping(Timestamp(1)).unwrap();
+        let mut entries = disk.list(path).unwrap().into_iter();
+        assert_eq!(entries.any(|it| it.name.ends_with("-delete")), is_kept);
+    }
 }
 
 #[test]

@@ -23,6 +23,9 @@ use crate::log::recovery::files::{is_of_a_log, remove_deleted_dirs};
 use crate::log::truncate::{remove_file, remove_garbage};
 use crate::log_dir::{DELETE_SUFFIX, DirName, meta_properties};
 
+/// A disk with fewer free bytes counts as full. A voter on it waits for that much room.
+const FULL_BELOW: u64 = 16 << 20;
+
 /// A log directory renamed for deletion.
 pub(super) struct PendingDelete {
     pub(super) path: PathBuf,
@@ -192,11 +195,18 @@ impl LogManager {
 
     /// Delete files for which `file.delete.delay.ms` has elapsed: those of deleted logs, and those of segments removed
     /// from logs. For segments the delay starts at the first call that finds them. Files that cannot be deleted are
-    /// left for the next start, and the others are still deleted.
+    /// left for the next start, and the others are still deleted. On a full disk, deleted logs do not wait for the delay.
     pub fn housekeeping(&self, now: Timestamp) -> io::Result<()> {
+        let is_waiting = !lock(&self.pending_deletes).is_empty();
+        let dirs = self.dirs.iter().map(|dir| &dir.log_dir);
+        let full = dirs.filter(|dir| is_waiting && dir.available().is_ok_and(|it| it < FULL_BELOW));
+        let full: Vec<&Path> = full.map(|dir| dir.path()).collect();
+        let is_due = |log: &PendingDelete| {
+            log.due <= now || full.iter().any(|dir| log.path.starts_with(dir))
+        };
         let due: Vec<PendingDelete> = {
             let mut pending_deletes = lock(&self.pending_deletes);
-            let (due, later) = pending_deletes.drain(..).partition(|log| log.due <= now);
+            let (due, later) = pending_deletes.drain(..).partition(is_due);
             *pending_deletes = later;
             due
         };
