@@ -22,6 +22,7 @@ use supplements::Supplements;
 use crate::computation::sort::ColdSort;
 
 mod bitnami;
+mod bootstrap_server;
 pub mod check;
 pub mod client_metrics;
 mod cluster;
@@ -306,6 +307,7 @@ impl BrokerConfig {
                 } else if config.controls_cluster() {
                     errors.extend(config.listener_faults_of_controller());
                 }
+                errors.extend(config.bootstrap_server_fault());
             }
             Err(error) => errors.push(error),
         }

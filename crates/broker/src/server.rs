@@ -126,6 +126,7 @@ impl RunningBroker {
         shutdown: Shutdown,
     ) -> Result<Self, StartError> {
         telemetry.set_state(BrokerState::Starting);
+        formation::check_bootstrap_server(&config).await?;
         let (listeners, controller_listeners) = bind_listeners(&config).await?;
         let bound = [
             bound_addresses(&listeners)?,

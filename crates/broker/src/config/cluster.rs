@@ -246,27 +246,6 @@ impl BrokerConfig {
             Ok(_) => {}
             Err(error) => faults.push(error),
         }
-        // Apache Kafka would join that node. Here a second cluster would begin.
-        let is_own = |at: &Endpoint| {
-            let mut own = all
-                .iter()
-                .flat_map(|one| one.advertised.iter().chain([&one.endpoint]));
-            own.any(|own| {
-                own == at || own.port == at.port && ["localhost", "127.0.0.1"].contains(&&*at.host)
-            })
-        };
-        if self.quorum.controller_quorum_voters.is_empty()
-            && let Some(other) = self
-                .controllers()
-                .into_iter()
-                .flatten()
-                .find(|at| !is_own(at))
-        {
-            faults.push(format!(
-                "controller.quorum.bootstrap.servers has {other}, but a voter finds the others only by \
-                 controller.quorum.voters: list them there, with this node"
-            ));
-        }
         // Whoever reaches it in plain text can read and change all metadata.
         let is_secured = all
             .iter()
@@ -416,7 +395,7 @@ mod tests {
             ),
             (&[(VOTERS, "1@a:9093,b:9093")], "must be like"),
             (
-                &[ENABLED, ("controller.quorum.bootstrap.servers", "b:9093")],
+                &[ENABLED, ("controller.quorum.bootstrap.servers", "b:9094")],
                 "finds the others only by",
             ),
             (&[(VOTERS, "1@a:9093,2@0.0.0.0:9093")], "must be like"),

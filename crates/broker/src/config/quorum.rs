@@ -8,8 +8,8 @@ config_keys! {
         /// Comma-separated `id@host:port` of the controllers. A node with the role controller founds a quorum with the others,
         /// or joins theirs; empty means only this node.
         controller_quorum_voters: Vec<String>, "controller.quorum.voters" = "", ReadOnly, Any, Applied;
-        /// Comma-separated `host:port` of controllers whose cluster this node joins with process.roles=broker; empty means only
-        /// this node.
+        /// Comma-separated `host:port` of controllers whose cluster this node joins with process.roles=broker. A controller
+        /// without other voters may name only itself.
         controller_quorum_bootstrap_servers: Vec<String>, "controller.quorum.bootstrap.servers" = "", ReadOnly, Any, Applied;
         /// Names of the controller listeners.
         controller_listener_names: Option<Vec<String>>, "controller.listener.names" = null, ReadOnly, Any, Applied;
@@ -45,7 +45,7 @@ config_keys! {
         /// Timeout for an election, ms.
         Int "controller.quorum.election.timeout.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;
         /// How long a voter goes without hearing from the leader before it starts an election, ms. A leader resigns after 1.5
-        /// times this without a majority.
+        /// times this without a majority. Unless this key is set, a leader whose process is gone is replaced at once.
         Int "controller.quorum.fetch.timeout.ms" = 2000, ReadOnly, AtLeast(0), Applied;
         /// Maximum backoff between two elections, ms.
         Int "controller.quorum.election.backoff.max.ms" = 1000, ReadOnly, AtLeast(0), NoEffect;

@@ -2,6 +2,7 @@
 //! whether this node founds the cluster or joins it.
 
 use std::io;
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use ottla_storage::backup::restored;
@@ -11,6 +12,8 @@ use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::hand_over::in_trash;
 use super::{StartError, embedded_controller};
 use crate::clock::Clock;
+use crate::cluster::JoinError;
+use crate::computation::spawn;
 use crate::config::BrokerConfig;
 use crate::lock::lock;
 use crate::metadata::format::METADATA_DIR;
@@ -87,6 +90,27 @@ impl DataDirectories for Formation {
         formatted.map_err(io::Error::other)?;
         self.cluster_id = Some(id);
         Ok(())
+    }
+}
+
+/// Refuse to found a cluster alone if the name in `controller.quorum.bootstrap.servers` is that of another node.
+pub(super) async fn check_bootstrap_server(config: &Arc<BrokerConfig>) -> Result<(), StartError> {
+    if config.quorum.controller_quorum_bootstrap_servers.is_empty() {
+        return Ok(());
+    }
+    let config = Arc::clone(config);
+    let fault = spawn::blocking(move || {
+        let resolve = |host: &str| {
+            let found = (host, 0).to_socket_addrs().into_iter().flatten();
+            found.map(|address| address.ip()).collect()
+        };
+        // Only an address of this machine can be bound. Nothing is sent.
+        let is_local = |address: IpAddr| UdpSocket::bind((address, 0)).is_ok();
+        config.resolved_bootstrap_server_fault(&resolve, &is_local)
+    });
+    match fault.await.map_err(io::Error::other)? {
+        Some(fault) => Err(JoinError::Config(fault).into()),
+        None => Ok(()),
     }
 }
 
