@@ -4,9 +4,11 @@
 //! images, `lifecycle` registers the broker and sends its heartbeats, and `remote_controller` passes on what the
 //! controller has to decide. `presence` tells the voters of Ottla that the broker runs.
 //! [`ClusterMember`] does for a member what `EmbeddedController` does for a single node. The
-//! broker of a voter is a member like any other, except that `local_reader` takes the metadata from that voter.
+//! broker of a voter is a member like any other, except that `local_reader` takes the metadata from that voter,
+//! or by a `detour` while that voter gets none.
 
 mod controller_channel;
+mod detour;
 mod envelope;
 mod fetch;
 mod leader;

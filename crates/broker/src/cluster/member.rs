@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
 use super::controller_channel::ControllerChannel;
+use super::detour::Route;
 use super::fetch::Reader;
 use super::lifecycle::manager::{self, LifecycleManager, ReadDirectories};
 use super::local_reader::LocalReader;
@@ -146,6 +147,8 @@ pub struct ClusterMember {
     node_id: BrokerId,
     clock: Arc<dyn Clock>,
     stop: Shutdown,
+    /// The signal of the whole broker.
+    shutdown: Shutdown,
 }
 
 /// The connection of a running broker to its controllers.
@@ -208,23 +211,30 @@ impl ClusterMember {
         let (applied, reported) = watch::channel(Offset(-1));
         let stop = Shutdown::new();
         let quorum = &config.quorum;
+        let fetches_as = |node_id| Reader {
+            cluster_id: joining.registration.cluster_id.clone(),
+            node_id,
+            directory_id: joining.identity.directory_id,
+            max_fetch_bytes: quorum.controller_quorum_fetch_max_bytes,
+            max_snapshot_bytes: quorum.controller_quorum_fetch_snapshot_max_bytes,
+        };
         let reader: Box<dyn MetadataReader> = match voter {
             Some(voter) => {
                 let (status, senders) = (Arc::clone(&status), (leader, applied));
-                let reader = LocalReader::new(voter, config, status, senders, stop.clone());
+                let route = Route {
+                    config: Arc::clone(config),
+                    client: Arc::clone(&client),
+                    // With its own id, the leader would list the voter among the observers too.
+                    reader: fetches_as(BrokerId(-1)),
+                };
+                let reader = LocalReader::new(voter, route, status, senders, stop.clone());
                 Box::new(reader.ok_or(JoinError::Stopped)?)
             }
             None => Box::new(Observer::new(observer::Dependencies {
                 log: joining.follow_log()?,
                 config: Arc::clone(config),
                 client: Arc::clone(&client),
-                reader: Reader {
-                    cluster_id: joining.registration.cluster_id.clone(),
-                    node_id: config.node_id(),
-                    directory_id: joining.identity.directory_id,
-                    max_fetch_bytes: quorum.controller_quorum_fetch_max_bytes,
-                    max_snapshot_bytes: quorum.controller_quorum_fetch_snapshot_max_bytes,
-                },
+                reader: fetches_as(config.node_id()),
                 clock: Arc::clone(clock),
                 status: Arc::clone(&status),
                 leader,
@@ -280,6 +290,7 @@ impl ClusterMember {
             node_id: config.node_id(),
             clock: Arc::clone(clock),
             stop,
+            shutdown: joining.shutdown.clone(),
         };
         member.catch_up(joining.shutdown).await
     }
@@ -359,6 +370,7 @@ impl ClusterMember {
             lifecycle: self.membership.lifecycle,
             cache: Arc::clone(reader.cache()),
             clock: self.clock,
+            shutdown: self.shutdown,
         };
         publishers.push(Arc::new(RegistrationTracker {
             node_id: self.node_id,

@@ -14,7 +14,7 @@ use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::{CreateTopicsResponse, EnvelopeRequest, EnvelopeResponse};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::controller_channel::ControllerChannel;
 use super::envelope;
@@ -27,12 +27,15 @@ use crate::metadata::controller::ApiError;
 use crate::metadata::controller_client::{
     ControllerCall, ControllerRequest, ControllerResponse, Requester,
 };
+use crate::shutdown::Shutdown;
 use crate::telemetry::log::Repeats;
 
 /// How long a request waits for an active controller to answer.
 const LIMIT: Duration = Duration::from_secs(60);
 /// How long the response to CreateTopics waits until this broker knows the topics.
 const TOPIC_LIMIT: Duration = Duration::from_secs(5);
+/// How long requests may still take when the broker stops. The last node of a cluster has no controller to answer them.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
 /// Requests that wait for a channel.
 const QUEUE: usize = 1024;
 /// The newest version of a request that both sides know.
@@ -50,6 +53,8 @@ pub(super) struct RemoteController {
     pub(super) lifecycle: LifecycleManager,
     pub(super) cache: Arc<MetadataCache>,
     pub(super) clock: Arc<dyn Clock>,
+    /// Requested when the broker takes no more requests.
+    pub(super) shutdown: Shutdown,
 }
 
 impl RemoteController {
@@ -58,7 +63,17 @@ impl RemoteController {
         let queue = |channel| {
             let (sender, queue) = mpsc::channel(QUEUE);
             let (cache, clock) = (Arc::clone(&self.cache), Arc::clone(&self.clock));
-            spawn::task(send_all(channel, queue, cache, clock));
+            let shutdown = self.shutdown.clone();
+            spawn::task(async move {
+                let given_up = async {
+                    shutdown.requested().await;
+                    sleep(STOP_LIMIT).await;
+                };
+                tokio::select! {
+                    () = send_all(channel, queue, cache, clock) => {}
+                    () = given_up => {}
+                }
+            });
             sender
         };
         let (forwarding, own) = (queue(self.forwarding), queue(self.own));
@@ -91,7 +106,7 @@ impl RemoteController {
                         reply,
                         ..call
                     };
-                    // The queues end only with this task. A client whose request finds no place is told to retry.
+                    // A client whose request finds no place, or a queue that has ended, is told to retry.
                     match call.requester {
                         Some(_) => drop(forwarding.try_send(call)),
                         None => drop(own.send(call).await),

@@ -20,6 +20,8 @@ pub(super) struct MemberStatus {
 struct Membership {
     phase: Phase,
     is_fenced: bool,
+    /// The voter of this node gets no metadata, and that of the active controller has this broker as fenced.
+    is_left_behind: bool,
     /// Why the metadata cannot be read.
     observer_fault: Option<String>,
     /// Why the controller cannot be reached, or refuses this broker.
@@ -32,6 +34,7 @@ impl Default for MemberStatus {
             membership: Mutex::new(Membership {
                 phase: Phase::Starting,
                 is_fenced: true,
+                is_left_behind: false,
                 observer_fault: None,
                 controller_fault: None,
             }),
@@ -55,6 +58,12 @@ impl MemberStatus {
         membership.is_fenced = is_fenced;
     }
 
+    /// Set whether the others have fenced this broker because its voter gets no metadata. It sends no heartbeats then, so
+    /// no answer tells it that.
+    pub(super) fn set_left_behind(&self, is_left_behind: bool) {
+        lock(&self.membership).is_left_behind = is_left_behind;
+    }
+
     /// Set why the metadata cannot be read; `None` if it can.
     pub(super) fn set_observer_fault(&self, fault: Option<String>) {
         lock(&self.membership).observer_fault = fault;
@@ -76,6 +85,10 @@ impl MemberStatus {
     pub(super) fn verdict(&self) -> Result<(), String> {
         let membership = lock(&self.membership);
         let state = match membership.phase {
+            Phase::Running if membership.is_left_behind => {
+                let reason = "the controller has fenced this broker, because the voter of this node gets no metadata";
+                return Err(reason.to_owned());
+            }
             Phase::Running if !membership.is_fenced => return Ok(()),
             Phase::Running => "the controller has fenced this broker",
             Phase::Starting => "the broker has not caught up with the cluster metadata",
@@ -117,6 +130,9 @@ mod tests {
         assert!(!status.set_controller_fault(Some("refused".to_owned())));
         assert_eq!(status.verdict(), Ok(()));
         assert_eq!(status.warning().unwrap_err(), "refused");
+        status.set_left_behind(true);
+        assert!(status.verdict().unwrap_err().contains("gets no metadata"));
+        status.set_left_behind(false);
         status.set_phase(Phase::Running, true);
         assert!(status.verdict().unwrap_err().contains("has fenced"));
     }
