@@ -75,7 +75,8 @@ def listens(listener: str) -> bool:
 
 
 class Cluster:
-    """Controllers, with what brokers need to join them. They are of the kind that `--controllers` names, unless `kind` is given."""
+    """Controllers, with what brokers need to join them. They are of the `kind` that is given or that `--controllers` names, or
+    else Apache Kafka's."""
 
     def __init__(self, context: Context, size: int, properties: dict[str, str] | None = None, format_options: Iterable[str] = (),
                  network: Network | None = None, kind: str = "") -> None:

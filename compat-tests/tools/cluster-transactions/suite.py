@@ -13,13 +13,14 @@ from pathlib import Path
 from harness import kcat, schema, session, tools, wire
 from harness.batch import batch
 from harness.broker import Started
-from harness.cluster import Cluster, wait_for_partitions
+from harness.cluster import wait_for_partitions
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.voters import three_brokers
 from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
-SUITE = Suite("cluster-transactions", "Apache Kafka's controllers 4.4.0")
+SUITE = Suite("cluster-transactions", "kafka-clients 4.4.0, kcat")
 SUITES = [SUITE]
 PATIENCE_S = 60
 SLOW = 3
@@ -37,7 +38,7 @@ TRANSACTIONAL = 16
 
 
 class State:
-    """What the cases share: one controller and three brokers."""
+    """What the cases share: three brokers."""
 
     brokers: dict[int, Started] = {}
 
@@ -45,8 +46,7 @@ class State:
 def setup(context: Context) -> None:
     if context.brokers.external:
         raise Skip("starts brokers of its own")
-    cluster = Cluster(context, 1, PATIENT)
-    State.brokers = {node: cluster.broker(node, BROKER).start() for node in (1, 2, SLOW)}
+    _, State.brokers = three_brokers(context, dict.fromkeys((1, 2, SLOW), BROKER), PATIENT)
     wait_until(lambda: len(call(1, schema.METADATA, 5, {"topics": []})["brokers"]) == 3, "three brokers", PATIENCE_S)
     for topic in ("__transaction_state", "__consumer_offsets"):
         create(topic, SHARDS, {"cleanup.policy": "compact"})

@@ -16,9 +16,10 @@ from harness.cluster import Cluster, Node, equal_replicas, has_full_isr, wait_fo
 from harness.commands import Tool
 from harness.context import Context
 from harness.suite import Skip, Suite
+from harness.voters import Voters, three_brokers
 from harness.waiting import wait_until
 
-SUITE = Suite("replication", "Apache Kafka's controllers 4.4.0")
+SUITE = Suite("replication", "librdkafka, Apache Kafka 4.4.0")
 SUITES = [SUITE]
 PATIENCE_S = 60
 # Groups survive, too.
@@ -37,7 +38,7 @@ def settings(node: int) -> dict[str, str]:
 
 
 class State:
-    """What the cases share: one controller and three brokers."""
+    """What the cases share: three brokers and their controllers."""
 
     cluster: Cluster
     brokers: dict[int, Started] = {}
@@ -46,8 +47,7 @@ class State:
 def setup(context: Context) -> None:
     if context.brokers.external:
         raise Skip("starts brokers of its own")
-    State.cluster = Cluster(context, 1)
-    State.brokers = {node: State.cluster.broker(node, settings(node)).start() for node in (1, 2, 3)}
+    State.cluster, State.brokers = three_brokers(context, {node: settings(node) for node in (1, 2, 3)})
 
 
 SUITE.prepare = setup
@@ -426,7 +426,10 @@ def more_and_fewer_replicas(context: Context) -> None:
 @SUITE.case
 def beside_apache_kafka(context: Context) -> None:
     """One of the three brokers is Apache Kafka's: it follows and leads like the others."""
-    State.brokers.pop(3).stop()
+    third = State.brokers.pop(3)
+    # A voter has to stay, so that the quorum has a majority while another one is killed.
+    if not isinstance(State.cluster, Voters):
+        third.stop()
     State.brokers[4] = State.cluster.apache_kafka(4, settings(4)).start()
     topic = context.topic("mixed")
     create(topic, [4, 1, 2])

@@ -1,0 +1,125 @@
+"""Three nodes of the last release, with both roles, are upgraded to this one under load. Nothing that they have acknowledged is lost,
+and their Raft files open as they are."""
+
+import signal
+import subprocess
+from pathlib import Path
+
+from harness import faults, tools
+from harness.broker import Ottla
+from harness.cluster import equal_replicas, launch
+from harness.context import Context
+from harness.raw_load import COUNTED, PARTITIONS, PATIENCE_S, TRANSACTED, RawLoad
+from harness.suite import Skip, Suite
+from harness.voters import REPLICATED, VOTERS, Voters
+from harness.waiting import wait_until
+
+# The commit of the last release.
+RELEASE = "0374f013ef26848bae3e4a77602014196c3b6e30"
+SUITE = Suite("upgrade", f"Ottla {RELEASE[:7]}", quick=False)
+SUITES = [SUITE]
+# So that the Raft files have a snapshot and a purged log.
+NODE = {**REPLICATED, "metadata.log.max.record.bytes.between.snapshots": "2048"}
+
+
+def last_release(context: Context) -> Path:
+    """The binary that `--last-release` names, or else one that is built from the history of this repository."""
+    if context.options.last_release:
+        return context.options.last_release.resolve()
+
+    def build(folder: Path) -> None:
+        sources = context.temp() / "sources"
+        sources.mkdir()
+        tools.run(["git", "archive", "--output", sources / "all.tar", RELEASE], "git archive of the last release", cwd=tools.ROOT.parent)
+        tools.run(["tar", "--extract", "--touch", "--file", "all.tar"], "tar", cwd=sources)
+        tools.run(["cargo", "install", "--locked", "--debug", "--path", "crates/broker", "--bin", "ottla", "--root", folder],
+                  "cargo install of the last release", cwd=sources)
+    return tools.installed(f"ottla-{RELEASE[:7]}", [], build) / "bin/ottla"
+
+
+def old_cluster(context: Context) -> tuple[Voters, Path]:
+    """Running nodes of the last release, and the binary under test. Those of the case before are ended."""
+    if context.brokers.external or context.options.broker == "kafka":
+        raise Skip("is about Ottla's releases")
+    context.brokers.close_fresh()
+    voters = Voters(context, dict.fromkeys(VOTERS, NODE))
+    new = voters.nodes[VOTERS[0]].binary
+    for node in voters.nodes.values():
+        node.binary = last_release(context)
+    return voters.start(), new
+
+
+def raft_files(node: Ottla) -> dict[str, bytes]:
+    return {file.name: file.read_bytes() for file in (node.data / "__cluster_metadata-0/raft").iterdir()}
+
+
+def identities(voters: Voters) -> list[bytes]:
+    """A node that cannot use its Raft files, and joins with new ones, has another identity."""
+    return [(node.data / "__cluster_metadata-0/raft/identity").read_bytes() for node in voters.nodes.values()]
+
+
+def wait_for_snapshots(voters: Voters) -> None:
+    """Until each node has replaced the snapshot with which the cluster was founded."""
+    files = [node.data / "__cluster_metadata-0/raft/snapshot" for node in voters.nodes.values()]
+    before = [file.read_bytes() for file in files]
+    wait_until(lambda: all(file.read_bytes() != old for file, old in zip(files, before)), "a snapshot on each node", PATIENCE_S, pause_s=0.2)
+
+
+def exchange_binary(node: Ottla, new: Path) -> None:
+    """Both releases find the same in the Raft files of the stopped node, and leave them as they are."""
+    before, printed = raft_files(node), []
+    for binary in (node.binary, new):
+        node.binary = binary
+        done = subprocess.run([node.binary, "quorum", "recover", *node.command()[2:]], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+        printed.append([word for word in done.stdout.replace(",", " ").replace(".", " ").split() if word.isdigit()])
+    assert printed[0] and printed[0] == printed[1], f"the releases see different entries: {printed}"
+    assert raft_files(node) == before, "the Raft files were changed"
+
+
+def check(voters: Voters, load: RawLoad, members: list[bytes]) -> None:
+    load.check()
+    for partition in (f"{topic}-{index}" for topic in (COUNTED, TRANSACTED) for index in PARTITIONS):
+        equal_replicas(voters.nodes.values(), partition, PATIENCE_S)
+    assert identities(voters) == members, "a node has new Raft files"
+    voters.check_running()
+    voters.check_no_panic()
+
+
+@SUITE.case
+def node_by_node(context: Context) -> None:
+    """After each step the leader of the quorum is killed, so that the two releases also elect one together."""
+    voters, new = old_cluster(context)
+    with RawLoad(voters.bootstraps()) as load:
+        load.goes_on("at first")
+        wait_for_snapshots(voters)
+        members = identities(voters)
+        # The founder leads at first, so a new follower meets an old leader.
+        for number in reversed(VOTERS):
+            node = voters.nodes[number]
+            node.stop()
+            load.goes_on(f"while node {number} is stopped")
+            exchange_binary(node, new)
+            launch(node)
+            voters.wait_until_whole()
+            with faults.ended([voters.nodes[voters.leader()]], signal.SIGKILL):
+                load.goes_on(f"without the leader, after the upgrade of node {number}")
+            voters.wait_until_whole()
+        load.goes_on("at last")
+    check(voters, load, members)
+
+
+@SUITE.case
+def all_at_once_after_a_crash(context: Context) -> None:
+    """No node has the metadata anywhere else than in files that the last release has written and never closed."""
+    voters, new = old_cluster(context)
+    with RawLoad(voters.bootstraps()) as load:
+        load.goes_on("at first")
+        wait_for_snapshots(voters)
+        members = identities(voters)
+        with faults.ended(list(voters.nodes.values()), signal.SIGKILL):
+            for node in voters.nodes.values():
+                exchange_binary(node, new)
+        voters.wait_until_whole()
+        load.goes_on("after the upgrade")
+    check(voters, load, members)
