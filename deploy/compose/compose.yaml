@@ -5,7 +5,7 @@ services:
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
-    ports: ["9092:9092", "127.0.0.1:9404:9404"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9404:9404"]
     environment:
       KAFKA_LISTENERS: "PLAINTEXT://0.0.0.0:9092,INTERNAL://0.0.0.0:29092"
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://localhost:9092,INTERNAL://ottla:29092"

@@ -25,6 +25,26 @@ spec:
   selector:
     matchLabels: *labels
 ---
+# Whoever reaches a controller can change all metadata, so only the brokers and the controllers may.
+# It takes effect only with a network plugin that enforces NetworkPolicies.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ottla-controller
+  labels: &labels
+    app.kubernetes.io/name: ottla-controller
+spec:
+  podSelector:
+    matchLabels: *labels
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchExpressions:
+              - {key: app.kubernetes.io/name, operator: In, values: [ottla, ottla-controller]}
+      ports:
+        - port: 9093
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

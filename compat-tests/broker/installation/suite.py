@@ -102,6 +102,8 @@ def debian_package_is_complete(context: Context) -> None:
     assert files - pages == CONTENT and "usr/share/man/man1/ottla-serve.1.gz" in pages, files
     assert (root / "usr/bin/ottla").read_bytes() == path.read_bytes(), f"{package} is older than {path}"
     assert run("dpkg-deb", "--info", package, "conffiles").split() == ["/etc/ottla/server.properties"]
+    assert (root / "etc/ottla/server.properties").stat().st_mode & 0o007 == 0, "everybody can read the settings"
+    assert "dpkg-statoverride --update --add root ottla 0640" in run("dpkg-deb", "--info", package, "postinst")
     if TARGET in path.parts:
         assert "libc6" not in run("dpkg-deb", "--field", package, "Depends")
 
@@ -140,7 +142,7 @@ def kubernetes_manifests_are_valid(context: Context) -> None:
 def kubernetes_cluster_is_valid(context: Context) -> None:
     """The same for three brokers with three controllers, where each broker advertises its own name."""
     kinds = manifests(context, "kubernetes-cluster")
-    assert sorted(kinds) == ["configmap", *["poddisruptionbudget"] * 2, *["service"] * 3, *["statefulset"] * 2], kinds
+    assert sorted(kinds) == ["configmap", "networkpolicy", *["poddisruptionbudget"] * 2, *["service"] * 3, *["statefulset"] * 2], kinds
     check_settings(context, DEPLOY / "kubernetes-cluster/server.properties",
                    "advertised.listeners=PLAINTEXT://ottla-2.ottla-brokers.events.svc:9092", NAMESPACE="events", NODE_ID="2")
 
@@ -149,7 +151,7 @@ def kubernetes_cluster_is_valid(context: Context) -> None:
 def kubernetes_quorum_is_valid(context: Context) -> None:
     """The same for three nodes with both roles, of which nothing is Apache Kafka's."""
     kinds = manifests(context, "kubernetes-quorum")
-    assert sorted(kinds) == ["configmap", "poddisruptionbudget", *["service"] * 2, "statefulset"], kinds
+    assert sorted(kinds) == ["configmap", "networkpolicy", "poddisruptionbudget", *["service"] * 2, "statefulset"], kinds
     check_settings(context, DEPLOY / "kubernetes-quorum/server.properties", "process.roles=broker,controller", NAMESPACE="events", NODE_ID="2")
 
 
@@ -158,6 +160,8 @@ def compose_files_are_valid(context: Context) -> None:
     """Docker Compose accepts them, and the broker all settings of its services."""
     for file in sorted((DEPLOY / "compose").glob("*.yaml")):
         found = json.loads(run(tools.conda("docker-compose", "docker-compose=5.1.4"), "--file", file, "config", "--format", "json"))
+        published = [port for one in found["services"].values() for port in one.get("ports", [])]
+        assert published and all(port.get("host_ip") == "127.0.0.1" for port in published), f"{file.name}: {published}"
         brokers = [one["environment"] for one in found["services"].values() if "build" in one]
         empty = context.temp() / "empty.properties"
         empty.touch()
