@@ -177,6 +177,30 @@ tests:
             exp_annotations:
               summary: /data on a has 3.333% free space
               description: Reduce retention or add disk space before produce requests are rejected.
+  - name: one limit fills up, one is full for a moment, and one is turned off
+    interval: 1m
+    input_series:
+      - series: 'ottla_limit_used{job="ottla", instance="a", limit="metadata_bytes"}'
+        values: 100x10 900x20
+      - series: 'ottla_limit_capacity{job="ottla", instance="a", limit="metadata_bytes"}'
+        values: 1000x30
+      - series: 'ottla_limit_used{job="ottla", instance="a", limit="handshakes"}'
+        values: 0x18 1000x2 0x10
+      - series: 'ottla_limit_capacity{job="ottla", instance="a", limit="handshakes"}'
+        values: 1000x30
+      - series: 'ottla_limit_used{job="ottla", instance="a", limit="connections"}'
+        values: 1x30
+      - series: 'ottla_limit_capacity{job="ottla", instance="a", limit="connections"}'
+        values: 0x30
+    alert_rule_test:
+      - {eval_time: 10m, alertname: OttlaLimitNearlyReached, exp_alerts: []}
+      - eval_time: 20m
+        alertname: OttlaLimitNearlyReached
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: a, limit: metadata_bytes, severity: warning}
+            exp_annotations:
+              summary: Clients use 90% of the limit metadata_bytes on a
+              description: At the limit, clients are refused or have to wait. docs/limits.md says how to make room in each one.
   - name: a full disk is told of once
     interval: 1m
     input_series:

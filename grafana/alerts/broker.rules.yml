@@ -151,6 +151,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: "Raise the limit (LimitNOFILE), or look for clients that do not close their connections."
+      - alert: OttlaLimitNearlyReached
+        expr: ottla_limit_used / (ottla_limit_capacity > 0) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients use {{ $value | humanizePercentage }} of the limit {{ $labels.limit }} on {{ $labels.instance }}"
+          description: "At the limit, clients are refused or have to wait. docs/limits.md says how to make room in each one."
       - alert: OttlaConsumerLagGrows
         expr: |
           deriv(kafka_consumergroup_lag_sum[15m]) > 0

@@ -6,6 +6,10 @@ before_scram() {
     settings clients | sed 's/alice/admin/g' >admin.properties
 }
 
+before_the_first_user() {
+    stop-broker
+}
+
 before_clients() {
     settings plain >server.properties
     ottla --config server.properties

@@ -21,6 +21,7 @@ use supplements::Supplements;
 
 use crate::computation::sort::ColdSort;
 
+mod advertised_name;
 mod bitnami;
 mod bootstrap_server;
 pub mod check;
@@ -32,6 +33,7 @@ pub mod docs;
 mod double;
 pub mod dynamic;
 pub mod dynamic_group;
+pub(crate) mod dynamic_protection;
 pub mod environment;
 mod foreign_variables;
 mod group;
@@ -69,6 +71,7 @@ pub(crate) mod tiered_topic;
 mod tiering;
 pub mod topic;
 mod transaction;
+mod unapplied;
 pub mod units;
 pub mod value;
 

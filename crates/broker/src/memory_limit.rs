@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::clock::{Clock, SystemClock};
+use crate::telemetry::LimitUsage;
 use crate::telemetry::log::Repeats;
 
 /// Time between two log lines about the same limit, ms.
@@ -72,6 +73,14 @@ impl MemoryLimit {
     /// The bytes of all reservations.
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
+    }
+
+    /// The bytes in use, and those from which on new entries are refused.
+    pub(crate) fn usage(&self) -> LimitUsage {
+        LimitUsage {
+            used: self.used(),
+            capacity: self.ceiling(Claimant::New),
+        }
     }
 
     /// Whether `more` bytes could be reserved now.

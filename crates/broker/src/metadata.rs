@@ -23,7 +23,7 @@ pub mod raft_log;
 pub mod record;
 mod round;
 pub mod service;
-mod size_limit;
+pub(crate) mod size_limit;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod testing;

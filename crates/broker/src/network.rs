@@ -25,6 +25,7 @@ mod linger;
 pub mod listener;
 mod receive_rate;
 pub mod request_memory;
+pub(crate) mod samples;
 pub mod send;
 pub mod transport;
 

@@ -36,6 +36,7 @@ mod formation;
 mod group_samples;
 mod hand_over;
 mod ignored_configs;
+mod limit_samples;
 mod listeners;
 mod metadata_source;
 mod restore;
@@ -43,6 +44,7 @@ mod samples;
 mod scram_users;
 mod start_error;
 mod startup;
+mod stopped_user;
 mod voter;
 mod warnings;
 
@@ -53,6 +55,7 @@ pub use hand_over::{
 };
 pub(crate) use hand_over::{Survivor, import_metadata, leave_quorum, recover_quorum};
 pub use start_error::StartError;
+pub(crate) use stopped_user::add_user_to_stopped;
 
 /// How long a start waits for the last logs to open before it accepts clients. Until a partition is open, its clients
 /// receive a retriable error.

@@ -3,6 +3,8 @@
 //! Each partition keeps the last batches of every idempotent producer for `producer.id.expiration.ms`, so an application
 //! that starts a producer for each record fills the memory within a day. While there are few, every batch counts as a new
 //! producer, and no log is looked at. When that estimate gets near the limit, the producers are counted.
+//!
+//! Super users may exceed the limit by a sixteenth, so that an operator can still write, and restore a topic.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,6 +19,8 @@ use crate::lock::lock;
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
+use crate::request::RequestContext;
+use crate::telemetry::LimitUsage;
 
 /// The memory of one producer in one partition with five batches, in a hash table that has just doubled, bytes.
 const PRODUCER_BYTES: usize = 448;
@@ -112,9 +116,27 @@ impl ProducerLimit {
         is_known
     }
 
+    /// Tells how much of the limit a number of producers take.
+    pub(crate) fn usage_of(&self) -> impl Fn(usize) -> LimitUsage + Send + use<> {
+        let capacity = self.memory.max();
+        move |producers| LimitUsage {
+            used: producers * PRODUCER_BYTES,
+            capacity,
+        }
+    }
+
     /// Count a new producer, if there is room for it.
     fn take(&self) -> bool {
-        let next = |producers| (producers < self.max).then_some(producers + 1);
+        self.take_below(self.max)
+    }
+
+    /// The same for a producer of a super user, after [`Self::admits`] has found no room.
+    fn take_reserved(&self) -> bool {
+        self.take_below(self.max + self.max.div_ceil(16))
+    }
+
+    fn take_below(&self, max: usize) -> bool {
+        let next = |producers| (producers < max).then_some(producers + 1);
         let taken = (self.estimate).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         taken.is_ok()
     }
@@ -129,13 +151,22 @@ impl Broker {
         &self,
         partition: &Partition,
         id: ProducerId,
+        context: &RequestContext<'_>,
     ) -> Result<(), LimitReached> {
         let limit = &self.parts().producer_limit;
         let now = || self.clock.monotonic();
         let count = || computation::run_long(|| count_producers(self.partitions()));
         let address = std::ptr::from_ref(partition).addr();
         let is_known = || limit.is_known(address, id, || partition.has_producer(id));
-        match id.0 < 0 || limit.admits(now, is_known, count) {
+        let is_super_user = || {
+            self.config
+                .security
+                .has_super_user(context.connection.user())
+        };
+        match id.0 < 0
+            || limit.admits(now, is_known, count)
+            || is_super_user() && limit.take_reserved()
+        {
             true => Ok(()),
             false => {
                 // For the log line.
@@ -149,7 +180,8 @@ impl Broker {
     }
 }
 
-fn count_producers(partitions: &PartitionManager) -> usize {
+/// The number of producers that all partitions remember. It takes the lock of each log.
+pub(crate) fn count_producers(partitions: &PartitionManager) -> usize {
     let topics = partitions.topics();
     let partitions = topics.iter().flat_map(|topic| topic.partitions());
     partitions.map(|partition| partition.producer_count()).sum()
@@ -203,6 +235,13 @@ mod tests {
             is_counting.recv().unwrap();
             assert!(limit.admits(at(600), || false, || 60));
         });
+    }
+
+    #[test]
+    fn super_users_have_a_sixteenth_more() {
+        let limit = limit(160);
+        assert!(!limit.admits(Duration::default, || false, || 160));
+        assert_eq!((0..50).filter(|_| limit.take_reserved()).count(), 10);
     }
 
     #[test]

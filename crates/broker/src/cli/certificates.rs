@@ -94,6 +94,8 @@ fn instructions(dir: &Path, host: &str, user: &str) -> String {
 
 # server.properties of the broker
 listeners=PLAINTEXT://127.0.0.1:9092,SSL://:9093
+# Clients check this name against the certificate
+advertised.listeners=SSL://{address}
 ssl.keystore.type=PEM
 ssl.keystore.location={dir}/broker.pem
 ssl.truststore.type=PEM

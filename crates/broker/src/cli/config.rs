@@ -9,6 +9,9 @@ use crate::clock::{Clock, SystemClock};
 use crate::config::{HTTP_LISTENER, docs as text};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
+use node_logins::Fault;
+
+mod node_logins;
 
 /// Prints the notable keys, the keys without effect, and a summary, one per line.
 pub(super) fn check(file: PathBuf, strict: bool) -> Exit {
@@ -44,6 +47,11 @@ pub(super) fn check(file: PathBuf, strict: bool) -> Exit {
         {
             lines.push_str(&format!("listener {listener}: {error}\n"));
             is_valid = false;
+        }
+        for fault in node_logins::faults(config) {
+            is_valid &= !strict && matches!(fault, Fault::Refused(_));
+            let (Fault::Unusable(text) | Fault::Refused(text)) = fault;
+            lines.push_str(&format!("{text}\n"));
         }
     }
     lines.push_str(&format!("{name}: {}\n", report.summary()));

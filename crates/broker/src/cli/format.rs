@@ -3,15 +3,20 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::ids::BrokerId;
 use ottla_storage::fs::OsFs;
 use ottla_storage::meta_properties;
 
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load, print, serve};
 use crate::clock::{Clock, SystemClock};
+use crate::config::BrokerConfig;
 use crate::metadata::record::MetadataVersion;
 use crate::security::sasl::scram::credential;
 use crate::server::{NewCluster, format_data_dirs};
+
+/// How a cluster that exists gets a user.
+const ADD_USER: &str = "`ottla user add NAME --node-config FILE` adds a user without a login";
 
 /// The `metadata.version` for a release such as `4.1`, or for the name of a level such as `4.1-IV0`.
 pub(super) fn release(text: &str) -> Result<MetadataVersion, String> {
@@ -19,6 +24,13 @@ pub(super) fn release(text: &str) -> Result<MetadataVersion, String> {
         let (first, last) = (MetadataVersion::MINIMUM, MetadataVersion::MAXIMUM);
         format!("no such release, they go from {first} to {last}")
     })
+}
+
+/// The voter that chooses the cluster id, if this node is another voter of its quorum and has not been given one.
+fn other_founder(config: &BrokerConfig) -> Option<BrokerId> {
+    let lowest = config.static_voters().into_iter().map(|(id, _)| id).min()?;
+    let has_no_id = config.controls_cluster() && config.ottla.ottla_cluster_id.is_empty();
+    (has_no_id && lowest != config.node_id()).then_some(lowest)
 }
 
 pub(super) fn run(
@@ -60,20 +72,27 @@ pub(super) fn run(
         .iter()
         .find(|dir| dir.join(meta_properties::FILE_NAME).exists());
     if let Some(dir) = formatted.filter(|_| !ignore_formatted) {
-        let dir = dir.display();
-        return fail(
-            Exit::Failure,
-            &format!(
-                "{dir} is already formatted; --ignore-formatted skips it and formats the others"
-            ),
+        let mut reason = format!(
+            "{} is already formatted; --ignore-formatted skips it and formats the others",
+            dir.display()
         );
+        if !add_scram.is_empty() {
+            reason = format!("{reason}; {ADD_USER}");
+        }
+        return fail(Exit::Failure, &reason);
     }
-    if formatted.is_some() && !new_cluster.credentials.is_empty() {
-        return fail(
-            Exit::Failure,
-            "--add-scram: the cluster exists; add users with `ottla user add`",
+    if let Some(founder) = other_founder(&config).filter(|_| formatted.is_none()) {
+        let reason = format!(
+            "each voter that is formatted without --cluster-id would begin a cluster of its own: give all voters the same \
+             --cluster-id, or format only node {founder}, from which the others get the cluster id and the users"
         );
+        return fail(Exit::Config, &reason);
     }
+    // Start scripts run the same command before every start, so this is no error.
+    let note = match formatted.is_some() && !add_scram.is_empty() {
+        true => format!("--add-scram is ignored, because the cluster exists; {ADD_USER}\n"),
+        false => String::new(),
+    };
     match format_data_dirs(Arc::new(OsFs), &config, &new_cluster, SystemClock.now()) {
         Ok(cluster_id) => {
             let lines = dirs.iter().map(|dir| {
@@ -83,7 +102,7 @@ pub(super) fn run(
                     config.node_id()
                 )
             });
-            print(&lines.collect::<String>())
+            print(&(lines.collect::<String>() + &note))
         }
         Err(error) => fail(serve::exit_code_of_dir(&error), &error.to_string()),
     }

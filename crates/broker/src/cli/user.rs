@@ -1,6 +1,7 @@
 //! `ottla user`: lists, adds and removes users that log in with SCRAM.
 
 use std::io::{Write, stdout};
+use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -20,6 +21,8 @@ use super::table::Table;
 use crate::client::{Client, check};
 use crate::computation::sort::ColdSort;
 use crate::security::sasl::scram::credential::{SaltedPassword, salted_password};
+
+mod as_node;
 
 /// Subcommands of `ottla user`.
 #[derive(Debug, Subcommand)]
@@ -42,6 +45,10 @@ pub(super) enum UserCommand {
             default_value = "SCRAM-SHA-512"
         )]
         mechanism: Mechanism,
+        /// Use the properties file of a node in place of a login, as for the first user. A single node must be stopped,
+        /// and a cluster must run
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap_server", "command_config"])]
+        node_config: Option<PathBuf>,
         /// Name of the user
         user: String,
     },
@@ -95,27 +102,23 @@ pub(super) fn run(command: UserCommand) -> Exit {
         UserCommand::Add {
             common,
             mechanism,
+            node_config,
             user,
         } => {
             let password = match password::read(&user) {
                 Ok(password) => password,
                 Err(error) => return super::exit::fail(Exit::Failure, &error),
             };
+            if let Some(file) = node_config {
+                return match as_node::add(file, &user, mechanism, &password) {
+                    Ok(()) => {
+                        super::print(&format!("{}\n", result_line(&user, "added", common.json)))
+                    }
+                    Err((exit, reason)) => super::exit::fail(exit, &reason),
+                };
+            }
             connect::run(&common.connect, async |client| {
-                let code = mechanism as i8;
-                let SaltedPassword {
-                    salt,
-                    salted,
-                    iterations,
-                } = salted_password(code, &password);
-                let upsertion = ScramCredentialUpsertion::default()
-                    .with_name(text(&user))
-                    .with_mechanism(code)
-                    .with_iterations(iterations)
-                    .with_salt(salt.into())
-                    .with_salted_password(salted.into());
-                let request =
-                    AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
+                let request = upsertion(&user, mechanism, &password);
                 alter(&client, &request, "added", common.json).await
             })
         }
@@ -139,6 +142,30 @@ pub(super) fn run(command: UserCommand) -> Exit {
             let request = AlterUserScramCredentialsRequest::default().with_deletions(deletions);
             alter(&client, &request, "removed", common.json).await
         }),
+    }
+}
+
+/// The request that gives `user` this password.
+fn upsertion(user: &str, mechanism: Mechanism, password: &str) -> AlterUserScramCredentialsRequest {
+    let code = mechanism as i8;
+    let SaltedPassword {
+        salt,
+        salted,
+        iterations,
+    } = salted_password(code, password);
+    let upsertion = ScramCredentialUpsertion::default()
+        .with_name(text(user))
+        .with_mechanism(code)
+        .with_iterations(iterations)
+        .with_salt(salt.into())
+        .with_salted_password(salted.into());
+    AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+}
+
+fn result_line(user: &str, what: &str, json: bool) -> String {
+    match json {
+        true => json!({"user": user, "result": what}).to_string(),
+        false => format!("{what} {user}"),
     }
 }
 
@@ -190,13 +217,7 @@ async fn alter(
             result.error_message.as_ref(),
             format!("user {user}"),
         ) {
-            Ok(()) => {
-                let line = match json {
-                    true => json!({"user": user, "result": what}).to_string(),
-                    false => format!("{what} {user}"),
-                };
-                writeln!(stdout(), "{line}")?;
-            }
+            Ok(()) => writeln!(stdout(), "{}", result_line(&user, what, json))?,
             Err(error) => outcome = Err(error.into()),
         }
     }

@@ -34,7 +34,7 @@ pub struct ClientConfig {
     /// The security protocol of the listeners.
     pub protocol: SecurityProtocol,
     pub(super) tls: Option<Arc<ClientTls>>,
-    pub(super) credentials: Option<Credentials>,
+    pub(crate) credentials: Option<Credentials>,
     pub(super) warnings: Vec<String>,
 }
 

@@ -122,19 +122,19 @@ impl Bitnami<'_> {
         }
         self.client_auth_of_listeners();
         if self.listeners.with_tls().next().is_none() {
-            if self
-                .variable(CLIENT_AUTH)
-                .is_some_and(|text| text != "none")
-            {
-                self.warn(CLIENT_AUTH, "has no effect, because no listener has TLS");
+            match self.variable(CLIENT_AUTH).as_deref() {
+                None | Some("none") => {}
+                Some("required") if !self.listeners.others_may_have_tls() => {
+                    self.refuse(CLIENT_AUTH, "no listener has TLS");
+                }
+                Some(_) => self.warn(CLIENT_AUTH, "has no effect, because no listener has TLS"),
             }
             return;
         }
         let has_mounted_keystore = self.stores();
         let has_ssl = self
             .listeners
-            .for_clients()
-            .iter()
+            .with_tls()
             .any(|one| one.protocol == SecurityProtocol::Ssl);
         let is_image =
             has_mounted_keystore || self.has_any(&[STORE_TYPE, STORE_PASSWORD, TRUSTSTORE]);
@@ -185,6 +185,11 @@ impl Bitnami<'_> {
             let mut with_tls = listeners.with_tls();
             if let Some(listener) = with_tls.find(|one| Some(one.name.as_str()) == named) {
                 self.client_auth(&prefixed(&listener.name, "ssl.client.auth"), variable);
+                continue;
+            }
+            let mut for_clients = listeners.for_clients().iter();
+            if value == "required" && for_clients.any(|one| Some(one.name.as_str()) == named) {
+                self.refuse(variable, "that listener has no TLS");
                 continue;
             }
             let is_known =
@@ -337,12 +342,16 @@ impl Bitnami<'_> {
         let users = self.client_users();
         let broker = self.login(BROKER_LOGIN, "user");
         let controller = self.login(CONTROLLER_LOGIN, "controller_user");
-        if self.has_defaults(has_jaas_file || !users.is_empty()) {
+        let has_defaults = self.has_defaults(has_jaas_file || !users.is_empty());
+        if has_defaults {
             self.fill(
                 "sasl.enabled.mechanisms",
                 "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
                 IMAGE,
             );
+        }
+        if has_defaults || controller.is_some() {
+            self.mechanism_of_controllers();
         }
         let mut scram = Vec::new();
         let inter_broker = self.text("inter.broker.listener.name");
@@ -412,12 +421,25 @@ impl Bitnami<'_> {
             }
         }
         if !users.is_empty() && !scram.is_empty() {
-            let text = "become users of SCRAM only when a single node formats a new data directory; later, and in a \
-                        cluster, `ottla user add` adds users and changes passwords";
+            let text = "become users of SCRAM only when a single node or a quorum of Ottla begins a new cluster; later, \
+                        `ottla user add` adds users and changes passwords";
             self.findings
                 .push(finding(USERS, Verdict::Note, text.to_owned()));
         }
         scram
+    }
+
+    /// A controller listener offers only the mechanism with which the nodes log in there. With the other mechanisms it
+    /// would let in the users that are meant for clients.
+    fn mechanism_of_controllers(&mut self) {
+        let Some(mechanism) = self.text("sasl.mechanism.controller.protocol") else {
+            return;
+        };
+        let listeners = self.listeners.of_controllers().iter();
+        for listener in listeners.filter(|one| one.protocol.uses_sasl()) {
+            let key = prefixed(&listener.name, "sasl.enabled.mechanisms");
+            self.fill(&key, &mechanism, IMAGE);
+        }
     }
 
     fn client_users(&mut self) -> Vec<Login> {

@@ -347,6 +347,9 @@ pub fn why_ignored(name: &str, text: &str, cluster_default: bool) -> Option<Stri
     let checked = match name {
         // These cannot be set, but the first release stored and applied them. Without them, records could be deleted.
         "log.retention.hours" | "log.retention.minutes" => Ok(()),
+        _ if super::dynamic_protection::needs_restart(key) => Err(format!(
+            "{name} takes effect only in the configuration that the broker starts with"
+        )),
         _ => check_update_mode(key, name, cluster_default),
     };
     (checked.err()).or_else(|| key.parse(text).err().map(|error| error.to_string()))

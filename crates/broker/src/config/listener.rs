@@ -29,6 +29,11 @@ impl SecurityProtocol {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
+    /// Whether connections are encrypted with TLS.
+    pub(crate) fn uses_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
     /// Parses a name, in any case.
     pub fn parse(name: &str) -> Result<Self, String> {
         match name.to_ascii_uppercase().as_str() {

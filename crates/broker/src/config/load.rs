@@ -147,6 +147,11 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
             if config.joins_cluster() {
                 leave_policies_to_controllers(&mut report);
             }
+            if let Some(listeners) = &listeners {
+                report
+                    .findings
+                    .extend(super::unapplied::of_settings(config, listeners));
+            }
             let listeners = config.listeners.warnings().into_iter();
             report
                 .findings
@@ -176,14 +181,16 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
 /// Rejects the protective keys that nothing reads under their prefix.
 fn refuse_misplaced(settings: &Settings, listeners: &NamedListeners, report: &mut Report) {
     let http = settings.get("ottla.http.listener");
-    let has_https = http.is_some_and(|http| {
-        http.value
-            .to_string()
-            .to_ascii_lowercase()
-            .starts_with("https://")
-    });
+    let http = http.map(|http| http.value.to_string().to_ascii_lowercase());
+    let has_https = http
+        .as_ref()
+        .is_some_and(|http| http.starts_with("https://"));
+    let has_http = http.is_none_or(|http| !http.is_empty());
     for (name, setting) in settings {
-        if has_https && name.starts_with("listener.name.http.ssl.") {
+        let of_http = name.strip_prefix("listener.name.http.");
+        let of_http = of_http.filter(|_| listeners.get(super::HTTP_LISTENER).is_none());
+        let is_tls_key = |inner: &str| inner.starts_with("ssl.") && key(inner).is_some();
+        if of_http.is_some_and(|inner| !has_http || has_https && is_tls_key(inner)) {
             continue;
         }
         if let Some(reason) = protection::misplaced(name, &setting.value, listeners)
@@ -193,10 +200,17 @@ fn refuse_misplaced(settings: &Settings, listeners: &NamedListeners, report: &mu
                 .rfind(|one| one.key == *name && one.verdict != Verdict::Warning)
             && !finding.verdict.is_fatal(false)
         {
-            // A key for TLS or SASL cannot be meant for a listener that has neither.
-            let is_of_connections = name.contains(".ssl.") || name.contains(".sasl.");
-            (finding.verdict, finding.message) = match is_of_connections && !listeners.are_secured()
-            {
+            let reason = match of_http {
+                Some(_) => "the HTTP listener has only the ssl.* keys, and those only if ottla.http.listener begins with \
+                            https://; its login is ottla.http.password"
+                    .to_owned(),
+                None => reason,
+            };
+            // A store or a login without its listener is a leftover, unless the key demands something of clients.
+            let is_demand = of_http.is_some()
+                || name.ends_with(".ssl.client.auth") && setting.value.to_string() == "required";
+            let is_leftover = !is_demand && (name.contains(".ssl.") || name.contains(".sasl."));
+            (finding.verdict, finding.message) = match is_leftover && !listeners.are_secured() {
                 true => (Verdict::Unknown, reason),
                 false => (Verdict::Unsafe, format!("rejected: {reason}")),
             };

@@ -71,6 +71,19 @@ impl NamedListeners {
         })
     }
 
+    /// Whether `listener.security.protocol.map` gives TLS to a listener with a name of its own, which other nodes with
+    /// the same settings may have.
+    pub(super) fn others_may_have_tls(&self) -> bool {
+        let map = self
+            .network
+            .listener_security_protocol_map
+            .to_ascii_uppercase();
+        let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));
+        entries.any(|(name, protocol)| {
+            protocol.trim().ends_with("SSL") && SecurityProtocol::parse(name.trim()).is_err()
+        })
+    }
+
     /// Whether any of them has TLS or SASL.
     pub(super) fn are_secured(&self) -> bool {
         let mut all = self.all.iter();

@@ -9,6 +9,7 @@ config_keys! {
         /// default is `PLAINTEXT://:9092`, as in Apache Kafka.
         listeners: Vec<String>, "listeners" = "PLAINTEXT://127.0.0.1:9092", PerBroker, Any, Applied;
         /// Addresses that clients connect to. If not set, each client gets the address that it connected to.
+        /// With TLS it gets the host in `listeners`, or the name of the machine if that is empty.
         advertised_listeners: Option<Vec<String>>, "advertised.listeners" = null, ReadOnly, Any, Applied;
         /// Comma-separated `NAME:PROTOCOL`, which maps listener names to security protocols.
         listener_security_protocol_map: String, "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", PerBroker, Any, Applied;

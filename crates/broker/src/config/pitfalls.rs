@@ -5,7 +5,7 @@ use super::named_listeners::prefixed;
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::JaasFile;
 use super::value::ConfigType;
-use super::{BrokerConfig, Listener, SaslMechanism, SecurityProtocol};
+use super::{BrokerConfig, Listener, Origin, SaslMechanism, SecurityProtocol};
 
 /// A warning about the text of a value. Passwords are not checked, as they can contain anything.
 pub(super) fn of_text(key: &Key, text: &str) -> Option<&'static str> {
@@ -49,29 +49,26 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
             ),
         );
     }
-    let needs_authorizer = ["super.users", "allow.everyone.if.no.acl.found"];
-    let is_set = |key: &&str| {
-        config
-            .get(key)
-            .is_some_and(|text| !text.is_empty() && text != "true")
-            && config.setting(key).is_some()
-    };
-    if config.security.authorizer_class_name.is_empty()
-        && let Some(key) = needs_authorizer.into_iter().find(is_set)
-    {
+    let has_super_users = config
+        .get("super.users")
+        .is_some_and(|text| !text.is_empty());
+    if has_super_users && config.security.authorizer_class_name.is_empty() {
         warn(
-            key,
+            "super.users",
             "every client has full access, because authorizer.class.name is not set".to_owned(),
         );
     }
     let mut has_sasl = false;
+    // The default of Bitnami's image is only meant for the listeners with the protocol SSL.
+    let client_auth = config.setting("ssl.client.auth");
+    let is_default = client_auth.is_some_and(|it| matches!(it.origin, Origin::Derived(_)));
     for listener in config.open_listeners() {
         let name = &listener.name;
         let own = prefixed(name, "ssl.client.auth");
         let asks = |key: &str| config.get(key).is_some_and(|text| text != "none");
         match listener.protocol {
             SecurityProtocol::SaslSsl
-                if asks("ssl.client.auth") && config.setting(&own).is_none() =>
+                if asks("ssl.client.auth") && !is_default && config.setting(&own).is_none() =>
             {
                 warn(
                     "ssl.client.auth",

@@ -22,14 +22,14 @@ config_keys! {
         /// it applies to one listener, with `listener.name.NAME.plain.` to one of its mechanisms.
         Long "connections.max.reauth.ms" = 0, ReadOnly, Any, Applied;
         /// SASL mechanisms for clients: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. The default is that of Apache Kafka and not
-        /// supported, so a SASL listener needs this key. Dynamic values have no effect.
+        /// supported, so a SASL listener needs this key. A dynamic change is refused.
         List "sasl.enabled.mechanisms" = "GSSAPI", PerBroker, Any, Applied;
         /// SASL mechanism between brokers.
         String "sasl.mechanism.inter.broker.protocol" = "GSSAPI", PerBroker, Any, Applied;
         /// SASL mechanism for connections to controllers.
         String "sasl.mechanism.controller.protocol" = "GSSAPI", ReadOnly, Any, Applied;
         /// JAAS configuration: the users of PLAIN in `listener.name.NAME.plain.sasl.jaas.config`, options in
-        /// `listener.name.NAME.oauthbearer.sasl.jaas.config`. With a mechanism it takes precedence over the JAAS file. Dynamic values have no effect.
+        /// `listener.name.NAME.oauthbearer.sasl.jaas.config`. With a mechanism it takes precedence over the JAAS file. A dynamic change is refused.
         Password "sasl.jaas.config" = null, PerBroker, Any, Applied;
         /// Java class of the SASL server callback handler. It cannot run, so SASL listeners accept only Apache Kafka's own,
         /// of which OAUTHBEARER has two: for signed and for unsecured tokens.

@@ -43,6 +43,12 @@ impl SecuritySettings {
             .filter(|principal| !principal.is_empty())
     }
 
+    /// Whether `super.users` names this user, which it can do without an authorizer, too.
+    pub(crate) fn has_super_user(&self, name: &str) -> bool {
+        let mut users = self.super_users();
+        users.any(|user| user.strip_prefix("User:") == Some(name))
+    }
+
     /// The names of the super users, without `User:`. Clients have no principals of other types.
     pub fn super_user_names(&self) -> BTreeSet<String> {
         let names = self

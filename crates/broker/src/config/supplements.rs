@@ -7,7 +7,9 @@ use super::named_listeners::{NamedListeners, prefixed};
 use super::remote_storage::RemoteStorage;
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::{self, JaasFile};
-use super::{BrokerConfig, Origin, Setting, SystemProperties, java_security, key, mounts};
+use super::{
+    BrokerConfig, HTTP_LISTENER, Origin, Setting, SystemProperties, java_security, key, mounts,
+};
 
 /// The parts of a configuration that are not keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -100,18 +102,23 @@ fn add_default_truststore(
     listeners: &NamedListeners,
     settings: &mut Settings,
 ) {
-    let roles = settings.get("process.roles");
-    let controls = settings.get("ottla.controller.listener.enable");
-    let has_peers = roles.is_some_and(|roles| !roles.value.to_string().contains("controller"))
-        || controls.is_some_and(|controls| controls.value.to_string() == "true");
-    for listener in listeners.with_tls() {
-        let client_auth = settings.get(&prefixed(&listener.name, "ssl.client.auth"));
-        let client_auth = client_auth.or_else(|| settings.get("ssl.client.auth"));
-        if !has_peers && client_auth.is_none_or(|auth| auth.value.to_string() == "none") {
-            continue;
-        }
+    let has_peers = has_peers(settings);
+    let asks =
+        |settings: &Settings, key: &str| Some(settings.get(key)?.value.to_string() != "none");
+    let needs = listeners
+        .with_tls()
+        .map(|listener| &*listener.name)
+        .filter(|name| {
+            let own = asks(settings, &prefixed(name, "ssl.client.auth"));
+            has_peers || own.or_else(|| asks(settings, "ssl.client.auth")) == Some(true)
+        });
+    let mut needs: Vec<_> = needs.collect();
+    if asks(settings, &prefixed(HTTP_LISTENER, "ssl.client.auth")) == Some(true) {
+        needs.push(HTTP_LISTENER);
+    }
+    for listener in needs {
         let is_set = |key: &&str| {
-            settings.contains_key(*key) || settings.contains_key(&prefixed(&listener.name, key))
+            settings.contains_key(*key) || settings.contains_key(&prefixed(listener, key))
         };
         if ["ssl.truststore.location", "ssl.truststore.certificates"]
             .iter()
@@ -122,10 +129,19 @@ fn add_default_truststore(
         for (name, text) in java_security::truststore_keys(properties) {
             if let Some(value) = key(name).and_then(|key| key.parse(&text).ok()) {
                 let origin = Origin::Derived("-Djavax.net.ssl.trustStore");
-                settings.insert(prefixed(&listener.name, name), Setting { value, origin });
+                settings.insert(prefixed(listener, name), Setting { value, origin });
             }
         }
     }
+}
+
+/// Whether this node connects to other nodes, which all but a single node do.
+fn has_peers(settings: &Settings) -> bool {
+    let text = |key: &str| settings.get(key).map(|setting| setting.value.to_string());
+    let has_one_role = |roles: String| !(roles.contains("broker") && roles.contains("controller"));
+    text("process.roles").is_some_and(has_one_role)
+        || text("controller.quorum.voters").is_some_and(|voters| voters.contains(','))
+        || text("ottla.controller.listener.enable").is_some_and(|text| text == "true")
 }
 
 impl BrokerConfig {

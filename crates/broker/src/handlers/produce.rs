@@ -337,7 +337,10 @@ impl TopicProduce<'_> {
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let stored_codec = batch.header().codec_id();
         let producer = batch.header().producer_id();
-        if let Err(reached) = self.broker.admit_producer(partition, producer) {
+        if let Err(reached) = self
+            .broker
+            .admit_producer(partition, producer, self.context)
+        {
             return Err(Failure {
                 message: Some(reached.to_string()),
                 reason: reached.to_string(),

@@ -81,7 +81,11 @@ impl<'a> Round<'a> {
                 .map(ControllerResponse::ElectLeaders),
             request => controller.decide(request),
         };
-        let decision = limit.admit(self.basis.loader.latest(), decision);
+        let security = &self.basis.config.security;
+        let is_super_user = call
+            .requester
+            .is_some_and(|it| security.has_super_user(&it.user));
+        let decision = limit.admit(self.basis.loader.latest(), decision, is_super_user);
         // The caller may no longer wait for it.
         self.add(decision.map(|response| Box::new(|| drop(reply.send(response))) as Reply))
     }

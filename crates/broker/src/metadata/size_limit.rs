@@ -1,8 +1,9 @@
 //! The limit on what clients add to the metadata of the embedded controller: topics, partitions, configs, quotas, ACLs,
 //! users and delegation tokens. The controllers of Apache Kafka have no such limit.
 //!
-//! A request that would exceed it fails as a whole with POLICY_VIOLATION. Topics and partitions may take three quarters,
-//! so that users and ACLs can still be managed when there is no room for them. The coordinators' topics are always created.
+//! A request that would exceed it fails as a whole with POLICY_VIOLATION. The last parts of the limit are kept for what an
+//! operator needs to stop the client that has filled it (`sixteenths`). Delegation tokens need no ACL, so they have small
+//! shares of their own (`token_shares.rs`). The coordinators' topics are always created.
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -12,10 +13,16 @@ use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use super::controller::{ApiError, Decision};
 use super::controller_client::ControllerResponse;
 use super::image::{ClientQuotaEntity, ConfigResource, ConfigResourceType, MetadataImage};
-use super::record::{ConfigRecord, MetadataRecord};
+use super::record::{ConfigRecord, DelegationTokenRecord, MetadataRecord};
 use super::topic_name::is_internal;
-use crate::config::QuorumSettings;
+use crate::config::{BrokerConfig, QuorumSettings};
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
+use crate::telemetry::LimitUsage;
+use token_shares::TokenShares;
+
+#[cfg(test)]
+mod tests;
+mod token_shares;
 
 /// A partition with its log, without the indexes of its segments and its producers, bytes.
 const PARTITION: usize = 8 * 1024;
@@ -30,6 +37,7 @@ const USUAL_VALUE: usize = 32;
 #[derive(Debug)]
 pub(super) struct SizeLimit {
     memory: Reservation,
+    tokens: TokenShares,
     /// Whether the image was measured at all. A start does not wait for that.
     is_measured: bool,
     /// Whether the image may have shrunk since.
@@ -44,6 +52,7 @@ impl SizeLimit {
         );
         Self {
             memory: MemoryLimit::new(what, key, settings.ottla_metadata_memory_bytes).reservation(),
+            tokens: TokenShares::new(settings.ottla_metadata_memory_bytes),
             is_measured: false,
             has_changed: false,
         }
@@ -54,40 +63,95 @@ impl SizeLimit {
         &mut self,
         image: &MetadataImage,
         mut decision: Decision<ControllerResponse>,
+        is_super_user: bool,
     ) -> Decision<ControllerResponse> {
         let records = &decision.records;
+        let grown = match is_super_user {
+            true => Ok(()),
+            false => self.tokens.check(image, records),
+        };
+        if let Err(reached) = grown.and_then(|()| self.grow(image, records, is_super_user))
+            && refuse(&mut decision.response, reached)
+        {
+            decision.records.clear();
+        }
+        self.tokens.note(image, &decision.records);
+        self.has_changed |= !decision.records.is_empty();
+        decision
+    }
+
+    /// Count what `records` add to `image`, if there is room for it.
+    fn grow(
+        &mut self,
+        image: &MetadataImage,
+        records: &[MetadataRecord],
+        is_super_user: bool,
+    ) -> Result<(), LimitReached> {
         let more = |record| bytes(record).saturating_sub(replaced_bytes(image, record));
         let more: usize = records.iter().map(more).sum();
+        if more == 0 {
+            return Ok(());
+        }
+        let share = records
+            .iter()
+            .map(|record| sixteenths(record, is_super_user))
+            .min();
+        let ceiling = self.memory.limit().max() / 16 * share.unwrap_or(16);
+        let fits = |memory: &Reservation| memory.bytes().saturating_add(more) <= ceiling;
+        if !self.is_measured || !fits(&self.memory) && self.has_changed {
+            self.memory.set(measure(image));
+            (self.is_measured, self.has_changed) = (true, false);
+        }
+        let mut topics = records.iter().filter_map(topic_name).peekable();
+        let name = topics.peek().copied();
+        if fits(&self.memory) || name.is_some() && topics.all(is_internal) {
+            self.memory.set(self.memory.bytes() + more);
+            return Ok(());
+        }
         let is_topic = |record: &MetadataRecord| matches!(record, MetadataRecord::Partition(_));
         let claimant = match records.iter().any(is_topic) {
             true => Claimant::New,
             false => Claimant::Existing,
         };
-        let is_short = !self.memory.limit().has_room(more, claimant);
-        if more > 0 && (!self.is_measured || is_short && self.has_changed) {
-            self.memory.set(image.to_records().iter().map(bytes).sum());
-            (self.is_measured, self.has_changed) = (true, false);
-        }
-        let mut topics = records.iter().filter_map(topic_name).peekable();
-        let name = topics.peek().copied();
-        let grown = match name.is_some() && topics.all(is_internal) {
-            true => {
-                self.memory.set(self.memory.bytes() + more);
-                Ok(())
-            }
-            false => {
-                let name = name.or(records.first().map(MetadataRecord::name));
-                self.memory.grow(more, claimant, name.unwrap_or_default())
-            }
-        };
-        if let Err(reached) = grown
-            && refuse(&mut decision.response, reached)
-        {
-            decision.records.clear();
-        }
-        self.has_changed |= !decision.records.is_empty();
-        decision
+        let name = name.or(records.first().map(MetadataRecord::name));
+        Err(self
+            .memory
+            .limit()
+            .refuse(claimant, name.unwrap_or_default()))
     }
+}
+
+/// How many sixteenths of the limit may be in use after `record`. Whoever may change ACLs and users is an operator, too.
+fn sixteenths(record: &MetadataRecord, is_super_user: bool) -> usize {
+    match (record, is_super_user) {
+        (MetadataRecord::Partition(_), false) => 12,
+        (MetadataRecord::Partition(_), true) => 15,
+        (_, true) => 16,
+        (MetadataRecord::AccessControlEntry(_) | MetadataRecord::UserScramCredential(_), false) => {
+            15
+        }
+        (_, false) => 14,
+    }
+}
+
+/// The memory of all that `image` has.
+fn measure(image: &MetadataImage) -> usize {
+    image.to_records().iter().map(bytes).sum()
+}
+
+/// How much of the limit and of the shares of delegation tokens `image` takes, by the names in the metrics.
+pub(crate) fn usage(
+    image: &MetadataImage,
+    config: &BrokerConfig,
+) -> [(&'static str, LimitUsage); 3] {
+    let mut limit = SizeLimit::new(&config.quorum);
+    limit.memory.set(measure(image));
+    let [all, of_one_user] = limit.tokens.usage(image, &config.security);
+    [
+        ("metadata_bytes", limit.memory.limit().usage()),
+        ("delegation_tokens_bytes", all),
+        ("delegation_tokens_of_one_user_bytes", of_one_user),
+    ]
 }
 
 fn topic_name(record: &MetadataRecord) -> Option<&str> {
@@ -111,13 +175,15 @@ fn bytes(record: &MetadataRecord) -> usize {
             acl.resource_name.len() + acl.principal.len() + acl.host.len()
         }
         MetadataRecord::UserScramCredential(user) => user.name.len() + user.salt.0.len(),
-        MetadataRecord::DelegationToken(token) => {
-            let renewers = token.renewers.iter().map(|renewer| 32 + renewer.len());
-            token.owner.len() + token.requester.len() + renewers.sum::<usize>()
-        }
+        MetadataRecord::DelegationToken(token) => return token_bytes(token),
         _ => return 0,
     };
     ENTRY + 3 * text
+}
+
+fn token_bytes(token: &DelegationTokenRecord) -> usize {
+    let renewers = token.renewers.iter().map(|renewer| 32 + renewer.len());
+    ENTRY + 3 * (token.owner.len() + token.requester.len() + renewers.sum::<usize>())
 }
 
 fn config_bytes(config: &ConfigRecord, value: Option<&str>) -> usize {

@@ -21,6 +21,7 @@ use crate::metadata::publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_rate::ConnectionRates;
 use crate::quota::rate::Windows;
+use crate::telemetry::LimitUsage;
 
 /// A connection that waits for a slot asks again after this time, because unauthenticated ones then make room for it.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -164,6 +165,29 @@ impl ConnectionSlots {
         self.lock().open.len()
     }
 
+    /// The open connections and their limit: that of the broker, or that of a listener if it is closer to it.
+    pub(super) fn usage(&self) -> LimitUsage {
+        let counts = self.lock();
+        let of_listeners = counts.per_listener.iter();
+        let of_listeners =
+            of_listeners.map(|(name, used)| (*used, counts.limits.of_listener(name)));
+        let all = (counts.open.len(), counts.limits.max);
+        let share = |(used, capacity): (usize, usize)| used as f64 / capacity.max(1) as f64;
+        let (used, capacity) =
+            of_listeners.fold(all, |fullest, one| match share(one) > share(fullest) {
+                true => one,
+                false => fullest,
+            });
+        LimitUsage { used, capacity }
+    }
+
+    /// When descriptors are short, a new connection on the inter-broker listener takes the place of the least recently used
+    /// one of another listener, as it does at `max.connections`. Returns whether one is closed for it.
+    pub(super) fn make_room_for(&self, listener: &Arc<str>) -> bool {
+        let counts = self.lock();
+        counts.limits.is_protected(listener) && counts.evict_from_others(listener)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -221,7 +245,8 @@ impl Counts {
         Ok(Admission::Taken(id))
     }
 
-    fn evict_from_others(&self, listener: &Arc<str>) {
+    /// Returns false if the other listeners have no connection.
+    fn evict_from_others(&self, listener: &Arc<str>) -> bool {
         let others = self.open.values().filter(|open| open.listener != *listener);
         let least_recent = others
             .map(|open| &open.handle)
@@ -230,6 +255,7 @@ impl Counts {
         if let Some(handle) = least_recent {
             handle.evict(Eviction::LeastRecentlyUsed);
         }
+        least_recent.is_some()
     }
 
     fn release(&mut self, id: u64) {

@@ -1,9 +1,11 @@
 //! Counts and limits the connections whose clients have not authenticated yet, so that they leave room for the others.
 //!
 //! A client authenticates within milliseconds. At their limit a new connection therefore takes the place of the one that
-//! has waited longest. They also make room when all connections together are at a limit.
+//! has waited longest, among those of the address that has the most. So a flood from one address only ends its own
+//! handshakes. They also make room when all connections together are at a limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 
 use tokio::time::{Duration, Instant};
@@ -12,7 +14,7 @@ use crate::config::BrokerConfig;
 use crate::lock::lock;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_slots::Full;
-use crate::telemetry::ListenerMetrics;
+use crate::telemetry::{LimitUsage, ListenerMetrics};
 
 /// How long a connection may authenticate while others wait for its slot. Without it, the clients of a broker at its
 /// limit could keep each other from getting in.
@@ -30,10 +32,34 @@ struct Open {
     next_id: u64,
     /// In the order in which they began.
     connections: BTreeMap<u64, Authenticating>,
+    /// Their number for each address.
+    per_ip: HashMap<IpAddr, usize>,
+}
+
+impl Open {
+    fn remove(&mut self, id: u64) -> Option<Authenticating> {
+        let removed = self.connections.remove(&id)?;
+        if let Some(count) = self.per_ip.get_mut(&removed.ip) {
+            *count -= 1;
+            if *count == 0 {
+                self.per_ip.remove(&removed.ip);
+            }
+        }
+        Some(removed)
+    }
+
+    /// The oldest connection of the addresses that have the most.
+    fn most_dispensable(&self) -> Option<u64> {
+        let most = self.per_ip.values().max();
+        let mut connections = self.connections.iter();
+        let oldest = connections.find(|(_, one)| self.per_ip.get(&one.ip) == most);
+        oldest.map(|(id, _)| *id)
+    }
 }
 
 #[derive(Debug)]
 struct Authenticating {
+    ip: IpAddr,
     listener: Arc<str>,
     since: Instant,
     connection: Arc<ConnectionHandle>,
@@ -50,22 +76,44 @@ impl Handshakes {
         })
     }
 
-    /// Count a connection of `listener` until the result is dropped.
+    /// The connections that are authenticating, and their limit.
+    pub(super) fn usage(&self) -> LimitUsage {
+        LimitUsage {
+            used: lock(&self.open).connections.len(),
+            capacity: self.max,
+        }
+    }
+
+    /// Count a connection of `listener` whose address is not known, until the result is dropped.
     pub fn begin(
         self: &Arc<Self>,
         listener: &Arc<str>,
         connection: &Arc<ConnectionHandle>,
         metrics: &Arc<ListenerMetrics>,
     ) -> Handshake {
-        let mut open = lock(&self.open);
+        self.begin_from(Ipv4Addr::UNSPECIFIED.into(), listener, connection, metrics)
+    }
+
+    /// Count a connection from `ip` on `listener` until the result is dropped.
+    pub(super) fn begin_from(
+        self: &Arc<Self>,
+        ip: IpAddr,
+        listener: &Arc<str>,
+        connection: &Arc<ConnectionHandle>,
+        metrics: &Arc<ListenerMetrics>,
+    ) -> Handshake {
+        let (mut open, ip) = (lock(&self.open), ip.to_canonical());
         if open.connections.len() >= self.max
-            && let Some((_, oldest)) = open.connections.pop_first()
+            && let Some(id) = open.most_dispensable()
+            && let Some(oldest) = open.remove(id)
         {
             oldest.connection.evict(Eviction::NotAuthenticated);
         }
         let id = open.next_id;
         open.next_id += 1;
+        *open.per_ip.entry(ip).or_default() += 1;
         let authenticating = Authenticating {
+            ip,
             listener: Arc::clone(listener),
             since: Instant::now(),
             connection: Arc::clone(connection),
@@ -88,7 +136,7 @@ impl Handshakes {
         let oldest = connections.find(|(_, one)| has_its_slot(one));
         let oldest = oldest.filter(|(_, one)| now >= one.since + UNDISTURBED);
         if let Some(id) = oldest.map(|(id, _)| *id)
-            && let Some(oldest) = open.connections.remove(&id)
+            && let Some(oldest) = open.remove(id)
         {
             oldest.connection.evict(Eviction::NotAuthenticated);
         }
@@ -105,7 +153,7 @@ pub struct Handshake {
 
 impl Drop for Handshake {
     fn drop(&mut self) {
-        lock(&self.of.open).connections.remove(&self.id);
+        lock(&self.of.open).remove(self.id);
         self.metrics.authentication_ended();
     }
 }
@@ -135,6 +183,23 @@ mod tests {
         let evicted = rest.map(|(connection, _)| connection.is_evicted());
         assert_eq!(evicted, [true, false, false]);
         assert_eq!([first.is_evicted(), second.is_evicted()], [true, false]);
+    }
+
+    #[test]
+    fn a_flood_from_one_address_ends_only_its_own_handshakes() {
+        let config = BrokerConfig::with_overrides([("ottla.handshake.max.connections", "4")]);
+        let handshakes = Handshakes::new(&config.unwrap());
+        let connection = Arc::new(ConnectionHandle::new(Instant::now()));
+        let operator = "10.0.0.1".parse().unwrap();
+        let _operator = handshakes.begin_from(operator, &"A".into(), &connection, &Arc::default());
+        let flood = [(); 50].map(|()| begin(&handshakes, "A"));
+        assert!(!connection.is_evicted());
+        assert_eq!(flood.iter().filter(|(one, _)| !one.is_evicted()).count(), 3);
+        drop(flood);
+        assert_eq!(
+            (handshakes.usage().used, lock(&handshakes.open).per_ip.len()),
+            (1, 1)
+        );
     }
 
     #[test]

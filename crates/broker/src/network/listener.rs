@@ -118,7 +118,8 @@ impl Acceptor {
         loop {
             match self.listener.socket.accept().await {
                 Ok((stream, _))
-                    if descriptors::is_reserved_for_files(&stream, self.network.slots.taken()) =>
+                    if descriptors::is_reserved_for_files(&stream, self.network.slots.taken())
+                        && !self.network.slots.make_room_for(&self.listener.name) =>
                 {
                     self.refuse_without_descriptor();
                 }
@@ -232,7 +233,8 @@ impl Client {
     async fn serve_encrypted(self, stream: TcpStream, ssl: &SslContext) {
         let metrics = self.broker.telemetry().network.listener(&self.listener);
         let handshakes = &self.network.handshakes;
-        let handshake = handshakes.begin(&self.listener, &self.handle, &metrics);
+        let handshake =
+            handshakes.begin_from(self.peer.ip(), &self.listener, &self.handle, &metrics);
         let accepted = tokio::select! {
             accepted = handshake::accept(stream, ssl, self.network.limits.handshake) => accepted,
             () = self.broker.shutdown().requested() => return,

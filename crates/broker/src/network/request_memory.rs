@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use crate::computation::sort::ColdSort;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::receive_rate::{PROGRESS_BYTES, Pace};
+use crate::telemetry::LimitUsage;
 
 /// Maximum number of bytes reserved for one read.
 const MAX_READ: usize = 1 << 20;
@@ -44,6 +45,15 @@ impl RequestMemory {
             id: self.lock().begin(Arc::clone(connection), now),
             memory: self.clone(),
             held: 0,
+        }
+    }
+
+    /// The bytes in use, and the budget.
+    pub(super) fn usage(&self) -> LimitUsage {
+        let ledger = self.lock();
+        LimitUsage {
+            used: ledger.used,
+            capacity: ledger.limit,
         }
     }
 

@@ -17,6 +17,7 @@ mod principal_mapper;
 mod renewal;
 mod server_auth;
 mod store;
+mod store_change;
 #[cfg(test)]
 pub(crate) mod testing;
 mod trial;
@@ -32,5 +33,6 @@ pub(in crate::security) use server_auth::server_verifier;
 pub use store::pem::PemError;
 pub(in crate::security) use store::truststore;
 pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
+pub(crate) use store_change::check_store_change;
 pub use trial::TrialCertificates;
 pub use trust_manager::{Reason, Refusal, TrustManager};

@@ -132,6 +132,10 @@ pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -
     let configured = config
         .open_listeners()
         .find(|listener| listener.name == name);
+    let under_tls = || {
+        let host = config.name_under_tls(configured?)?.to_owned();
+        Some(Endpoint { host, port: 0 })
+    };
     let configured = configured.and_then(|listener| listener.advertised.clone());
     // `controller.quorum.voters` has the address of the first controller listener.
     let is_of_voters = config
@@ -139,7 +143,10 @@ pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -
         .is_ok_and(|first| first.name == name);
     let mut voters = config.static_voters().into_iter();
     let of_voter = voters.find(|(id, _)| is_of_voters && *id == config.node_id());
-    let mut endpoint = match configured.or(of_voter.map(|(_, endpoint)| endpoint)) {
+    let mut endpoint = match configured
+        .or(of_voter.map(|(_, endpoint)| endpoint))
+        .or_else(under_tls)
+    {
         Some(endpoint) => endpoint,
         None if bound.ip().is_unspecified() => Endpoint {
             host: match config.is_single_node() {

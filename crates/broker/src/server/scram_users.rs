@@ -6,6 +6,10 @@ use crate::security::sasl::scram;
 
 /// One line for each such listener, with the commands that add the first user.
 pub(super) fn warnings(config: &BrokerConfig, image: &MetadataImage) -> Vec<String> {
+    let remedy = match config.is_single_node() {
+        true => "Stop the broker, and run",
+        false => "Run",
+    };
     let locked = config.open_listeners().filter_map(|listener| {
         let mechanisms = &config.sasl_listener(&listener.name)?.mechanisms;
         let mut lack_users = mechanisms.iter().map(|(mechanism, _)| scram::lacks_users(*mechanism, image));
@@ -13,9 +17,7 @@ pub(super) fn warnings(config: &BrokerConfig, image: &MetadataImage) -> Vec<Stri
         lack_users.all(|lacks| lacks).then(|| {
             format!(
                 "nobody can log in on the listener {}: it offers only SCRAM, and there is no user for {first}. \
-                 Add one with `ottla user add NAME --mechanism {first}` through another listener, such as PLAINTEXT on \
-                 127.0.0.1, or begin with an empty data directory and \
-                 `ottla format --add-scram '{first}=[name=admin,password=SECRET]'`",
+                 {remedy} `ottla user add NAME --mechanism {first} --node-config FILE` with the properties file of this node",
                 listener.name
             )
         })

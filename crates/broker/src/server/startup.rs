@@ -11,6 +11,7 @@ use tokio::sync::mpsc::Receiver;
 use super::election_metrics::UncleanElections;
 use super::group_samples::GroupSamples;
 use super::ignored_configs::IgnoredConfigs;
+use super::limit_samples::LimitSamples;
 use super::listeners::BoundAddress;
 use super::metadata_source::{MetadataSource, Opening};
 use super::restore::Restore;
@@ -39,6 +40,7 @@ use crate::network::cold_read::ColdReads;
 use crate::network::connection_slots::ConnectionSlots;
 use crate::network::handshakes::Handshakes;
 use crate::network::listener::Listener;
+use crate::network::samples::NetworkSamples;
 use crate::network::{NetworkLimits, NetworkResources};
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::fetch_session::cache::FetchSessionCache;
@@ -290,12 +292,14 @@ pub(super) fn publish_metadata(
 /// Register the collectors of the other metrics, and start the status pages.
 pub(super) fn start_monitoring(
     broker: &Arc<Broker>,
-    network: &NetworkResources,
+    network: &Arc<NetworkResources>,
     certificates: &Arc<SslContexts>,
     addresses: &[BoundAddress],
 ) {
     let telemetry = &broker.telemetry;
     telemetry.add(Arc::new(GroupSamples::new(broker)));
+    telemetry.add(Arc::new(LimitSamples::new(broker)));
+    telemetry.add(Arc::new(NetworkSamples::of_broker(network)));
     telemetry.add(Arc::clone(&broker.quotas) as _);
     telemetry.add(Arc::clone(&broker.parts().fetch_sessions) as _);
     telemetry.add(Arc::new(Arc::downgrade(&broker.parts().share_partitions)));

@@ -17,6 +17,7 @@ use super::data_dirs::DataDirs;
 use super::election_metrics::UncleanElections;
 use super::embedded_controller::{advertised, failed, limits};
 use super::formation::{self, Formation, SharedDirs};
+use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::metadata_source::Opening;
 use super::samples::{BrokerSamples, Unattached};
@@ -37,6 +38,7 @@ use crate::metadata::record::ControllerEndpoint;
 use crate::metadata::service::MetadataService;
 use crate::metadata::voter::details::VoterDetails;
 use crate::metadata::voter::replica::{self, Replica};
+use crate::network::samples::NetworkSamples;
 use crate::quota::ClientQuotas;
 use crate::security::Authorizer;
 use crate::security::sasl::oauthbearer::SigningKeys;
@@ -101,6 +103,7 @@ impl RunningVoter {
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
         client.renew_with(&certificates);
         let network = startup::network_resources(config, opening.telemetry, signing_keys)?;
+        (opening.telemetry).add(Arc::new(NetworkSamples::of_controller(&network)));
         let quotas = Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock)));
         let elections = Arc::new(UncleanElections::default());
         let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
@@ -251,6 +254,7 @@ impl RunningVoter {
         let telemetry = &self.handlers.telemetry;
         telemetry.add(Arc::new(samples.with_voter(Some(&self.server))));
         telemetry.add(Arc::clone(&self.handlers.quotas) as _);
+        telemetry.add(Arc::new(LimitSamples::new(&self.handlers)));
     }
 
     /// Why the voter has stopped for good, if it has.

@@ -22,6 +22,7 @@ impl SharePartitionManager {
         page.integer(Name::ShareSessions, &[], sessions as u64);
         page.integer(Name::ShareSessionPartitions, &[], partitions as u64);
         page.integer(Name::ShareSessionEvictions, &[], evictions);
+        self.sessions().write_limits(page);
         self.acknowledged.collect(page);
         self.dead_letters.counters.collect(page);
         if !page.wants(Name::ShareInFlightMessages) {

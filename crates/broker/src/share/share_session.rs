@@ -13,6 +13,7 @@ use ottla_protocol::ids::TopicId;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::lock::lock;
 use crate::memory_limit::{Claimant, MemoryLimit, Reservation};
+use crate::telemetry::{LimitUsage, Page};
 
 /// The epoch that opens a session.
 pub const INITIAL_EPOCH: i32 = 0;
@@ -99,6 +100,13 @@ impl ShareSessions {
             sessions: Mutex::default(),
             evictions: AtomicU64::new(0),
         }
+    }
+
+    /// Adds the series of the limits on the number of sessions and on their memory.
+    pub(super) fn write_limits(&self, page: &mut Page) {
+        let (used, capacity) = (lock(&self.sessions).by_member.len(), self.max);
+        LimitUsage { used, capacity }.write("share_sessions", page);
+        self.memory.usage().write("share_sessions_bytes", page);
     }
 
     /// Open a session over a connection. It replaces another one of the same member.

@@ -231,6 +231,8 @@ catalogue! {
     ClientsRefused Counter "ottla_clients_refused_total" ["listener", "reason", "software"] "Connections closed by the broker because of what the client did, by client library with version";
     ConnectionsAuthenticating Gauge "ottla_connections_authenticating" ["listener"] "Connections whose TLS handshake or SASL authentication has not ended (ottla.handshake.max.connections)";
     ConnectionsIdleClosed Counter "ottla_connections_idle_closed_total" ["listener"] "Connections closed because of connections.max.idle.ms";
+    LimitUsed Gauge "ottla_limit_used" ["limit"] "Use of a limit that all clients share; bytes if the name of the limit ends with _bytes";
+    LimitCapacity Gauge "ottla_limit_capacity" ["limit"] "Use of a limit from which on clients are refused or have to wait";
     CertificateExpiry Gauge "ottla_certificate_expiry_seconds" ["listener", "subject"] "Time until a certificate of the listener expires, seconds; negative afterwards";
     SendfileBytes Counter "ottla_sendfile_bytes_total" ["tls"] "Record bytes sent with sendfile";
     CopiedBytes Counter "ottla_fetch_copied_bytes_total" [] "Record bytes sent through a buffer in memory";

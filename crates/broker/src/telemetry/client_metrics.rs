@@ -238,6 +238,12 @@ impl Collect for ClientMetrics {
         state.remove_expired(page.monotonic);
         page.integer(Name::ClientMetricsClients, &[], state.clients.len() as u64);
         page.integer(Name::ClientMetricsDropped, &[], state.dropped);
+        for (limit, used, capacity) in [
+            ("client_metrics_clients", state.clients.len(), MAX_CLIENTS),
+            ("client_metrics_series", state.series, MAX_SERIES),
+        ] {
+            super::LimitUsage { used, capacity }.write(limit, page);
+        }
         for (id, client) in &state.clients {
             let id = TopicId(*id).to_string();
             for ((metric, attributes), value) in &client.series {

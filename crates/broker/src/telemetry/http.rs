@@ -48,13 +48,13 @@ use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, Endpoint, docs};
 use crate::shutdown::Shutdown;
 use crate::version;
+use connections::{Connections, Place};
 use login::Login;
 
+mod connections;
 mod login;
 mod record_access;
 
-/// Maximum number of connections; further ones wait in the accept queue.
-const MAX_CONNECTIONS: usize = 64;
 /// Maximum size of the request line and headers, bytes.
 const MAX_HEAD: usize = 16 * 1024;
 /// Maximum number of headers.
@@ -185,33 +185,30 @@ impl HttpServer {
             scrapes: Arc::new(Semaphore::new(MAX_SCRAPES)),
             renderings: Arc::new(Semaphore::new(MAX_RENDERINGS)),
         };
-        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let connections = Connections::new();
+        context.context.telemetry.add(Arc::clone(&connections) as _);
         loop {
             let accepted = tokio::select! {
                 () = shutdown.requested() => return,
-                accepted = self.accept(&permits) => accepted,
+                accepted = self.accept(&connections) => accepted,
             };
-            let Some((stream, permit)) = accepted else {
+            let Some((stream, place)) = accepted else {
                 continue;
             };
             let (context, shutdown) = (context.clone(), shutdown.clone());
             tokio::spawn(async move {
                 tokio::select! {
                     () = shutdown.requested() => {}
-                    () = serve_connection(stream, context) => {}
+                    () = place.displaced() => {}
+                    () = serve_connection(stream, context, &place) => {}
                 }
-                drop(permit);
             });
         }
     }
 
-    async fn accept(
-        &self,
-        permits: &Arc<Semaphore>,
-    ) -> Option<(TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-        let permit = Arc::clone(permits).acquire_owned().await.ok()?;
+    async fn accept(&self, connections: &Arc<Connections>) -> Option<(TcpStream, Place)> {
         match self.listener.accept().await {
-            Ok((stream, _)) => Some((stream, permit)),
+            Ok((stream, peer)) => Some((stream, connections.admit(peer.ip()).await?)),
             Err(error) => {
                 static WARNINGS: Repeats = Repeats::new(10_000);
                 if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
@@ -225,13 +222,13 @@ impl HttpServer {
 }
 
 /// An invalid request only ends the client's own connection.
-async fn serve_connection(stream: TcpStream, context: SharedContext) {
+async fn serve_connection(stream: TcpStream, context: SharedContext, place: &Place) {
     let Some(certificates) = &context.certificates else {
-        return serve_requests(Box::new(stream), context, false).await;
+        return serve_requests(Box::new(stream), context, place, false).await;
     };
     let handshake = handshake(stream, certificates());
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-        Ok(Ok((stream, is_plain))) => serve_requests(stream, context, is_plain).await,
+        Ok(Ok((stream, is_plain))) => serve_requests(stream, context, place, is_plain).await,
         Ok(Err(error)) => tracing::debug!(%error, "HTTP: the TLS handshake failed"),
         Err(_) => tracing::debug!("HTTP: no TLS handshake in time"),
     }
@@ -258,11 +255,18 @@ async fn handshake(
     })
 }
 
-async fn serve_requests(stream: Box<dyn Stream>, context: SharedContext, lacks_tls: bool) {
+async fn serve_requests(
+    stream: Box<dyn Stream>,
+    context: SharedContext,
+    place: &Place,
+    lacks_tls: bool,
+) {
     let service = service_fn(move |request: Request<Incoming>| {
         let context = context.clone();
+        let lack = lack(&context, request.headers(), lacks_tls);
+        place.used(lack.is_none() && context.login.is_some());
         async move {
-            let response = match lack(&context, request.headers(), lacks_tls) {
+            let response = match lack {
                 None => respond(&context, &request).await,
                 Some(lack) => refuse(&context.context, request.uri().path(), lack).await,
             };

@@ -399,7 +399,7 @@ fn producer_ids() {
 #[test]
 fn topics() {
     let add = |broker: &mut Broker, number: usize| broker.create_topic(&format!("t{number}"), 20);
-    let mut broker = fill((METADATA, 8, 3), POLICY_VIOLATION, add);
+    let mut broker = fill((METADATA, 8, 4), POLICY_VIOLATION, add);
     let delete = DeleteTopicsRequest::default().with_topic_names(vec![text("t0").into()]);
     assert_eq!(broker.call(5, &delete).responses[0].error_code, 0);
     assert_eq!(broker.create_topic("new", 20), 0);

@@ -5,6 +5,7 @@ mod cluster_commands;
 mod command_line;
 mod config_schema;
 mod ephemeral;
+mod first_user;
 mod image;
 mod kafka_metadata_log;
 mod layers;

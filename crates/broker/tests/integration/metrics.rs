@@ -247,6 +247,24 @@ async fn client_requests_are_counted() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
+    let limits = include_str!("../../../../docs/limits.md");
+    let used = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("ottla_limit_used{limit=\""));
+    let used: Vec<_> = used.filter_map(|line| line.split_once("\"} ")).collect();
+    for (limit, _) in &used {
+        assert!(
+            limits.contains(&format!("`{limit}`")),
+            "{limit} is not in docs/limits.md"
+        );
+    }
+    for limit in ["connections", "group_offsets_bytes"] {
+        assert!(
+            used.iter()
+                .any(|(name, value)| *name == limit && *value != "0"),
+            "{used:?}"
+        );
+    }
     // `tls.rs` looks for the first one, which needs a certificate. The second needs a client that pushes its
     // metrics, and the others a share group.
     let elsewhere = [

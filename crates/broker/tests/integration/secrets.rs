@@ -194,6 +194,7 @@ fn a_running_broker_keeps_its_secrets() {
             accepted += usize::from(alter(&mut admin, broker, key));
         }
     }
+    // A key that is not encrypted opens with any password.
     assert!(accepted > 0, "no secret in the dynamic configuration");
     for name in ["1", ""] {
         let resource = DescribeConfigsResource::default()

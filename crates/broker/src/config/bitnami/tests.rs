@@ -216,3 +216,51 @@ fn variables_of_applications_only_get_a_warning() {
         assert!(loaded.notable.contains(name), "{}", loaded.notable);
     }
 }
+
+const VOTER: &str = "
+    KAFKA_CFG_NODE_ID=1
+    KAFKA_CFG_PROCESS_ROLES=broker,controller
+    KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=1@a:3,2@b:3,3@c:3
+    KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER
+    KAFKA_CFG_LISTENERS=APPS://:1,CONTROLLER://:3
+    KAFKA_CFG_INTER_BROKER_LISTENER_NAME=APPS
+    KAFKA_CLIENT_USERS=alice
+    KAFKA_CLIENT_PASSWORDS=a
+";
+
+#[test]
+fn the_controller_listener_needs_certificates_whatever_the_clients_use() {
+    for clients in ["PLAINTEXT", "SASL_PLAINTEXT", "SASL_SSL"] {
+        for (more, expected) in [
+            ("", "required"),
+            ("KAFKA_TLS_CLIENT_AUTH=none", "none"),
+            ("KAFKA_TLS_CONTROLLER_CLIENT_AUTH=requested", "requested"),
+        ] {
+            let map =
+                format!("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=APPS:{clients},CONTROLLER:SSL");
+            let loaded = loaded(&format!("{VOTER}{map}\n{more}"), &[]).unwrap();
+            let found = loaded.text("CONTROLLER", "ssl.client.auth");
+            assert_eq!(found, expected, "{clients} {more}");
+        }
+    }
+}
+
+#[test]
+fn users_of_clients_do_not_log_in_at_the_controllers() {
+    let sasl =
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=APPS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+        KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
+        KAFKA_CONTROLLER_PASSWORD=c";
+    let jaas = format!("KafkaServer {{ {PLAIN} user_controller_user=c; }};");
+    for files in [
+        &[][..],
+        &[("/bitnami/kafka/config/kafka_jaas.conf", &*jaas)],
+    ] {
+        for more in ["", "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256"] {
+            let loaded = loaded(&format!("{VOTER}{sasl}\n{more}"), files).unwrap();
+            let offered = |name| loaded.config.sasl_listener(name).unwrap().mechanisms.len();
+            assert!(offered("CONTROLLER") == 1 && offered("APPS") > 1, "{more}");
+            assert_eq!(loaded.users("CONTROLLER"), "controller_user:c");
+        }
+    }
+}

@@ -163,13 +163,16 @@ fn what_does_less_than_it_seems_to_gets_a_warning() {
             format!("{SECURED}ssl.client.auth=required"),
             "clients of MY_APPS need no certificate",
         ),
-        ("ssl.client.auth=required".to_owned(), "no listener has TLS"),
         (
-            "listener.name.gone.ssl.client.auth=required".to_owned(),
+            "ssl.client.auth=requested".to_owned(),
+            "no listener has TLS",
+        ),
+        (
+            "listener.name.gone.ssl.client.auth=requested".to_owned(),
             "there is no listener gone",
         ),
         (
-            "listener.name.plaintext.ssl.client.auth=required".to_owned(),
+            "listener.name.plaintext.ssl.client.auth=requested".to_owned(),
             "it has no TLS",
         ),
         (
@@ -177,11 +180,7 @@ fn what_does_less_than_it_seems_to_gets_a_warning() {
             "authorizer.class.name is not set",
         ),
         (
-            "allow.everyone.if.no.acl.found=false".to_owned(),
-            "authorizer.class.name is not set",
-        ),
-        (
-            "KAFKA_TLS_CLIENT_AUTH=required".to_owned(),
+            "KAFKA_TLS_CLIENT_AUTH=requested".to_owned(),
             "no listener has TLS",
         ),
         (
@@ -296,6 +295,8 @@ fn the_truststore_of_the_jvm_applies_where_there_is_none() {
 #[test]
 fn the_truststore_of_the_jvm_is_only_read_where_one_is_needed() {
     let member = "process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1\ninter.broker.listener.name=OUT";
+    let voter = "controller.quorum.voters=1@a:3,2@b:3\ninter.broker.listener.name=OUT
+        listeners=OUT://:1,CONTROLLER://:3";
     for (lines, location) in [
         ("", ""),
         (
@@ -304,6 +305,7 @@ fn the_truststore_of_the_jvm_is_only_read_where_one_is_needed() {
         ),
         ("listener.name.out.ssl.client.auth=required", "/trust"),
         (member, "/trust"),
+        (voter, "/trust"),
     ] {
         let lines = format!("{SECURED}{lines}\nKAFKA_OPTS=-Djavax.net.ssl.trustStore=/trust");
         let loaded = loaded(&lines, &[]).unwrap();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::jaas_context::PLAIN_LOGIN_MODULE;
 use super::jaas_file;
 use super::oauthbearer::OAuthBearerConfig;
+use crate::config::named_listeners::prefixed;
 use crate::config::{BrokerConfig, Listener, Password, Value};
 
 /// Apache Kafka's own classes that check a login, without their packages.
@@ -93,6 +94,9 @@ impl SaslListener {
             else {
                 return Err(unsupported(config, name, text));
             };
+            if listener.is_controller && is_for_clients(config, name, mechanism) {
+                continue;
+            }
             if mechanism != SaslMechanism::OAuthBearer {
                 refuse_callback_handler(config, name, mechanism)?;
             }
@@ -136,6 +140,21 @@ impl SaslListener {
             max_token_bytes,
         })
     }
+}
+
+/// Whether nothing but the `sasl.enabled.mechanisms` of the whole broker asks for `mechanism` on a controller listener.
+/// The users of SCRAM and the tokens of OAUTHBEARER are the same on all listeners, so every client could log in there.
+/// Apache Kafka does not offer such a mechanism either: it needs a JAAS configuration for each one of a listener.
+fn is_for_clients(config: &BrokerConfig, listener: &str, mechanism: SaslMechanism) -> bool {
+    let of_nodes = config.get("sasl.mechanism.controller.protocol");
+    let has_jaas = match config.jaas_context(listener, mechanism.name()) {
+        Ok(context) => context.is_some_and(|context| context.place != "sasl.jaas.config"),
+        Err(_) => true,
+    };
+    mechanism != SaslMechanism::Plain
+        && !has_jaas
+        && !of_nodes.is_some_and(|name| name.eq_ignore_ascii_case(mechanism.name()))
+        && (config.setting(&prefixed(listener, "sasl.enabled.mechanisms"))).is_none()
 }
 
 /// `connections.max.reauth.ms` for a mechanism of a listener.
@@ -304,6 +323,36 @@ mod tests {
             .map(|(user, password)| (user.as_str(), password.reveal()))
             .collect();
         assert_eq!(users, [("alice", " a "), ("bob", "b")]);
+    }
+
+    #[test]
+    fn a_controller_listener_offers_no_mechanism_that_is_only_meant_for_clients() {
+        let login = format!("{PLAIN_LOGIN_MODULE} required username=n password=p user_n=p;");
+        let scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
+        let voter = [
+            ("process.roles", "controller"),
+            ("listeners", "NODES://127.0.0.1:0"),
+            ("controller.listener.names", "NODES"),
+            ("listener.security.protocol.map", "NODES:SASL_PLAINTEXT"),
+            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512,OAUTHBEARER"),
+            ("sasl.mechanism.controller.protocol", "PLAIN"),
+            ("listener.name.nodes.plain.sasl.jaas.config", &login),
+        ];
+        let named = (
+            "listener.name.nodes.sasl.enabled.mechanisms",
+            "PLAIN,SCRAM-SHA-512",
+        );
+        let with_jaas = ("listener.name.nodes.scram-sha-512.sasl.jaas.config", scram);
+        for (more, expected) in [
+            (None, "PLAIN"),
+            (Some(named), "PLAIN SCRAM-SHA-512"),
+            (Some(with_jaas), "PLAIN SCRAM-SHA-512"),
+        ] {
+            let config = BrokerConfig::with_overrides(voter.into_iter().chain(more)).unwrap();
+            let offered = config.sasl_listener("NODES").unwrap().mechanisms.iter();
+            let offered: Vec<_> = offered.map(|(one, _)| one.name()).collect();
+            assert_eq!(offered.join(" "), expected, "{more:?}");
+        }
     }
 
     #[test]

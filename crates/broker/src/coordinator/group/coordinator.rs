@@ -36,6 +36,7 @@ use crate::metadata::topic_name::OFFSETS_TOPIC;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
+use crate::telemetry::Page;
 
 /// The group coordinator of this broker.
 pub struct GroupCoordinator {
@@ -72,6 +73,18 @@ fn group_config(settings: &GroupSettings, share: &ShareSettings) -> GroupConfig 
 }
 
 impl GroupCoordinator {
+    /// Adds the series of the limits on the memory of groups.
+    pub(crate) fn write_limits(&self, page: &mut Page) {
+        self.limits
+            .members
+            .usage()
+            .write("group_members_bytes", page);
+        self.limits
+            .offsets
+            .usage()
+            .write("group_offsets_bytes", page);
+    }
+
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
     pub fn new(
         config: &BrokerConfig,

@@ -30,6 +30,7 @@ use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
+use crate::telemetry::Page;
 
 /// The feature that determines which transaction protocol producers may use (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -80,6 +81,18 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
+    /// Adds the series of the limits on the memory of transactions.
+    pub(crate) fn write_limits(&self, page: &mut Page) {
+        self.limits
+            .ids
+            .usage()
+            .write("transactional_ids_bytes", page);
+        self.limits
+            .partitions
+            .usage()
+            .write("transaction_partitions_bytes", page);
+    }
+
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
     pub fn new(dependencies: Dependencies) -> Arc<Self> {
         Self::with_memory(dependencies, i64::MAX)

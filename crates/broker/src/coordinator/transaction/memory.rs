@@ -22,8 +22,8 @@ const PARTITION_BYTES: usize = 32;
 /// The limits of all transactional ids of a broker.
 #[derive(Clone, Debug)]
 pub(super) struct TransactionLimits {
-    ids: Arc<MemoryLimit>,
-    partitions: Arc<MemoryLimit>,
+    pub(super) ids: Arc<MemoryLimit>,
+    pub(super) partitions: Arc<MemoryLimit>,
 }
 
 impl TransactionLimits {

@@ -3,19 +3,21 @@
 //! The controllers of a cluster store any config of a broker, so only this check keeps out invalid and read-only ones. Log
 //! levels never reach a controller: they belong to this process.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
 use crate::broker::Broker;
-use crate::config;
+use crate::computation;
+use crate::config::{self, dynamic_protection};
 use crate::handlers::denied;
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
 use crate::request::{RequestContext, forwarded};
 use crate::security::Operation;
+use crate::security::tls::check_store_change;
 use crate::telemetry::log::loggers::{self, LoggerError};
 
 /// The type and name of a resource.
@@ -79,7 +81,7 @@ impl<'a> Preprocess<'a> {
             return Some(Err(ApiError::with_default_message(error)));
         }
         match kind {
-            ConfigResourceType::BROKER => self.check_broker(name, configs).map(Err),
+            ConfigResourceType::BROKER => self.check_broker(name, configs, is_incremental).map(Err),
             ConfigResourceType::BROKER_LOGGER => Some(self.alter_loggers(name, configs)),
             _ => None,
         }
@@ -90,7 +92,12 @@ impl<'a> Preprocess<'a> {
         self.places.get(key).map_or(usize::MAX, |place| place.0)
     }
 
-    fn check_broker(&self, name: &str, configs: &[RequestedConfig<'_>]) -> Option<ApiError> {
+    fn check_broker(
+        &self,
+        name: &str,
+        configs: &[RequestedConfig<'_>],
+        is_incremental: bool,
+    ) -> Option<ApiError> {
         // The broker that has passed the request on has checked it, with the keys that it knows.
         if forwarded::current().is_some() {
             return None;
@@ -110,7 +117,48 @@ impl<'a> Preprocess<'a> {
         let is_in_cluster = !metadata.config.is_single_node();
         let is_foreign =
             |key: &str| is_in_cluster && config::key(key).is_none() && !key.starts_with("ottla.");
-        broker_fault(own, name, current, configs, is_foreign)
+        broker_fault(own, name, current, configs, is_foreign).or_else(|| {
+            let mut changes: Vec<_> = configs
+                .iter()
+                .filter_map(|config| config.change(current))
+                .collect();
+            if !is_incremental {
+                let is_kept = |name: &str| changes.iter().any(|(other, _)| *other == name);
+                let removed: Vec<_> = current.keys().filter(|name| !is_kept(name)).collect();
+                changes.extend(removed.into_iter().map(|name| (name.as_str(), None)));
+            }
+            let changes: Vec<_> = changes
+                .iter()
+                .map(|(name, value)| (*name, value.as_deref()))
+                .collect();
+            self.check_protection(own, current, &changes)
+                .err()
+                .map(invalid)
+        })
+    }
+
+    /// Refuse `changes` of the configs of `node` that ask for a protection which would not take effect.
+    fn check_protection(
+        &self,
+        node: BrokerId,
+        current: &BTreeMap<String, String>,
+        changes: &[(&str, Option<&str>)],
+    ) -> Result<(), String> {
+        let fixed = &self.broker.config;
+        // Only the node itself has its settings and its files.
+        let is_own = node == fixed.node_id();
+        let refusal = |(name, value): &(&str, Option<&str>)| {
+            dynamic_protection::refusal(is_own.then_some(&**fixed), name, (*value)?)
+        };
+        if let Some(reason) = changes.iter().find_map(refusal) {
+            return Err(reason);
+        }
+        let is_store =
+            |(name, _): &(&str, _)| dynamic_protection::listener_of_store(name).is_some();
+        if !is_own || !changes.iter().any(is_store) {
+            return Ok(());
+        }
+        computation::run_long(|| check_store_change(fixed, current, changes, self.broker.now()))
     }
 
     /// `RuntimeLoggerManager.applyChangesForResource`.
@@ -202,7 +250,21 @@ mod tests {
             }
         }
         let per_broker = ("listener.name.a.ssl.keystore.location", 0, "/a");
-        assert_eq!(answer(&broker, (4, "1"), per_broker), None);
+        let cordoned = ("cordoned.log.dirs", 0, "");
+        assert_eq!(answer(&broker, (4, "1"), cordoned), None);
+        for unapplied in [
+            per_broker,
+            ("ssl.client.auth", 0, "required"),
+            ("ssl.cipher.suites", 2, "TLS_AES_256_GCM_SHA384"),
+            ("listener.security.protocol.map", 0, "PLAINTEXT:SSL"),
+        ] {
+            assert_eq!(
+                answer(&broker, (4, "1"), unapplied),
+                Some(42),
+                "{unapplied:?}"
+            );
+            assert_eq!(answer(&broker, (4, "1"), (unapplied.0, 1, "")), None);
+        }
         assert_eq!(answer(&broker, (4, ""), per_broker), Some(42));
         assert_eq!(answer(&broker, (4, "2"), per_broker), Some(42));
     }

@@ -71,6 +71,17 @@ impl<'a> RequestedConfig<'a> {
         }
     }
 
+    /// The name, and the value afterwards if a broker has the configs `current`; `None` if the operation is invalid.
+    pub(crate) fn change(
+        &self,
+        current: &BTreeMap<String, String>,
+    ) -> Option<(&'a str, Option<String>)> {
+        let value = self
+            .new_value(&ConfigResource::all_brokers(), current)
+            .ok()?;
+        Some((self.name, value))
+    }
+
     /// The value after the operation, if the resource has the configs `current`.
     fn new_value(
         &self,

@@ -81,7 +81,7 @@ impl Controller<'_> {
     }
 
     /// Handle ExpireDelegationToken by the user `renewer`. A negative period removes the token at once, even one that has
-    /// expired.
+    /// expired. Unlike in Apache Kafka, a super user may remove any token, because tokens take room in the metadata.
     pub fn expire_delegation_token(
         &self,
         request: &ExpireDelegationTokenRequest,
@@ -91,7 +91,9 @@ impl Controller<'_> {
         let period = request.expiry_time_period_ms;
         let token = self.token_of(&request.hmac);
         let expired = token.and_then(|token| {
-            check_renewer(token, renewer)?;
+            if period >= 0 || !self.config.security.has_super_user(renewer) {
+                check_renewer(token, renewer)?;
+            }
             if period < 0 {
                 return Ok((removal(token), self.now.0));
             }

@@ -72,6 +72,11 @@ impl DelegationTokensImage {
         self.tokens.values()
     }
 
+    /// The number of tokens.
+    pub(crate) fn count(&self) -> usize {
+        self.tokens.size()
+    }
+
     /// The token with this id.
     pub fn get(&self, id: &str) -> Option<&DelegationToken> {
         self.tokens.get(id)

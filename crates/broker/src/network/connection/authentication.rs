@@ -44,7 +44,12 @@ impl Connection {
         let is_first = previous.is_none();
         let _handshake = is_first.then(|| {
             let handshakes = &self.network.handshakes;
-            handshakes.begin(&self.context.listener, &self.handle, &self.metrics)
+            handshakes.begin_from(
+                self.context.peer_addr.ip(),
+                &self.context.listener,
+                &self.handle,
+                &self.metrics,
+            )
         });
         self.reader
             .set_max_frame(MAX_FRAME.min(listener.max_token_bytes));

@@ -109,3 +109,16 @@ async fn the_inter_broker_listener_evicts_the_least_recently_used() {
     assert_eq!(evicted(), [true, true, false]);
     assert!(first.is_ok() && second.is_ok());
 }
+
+#[tokio::test]
+async fn only_the_inter_broker_listener_takes_the_descriptors_of_others() {
+    let broker = Broker::new(&[("listener.name.outside.max.connections", "4")]);
+    let (inside, outside) = (handle(0), handle(1));
+    let _inside = broker.connect_as("PLAINTEXT", "10.0.0.1", &inside);
+    let _outside = broker.connect_as("OUTSIDE", "10.0.0.2", &outside);
+    let usage = broker.0.usage();
+    assert_eq!((usage.used, usage.capacity), (1, 4));
+    assert!(!broker.0.make_room_for(&"OUTSIDE".into()) && !inside.is_evicted());
+    assert!(broker.0.make_room_for(&"PLAINTEXT".into()) && outside.is_evicted());
+    assert!(!broker.0.make_room_for(&"PLAINTEXT".into()));
+}

@@ -55,6 +55,7 @@ impl Server {
         );
         let keystore = write(&dir, "broker.pem", server(&ca).pem());
         let config = BrokerConfig::with_overrides(keys.iter().copied().chain([
+            ("listeners", "SSL://127.0.0.1:0"),
             ("ssl.keystore.type", "PEM"),
             ("ssl.keystore.location", keystore.to_str().unwrap()),
             ("ssl.truststore.type", "PEM"),

@@ -17,7 +17,7 @@ use super::{CachedPartitions, FetchSession, NO_SESSION};
 use crate::config::NetworkSettings;
 use crate::lock::unpoisoned;
 use crate::memory_limit::{Claimant, MemoryLimit};
-use crate::telemetry::{Collect, Name, Page};
+use crate::telemetry::{Collect, LimitUsage, Name, Page};
 
 /// `KafkaBroker.MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_TIME: Duration = Duration::from_secs(120);
@@ -217,6 +217,9 @@ impl Collect for FetchSessionCache {
         page.integer(Name::FetchSessionPartitions, &[], partitions as u64);
         let evictions = self.evictions.load(Ordering::Relaxed);
         page.integer(Name::FetchSessionEvictions, &[], evictions);
+        let (used, capacity) = (sessions, self.slots);
+        LimitUsage { used, capacity }.write("fetch_sessions", page);
+        self.memory.usage().write("fetch_sessions_bytes", page);
     }
 }
 

@@ -125,7 +125,7 @@ impl ClientTls {
     }
 }
 
-fn client_config(
+pub(super) fn client_config(
     config: &SslConfig,
     checks_host: bool,
 ) -> Result<(Arc<ClientConfig>, Chains), SslError> {

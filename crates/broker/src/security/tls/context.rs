@@ -154,7 +154,7 @@ impl SslContext {
 }
 
 /// The `ssl.*` values of `listener`, dynamic ones first.
-fn ssl_config(
+pub(super) fn ssl_config(
     config: &BrokerConfig,
     overrides: &Overrides,
     listener: &str,

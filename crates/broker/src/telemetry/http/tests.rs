@@ -1,5 +1,6 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::connections::MAX_CONNECTIONS;
 use super::*;
 use crate::clock::SystemClock;
 use crate::telemetry::BrokerState;
@@ -201,33 +202,22 @@ async fn invalid_requests_do_not_affect_other_clients() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_limit_wait() {
-    let server = start(&[]).await;
-    let mut idle = Vec::new();
-    for _ in 0..MAX_CONNECTIONS {
-        idle.push(TcpStream::connect(server.address).await.unwrap());
-    }
-    {
-        let mut request = std::pin::pin!(server.get("/livez"));
-        // The last connection within the limit is served while the one beyond it is not.
-        let last = idle.last_mut().unwrap();
-        let within_limit = async {
-            for _ in 0..20 {
-                let head = b"GET /livez HTTP/1.1\r\nhost: x\r\n\r\n";
-                last.write_all(head).await.unwrap();
-                let mut response = Vec::new();
-                while !response.ends_with(b"ok\n") {
-                    response.push(last.read_u8().await.unwrap());
-                }
-            }
-        };
-        tokio::select! {
-            biased;
-            response = &mut request => panic!("served beyond the limit: {response:?}"),
-            () = within_limit => {}
+async fn connections_that_are_held_open_keep_no_probe_out() {
+    let whole = "GET /livez HTTP/1.1\r\nhost: x\r\n\r\n";
+    let guesses = "GET / HTTP/1.1\r\nhost: x\r\nauthorization: Basic YTpi\r\n\r\n".repeat(100);
+    for sent in ["", "GET /livez HT", whole, &guesses] {
+        let server = start(&[("ottla.http.password", "secret")]).await;
+        let mut held = Vec::new();
+        for _ in 0..MAX_CONNECTIONS + 8 {
+            let mut stream = TcpStream::connect(server.address).await.unwrap();
+            stream.write_all(sent.as_bytes()).await.unwrap();
+            held.push(stream);
         }
-        idle.pop();
-        assert_eq!(request.await.0, "200");
+        let probe = tokio::time::timeout(Duration::from_secs(20), server.get("/livez"));
+        assert_eq!(probe.await.unwrap().0, "200", "{sent}");
+        let page = server.telemetry.render(false);
+        let line = "ottla_limit_capacity{limit=\"http_connections\"} 64";
+        assert!(page.lines().any(|found| found == line), "{page}");
+        server.stop().await;
     }
-    server.stop().await;
 }

@@ -15,6 +15,7 @@ fn with_tokens() -> Cluster {
     let (renewal, lifetime) = (RENEWAL_MS.to_string(), LIFETIME_MS.to_string());
     let mut cluster = Cluster::with(&[
         ("delegation.token.secret.key", "secret"),
+        ("super.users", "User:root"),
         ("delegation.token.expiry.time.ms", renewal.as_str()),
         ("delegation.token.max.lifetime.ms", lifetime.as_str()),
     ]);
@@ -142,6 +143,17 @@ fn owner_and_renewers_renew_until_the_lifetime_ends() {
     assert_eq!(cluster.expire(&hmac, "carol", -1), (mismatch, 0));
     assert_eq!(cluster.expire(&hmac, "alice", -1), (0, 1_251));
     assert_eq!(cluster.expire(&hmac, "alice", -1), (not_found, 0));
+}
+
+#[test]
+fn a_super_user_removes_any_token_but_prolongs_none() {
+    let mut cluster = with_tokens();
+    let hmac = cluster.create_token(&request(-1, &[])).hmac;
+    let mismatch = ResponseError::DelegationTokenOwnerMismatch.code();
+    assert_eq!(cluster.renew(&hmac, "root", -1), (mismatch, 0));
+    assert_eq!(cluster.expire(&hmac, "root", LIFETIME_MS), (mismatch, 0));
+    assert_eq!(cluster.expire(&hmac, "root", -1), (0, 1_000));
+    assert_eq!(cluster.image.delegation_tokens.iter().count(), 0);
 }
 
 #[test]

@@ -95,14 +95,22 @@ pub(super) fn of_password(
 
 /// The credentials of the users that the configuration has for a new cluster.
 pub(crate) fn of_first_users(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
-    let users = config.first_scram_users().iter().map(|user| {
-        let hash = match user.mechanism {
-            SaslMechanism::ScramSha256 => ScramHash::Sha256,
-            _ => ScramHash::Sha512,
-        };
-        of_password(hash, &user.name, user.password.reveal())
-    });
+    let users = config.first_scram_users().iter();
+    let users = users.map(|user| of_user(user.mechanism, &user.name, user.password.reveal()));
     users.collect()
+}
+
+/// The credential of a user for `mechanism`, which is one of SCRAM.
+pub(crate) fn of_user(
+    mechanism: SaslMechanism,
+    name: &str,
+    password: &str,
+) -> UserScramCredentialRecord {
+    let hash = match mechanism {
+        SaslMechanism::ScramSha256 => ScramHash::Sha256,
+        _ => ScramHash::Sha512,
+    };
+    of_password(hash, name, password)
 }
 
 /// A password as AlterUserScramCredentials sends it (`UserScramCredentialUpsertion`).

@@ -193,7 +193,11 @@ fn the_order_of_cipher_suites_counts_if_they_are_listed() {
 #[test]
 fn sasl_clients_need_a_certificate_only_if_their_listener_says_so() {
     let auth = |keys: &[(&str, &str)], protocol| {
-        let config = BrokerConfig::with_overrides(keys.iter().copied()).unwrap();
+        let listener = [
+            ("listeners", "SECURE://127.0.0.1:0"),
+            ("listener.security.protocol.map", "SECURE:SSL"),
+        ];
+        let config = BrokerConfig::with_overrides(keys.iter().copied().chain(listener)).unwrap();
         ssl_config(&config, &Overrides::new(), "SECURE", protocol).client_auth
     };
     let all = [("ssl.client.auth", "required")];

@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# What a reader of docs/secured-cluster.md has done before the commands of a section.
+
+# The machines a, b and c are three addresses of this one. The reader is on a, and has started the nodes on b and c.
+before_start_the_nodes() {
+    printf '127.0.0.%s\n' "1 a" "2 b" "3 c" >>/etc/hosts
+    settings start-the-nodes >server.properties
+    local id=1 host
+    for host in b c; do
+        id=$((id + 1))
+        NODE_ID=$id NODE_HOST=$host "$OTTLA" serve --config server.properties --override "log.dirs=data-$id" \
+            --override ottla.http.listener= >"node-$id.log" 2>&1 &
+    done
+}
+
+# The reader takes longer to type than the nodes take to start, and to learn of new users and ACLs.
+before_let_an_application_in() {
+    local host
+    settings add-the-first-user >admin.properties
+    for host in a b c; do
+        until ottla user list -b "$host:9092" --command-config admin.properties; do sleep 0.1; done
+        if [ "$1" = 2 ]; then
+            until ottla acl list -b "$host:9092" --command-config admin.properties | grep -q billing; do sleep 0.1; done
+        fi
+    done
+    until ottla cluster status -b a:9092 --command-config admin.properties && grep -q ' ready ' node-2.log &&
+        grep -q ' ready ' node-3.log; do sleep 0.1; done
+}

@@ -1,0 +1,46 @@
+//! Metrics of the limits on connections and requests. The controller listeners of a voter have limits of their own.
+
+use std::sync::{Arc, Weak};
+
+use super::NetworkResources;
+use crate::telemetry::{Collect, Page};
+
+/// Collects the use of the limits that a group of listeners shares.
+pub(crate) struct NetworkSamples {
+    /// Weak, because the resources own the telemetry that owns this.
+    network: Weak<NetworkResources>,
+    prefix: &'static str,
+}
+
+impl NetworkSamples {
+    /// For the listeners of a broker.
+    pub(crate) fn of_broker(network: &Arc<NetworkResources>) -> Self {
+        Self {
+            network: Arc::downgrade(network),
+            prefix: "",
+        }
+    }
+
+    /// For the controller listeners.
+    pub(crate) fn of_controller(network: &Arc<NetworkResources>) -> Self {
+        Self {
+            prefix: "controller_",
+            ..Self::of_broker(network)
+        }
+    }
+}
+
+impl Collect for NetworkSamples {
+    fn collect(&self, page: &mut Page) {
+        let Some(network) = self.network.upgrade() else {
+            return;
+        };
+        for (limit, usage) in [
+            ("connections", network.slots.usage()),
+            ("handshakes", network.handshakes.usage()),
+            ("requests_bytes", network.limits.request_memory.usage()),
+        ] {
+            usage.write(&format!("{}{limit}", self.prefix), page);
+        }
+    }
+}
