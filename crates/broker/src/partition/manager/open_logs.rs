@@ -26,6 +26,7 @@ impl PartitionManager {
         self.load_logs(&|partition| !self.offline.contains(partition));
         self.seal_trash();
         self.find_kept_tails();
+        self.note_lost_records();
         self.is_loaded.store(true, Ordering::Release);
         self.check_directories(self.topics().iter().map(|topic| topic.id));
     }

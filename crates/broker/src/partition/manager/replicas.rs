@@ -56,6 +56,7 @@ impl PartitionManager {
     /// Have replicas that cannot be written reported to the controller, and those that can be written again. To be called
     /// every second.
     pub fn check_replicas(&self) {
+        self.note_lost_records();
         self.save_incomplete_replicas();
         self.check_kept_tails();
         for topic in self.topics() {

@@ -62,13 +62,24 @@ impl PartitionManager {
         self.save_incomplete_replicas();
     }
 
-    /// Note that returned replicas lack records that they had acknowledged, or may.
-    pub(super) fn note_incomplete(&self, is_affected: &dyn Fn(&TopicPartition) -> bool) {
+    /// Note that returned replicas lack records that they had acknowledged, or may. True if that is on disk.
+    pub(super) fn note_incomplete(&self, is_affected: &dyn Fn(&TopicPartition) -> bool) -> bool {
         let mut histories = lock(&self.returned.histories);
         let affected = histories.iter_mut().filter(|(id, _)| is_affected(id));
         affected.for_each(|(_, history)| *history = INCOMPLETE);
         drop(histories);
-        self.save_incomplete_replicas();
+        self.save_incomplete_replicas()
+    }
+
+    /// Take over what recovery has found: after damage, any replica that was not in sync since may lack records.
+    pub(super) fn note_lost_records(&self) {
+        if self.config.is_single_node() || !self.logs.may_have_lost_records() {
+            return;
+        }
+        if self.note_incomplete(&|_| true) {
+            // If the note stays, the next start marks the replicas once more.
+            let _ = self.logs.forget_lost_records();
+        }
     }
 
     /// Forget the history of a replica that is in sync with a leader, or is not on this broker any more.
@@ -88,10 +99,10 @@ impl PartitionManager {
         }
     }
 
-    /// Write the list of incomplete replicas to the data directories, if it has changed.
-    pub(super) fn save_incomplete_replicas(&self) {
+    /// Write the list of incomplete replicas to the data directories, if it has changed. False if that has failed.
+    pub(super) fn save_incomplete_replicas(&self) -> bool {
         if self.config.is_single_node() {
-            return;
+            return true;
         }
         let mut saved = lock(&self.returned.saved);
         let histories = lock(&self.returned.histories);
@@ -99,16 +110,16 @@ impl PartitionManager {
         let incomplete = Some(BTreeSet::from_iter(incomplete.map(|(id, _)| id.clone())));
         drop(histories);
         let Some(listed) = incomplete.as_ref().filter(|_| *saved != incomplete) else {
-            return;
+            return true;
         };
-        match self.logs.save_incomplete_replicas(listed) {
-            Ok(()) => *saved = incomplete,
-            Err(error) => {
-                if let Some(suppressed) = FAILED_SAVES.pass(self.now()) {
-                    tracing::warn!(%error, suppressed, "cannot save which replicas are incomplete");
-                }
+        if let Err(error) = self.logs.save_incomplete_replicas(listed) {
+            if let Some(suppressed) = FAILED_SAVES.pass(self.now()) {
+                tracing::warn!(%error, suppressed, "cannot save which replicas are incomplete");
             }
+            return false;
         }
+        *saved = incomplete;
+        true
     }
 
     /// The logs of this broker's replicas of partitions without a leader. This waits neither for a disk nor for a log.

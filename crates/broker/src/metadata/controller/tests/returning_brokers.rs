@@ -1,6 +1,7 @@
 //! Brokers of Ottla, which send signs of life and report their logs, fail and return with all kinds of disks.
 
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use ottla_protocol::declared::broker_heartbeat::BrokerHeartbeatRequest;
@@ -27,6 +28,16 @@ const ORDERS: [[i32; 3]; 6] = [
     [3, 1, 2],
     [3, 2, 1],
 ];
+
+static CONTROLLER: LazyLock<BrokerConfig> = LazyLock::new(|| {
+    BrokerConfig::with_overrides([
+        ("process.roles", "controller"),
+        ("node.id", "100"),
+        ("listeners", "CONTROLLER://localhost:9093"),
+        ("controller.listener.names", "CONTROLLER"),
+    ])
+    .unwrap()
+});
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disk {
@@ -62,13 +73,7 @@ fn address(broker: i32) -> SocketAddr {
 impl World {
     fn new(has_elr: bool, min_isr: u8, features: &[&'static str]) -> Self {
         let mut cluster = Cluster::empty(has_elr);
-        cluster.config = BrokerConfig::with_overrides([
-            ("process.roles", "controller"),
-            ("node.id", "100"),
-            ("listeners", "CONTROLLER://localhost:9093"),
-            ("controller.listener.names", "CONTROLLER"),
-        ])
-        .unwrap();
+        cluster.config = CONTROLLER.clone();
         let mut world = Self {
             cluster,
             heartbeats: BrokerHeartbeatManager::new(SESSION).fencing_early(true),
@@ -163,7 +168,14 @@ impl World {
                 let fenced = (self.cluster).run(|it| it.fence_failed_brokers(heartbeats, now));
                 self.fenced.extend(fenced);
             }
-            self.cluster.run(|it| it.elect_by_logs(heartbeats, now));
+            let partition = self
+                .cluster
+                .image
+                .topics
+                .partition(TOPIC, PartitionIndex(0));
+            if partition.is_some_and(|it| !it.has_leader()) {
+                self.cluster.run(|it| it.elect_by_logs(heartbeats, now));
+            }
         }
     }
 
@@ -211,8 +223,10 @@ impl World {
             ..Default::default()
         };
         cluster.run(|it| it.broker_heartbeat(&heartbeat, heartbeats, now));
-        if let Some(mut directories) = partition.map(|it| it.directories) {
-            directories[broker as usize - 1] = process.request.log_dirs[0];
+        let own = process.request.log_dirs[0];
+        let directories = partition.map(|it| it.directories);
+        if let Some(mut directories) = directories.filter(|named| !named.contains(&own)) {
+            directories[broker as usize - 1] = own;
             let assigned = PartitionChangeRecord {
                 topic_id: TOPIC,
                 partition_id: PartitionIndex(0),
@@ -260,13 +274,17 @@ fn of_brokers_that_return_together_the_one_with_most_records_leads() {
 fn an_empty_disk_waits_for_all_others_however_late_they_are() {
     let features = [PRESENCE_FEATURE, FLUSH_FEATURE];
     for (disks, order) in all_disks().flat_map(|disks| ORDERS.map(|order| (disks, order))) {
-        for (has_elr, count, is_unclean) in [(true, 2, false), (true, 1, true), (false, 2, false)] {
+        let variants = [(true, 2, false), (true, 1, true), (false, 2, false)];
+        for (has_elr, count, is_unclean) in variants
+            .into_iter()
+            .filter(|_| disks.contains(&Disk::Empty))
+        {
             let mut world = World::new(has_elr, 2, &features[..count]);
             world.configure("unclean.leader.election.enable", &is_unclean.to_string());
             world.crash();
             for broker in order {
                 world.start(broker, disks[broker as usize - 1]);
-                world.pass(11_000);
+                world.pass(5000);
                 let is_wrong = world.leading(disks) == Some(Disk::Empty);
                 assert!(
                     !is_wrong || disks == [Disk::Empty; 3],
