@@ -213,6 +213,7 @@ fn offsets_of_a_new_topic_outlive_late_news_of_the_deletion_of_its_predecessor()
     let (deleted, current) = (TestTopics::id("its predecessor"), TestTopics::id("t"));
     for (topic_id, expected) in [(deleted, -1), (current, 1)] {
         let mut h = harness();
+        h.topics.set("t", 1);
         let mut request = commit_request("", -1, 1);
         request.topics[0].topic_id = topic_id.0;
         h.commit_offset(7, request);
