@@ -204,7 +204,15 @@ fn the_survivor_of_a_lost_majority_serves_its_records_alone() {
     let mut nodes = crashed([Intact, Absent, Absent]);
     nodes[0].offline("quorum recover --execute").unwrap();
     nodes[0].start();
+    nodes[0].says("unfenced");
+    eventually(|| {
+        let (Ok(status) | Err(status)) = nodes[0].ask("cluster status", "");
+        let has_leaders = status.contains("topic t has") && !status.contains("no leader");
+        has_leaders.then_some(()).ok_or(status)
+    });
+    eventually(|| nodes[0].ask("cluster config --set min.insync.replicas=1", ""));
     reads(&nodes[0], 0..RECORDS);
+    write(&nodes[0], RECORDS..RECORDS + 1);
 }
 
 #[test]

@@ -32,6 +32,7 @@ config_keys! {
         /// Interval between broker heartbeats to the controller, ms.
         broker_heartbeat_interval_ms: i32, "broker.heartbeat.interval.ms" = 2000, ReadOnly, Any, Applied;
         /// Time without heartbeats after which the controllers fence a broker, ms; set it to the same value everywhere.
+        /// Unless it is set, Ottla's controllers fence Ottla's brokers sooner when they have evidence of a failure.
         broker_session_timeout_ms: i32, "broker.session.timeout.ms" = 9000, ReadOnly, Any, Applied;
         /// Maximum size of a fetch from the metadata log, bytes.
         controller_quorum_fetch_max_bytes: i32, "controller.quorum.fetch.max.bytes" = 1048576, ReadOnly, AtLeast(1), Applied;

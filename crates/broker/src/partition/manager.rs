@@ -370,6 +370,10 @@ impl PartitionManager {
             self.write().put(&topic);
             changed.push(after.id());
         }
+        // A lower `min.insync.replicas` may commit records for which no follower is going to ask.
+        for topic in self.reconfigured(delta) {
+            (topic.with_other_replicas()).for_each(|partition| partition.commit_replicated());
+        }
         self.check_changed(&changed, delta);
     }
 

@@ -280,16 +280,21 @@ impl Partition {
             )
         };
         if can_advance {
-            let is_raised = {
-                let mut log = self.log.lock();
-                self.has_followers() && self.advance_high_watermark(&mut log)
-            };
-            if is_raised {
-                self.waiters.wake_all();
-            }
+            self.commit_replicated();
         }
         self.submit(proposal);
         Ok(())
+    }
+
+    /// Commit what all in-sync replicas have, if this broker leads the partition and they are enough.
+    pub(super) fn commit_replicated(&self) {
+        let is_raised = {
+            let mut log = self.log.lock();
+            self.has_followers() && self.advance_high_watermark(&mut log)
+        };
+        if is_raised {
+            self.waiters.wake_all();
+        }
     }
 
     /// Remove replicas from the ISR that are not caught up.
