@@ -69,15 +69,15 @@ def batch(values, timestamp=1_700_000_000_000, producer=(-1, -1, -1), magic=2, c
     return struct.pack(">qiibI", base_offset, 9 + len(covered), -1, magic, crc) + covered
 
 
-def read_batches(data):
-    """`(offset, timestamp, key, value)` of each record; uncompressed whole batches only, CRC checked."""
+def read_batches(data, checks_crc=True):
+    """`(offset, timestamp, key, value)` of each record; uncompressed whole batches only, CRC checked by default."""
     found, at = [], 0
     while at + 61 <= len(data):
         base, size, _epoch, magic, crc = struct.unpack_from(">qiibI", data, at)
         end = at + 12 + size
         if end > len(data):
             break
-        if magic != 2 or crc32c(data[at + 21:end]) != crc:
+        if magic != 2 or checks_crc and crc32c(data[at + 21:end]) != crc:
             raise ValueError(f"batch at byte {at}: magic {magic} or CRC wrong")
         _attributes, _last, first_timestamp = struct.unpack_from(">hiq", data, at + 21)
         count = struct.unpack_from(">i", data, at + 57)[0]
