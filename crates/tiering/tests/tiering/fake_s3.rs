@@ -47,6 +47,8 @@ pub(crate) struct State {
     pub(crate) lacks_bulk_delete: bool,
     /// It takes no upload without a checksum.
     pub(crate) has_object_lock: bool,
+    /// It answers a range with the status 200.
+    pub(crate) lacks_partial_status: bool,
     /// It waits this long for each 64 KiB that it receives or sends.
     pub(crate) pause: Duration,
     /// The target and the headers of each request. As a proxy, it answers what comes through a tunnel itself.
@@ -268,7 +270,7 @@ fn answer(state: &mut State, request: Request) -> Response {
             let last = last.parse::<usize>().unwrap().min(size - 1);
             match object.get(from..=last).filter(|bytes| !bytes.is_empty()) {
                 Some(bytes) => (
-                    206,
+                    if state.lacks_partial_status { 200 } else { 206 },
                     format!("content-range: bytes {from}-{last}/{size}\r\n"),
                     bytes.into(),
                 ),

@@ -42,6 +42,17 @@ fn a_store_without_bulk_delete_is_asked_for_it_once() {
 }
 
 #[test]
+fn a_range_with_the_status_200_is_taken_if_it_is_the_right_one() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    fake.state().lacks_partial_status = true;
+    put(&*store, "k", b"0123456789").unwrap();
+    assert_eq!(get(&*store, "k", 2..5).unwrap(), b"234");
+    fake.state().faults = [Fault::OtherRange].into();
+    assert!(get(&*store, "k", 2..5).is_err());
+}
+
+#[test]
 fn a_bucket_with_object_lock_gets_checksums() {
     for bytes in [vec![1], large(1)] {
         let fake = FakeS3::start();

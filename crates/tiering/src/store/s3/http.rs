@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{CONTENT_RANGE, RANGE};
 use hyper::{Method, Response, StatusCode};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
@@ -88,6 +89,7 @@ impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_of_upload = request.method() == Method::POST
             && (request.uri().query()).is_some_and(|query| query.contains("upload"));
+        let has_range = request.headers().contains_key(RANGE);
         let (mut head, body) = self.send(request).await?.into_parts();
         let body = TimedBody {
             body,
@@ -97,6 +99,10 @@ impl HttpService for Http {
         if head.status.is_success() && is_of_upload {
             let text = without_false_errors(collect(body).await?);
             return Ok(HttpResponse::from_parts(head, text.into()));
+        }
+        // rclone answers a range with 200. The library takes only 206, and then checks the range that is named.
+        if head.status == StatusCode::OK && has_range && head.headers.contains_key(CONTENT_RANGE) {
+            head.status = StatusCode::PARTIAL_CONTENT;
         }
         if head.status.is_success() {
             return Ok(HttpResponse::from_parts(head, HttpResponseBody::new(body)));
