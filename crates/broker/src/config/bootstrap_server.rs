@@ -55,7 +55,8 @@ impl BrokerConfig {
             return Vec::new();
         }
         let listed = self.quorum.controller_quorum_bootstrap_servers.iter();
-        listed.filter_map(|it| Endpoint::parse(it).ok()).collect()
+        let listed = listed.filter(|it| !it.trim().is_empty());
+        listed.map(|it| meant_address(it)).collect()
     }
 
     fn owner(&self, at: &Endpoint) -> Owner {
@@ -89,6 +90,15 @@ impl BrokerConfig {
         bound.retain(|it| it.port == port);
         bound
     }
+}
+
+/// The address that an entry means, even if it has a node id, a protocol or no port. Any other text is some other host.
+fn meant_address(entry: &str) -> Endpoint {
+    let address = entry.rsplit(['@', '/']).next().unwrap_or(entry).trim();
+    Endpoint::parse(address).unwrap_or_else(|_| Endpoint {
+        host: address.to_owned(),
+        port: USUAL_PORT,
+    })
 }
 
 fn refusal(other: &Endpoint) -> String {
@@ -142,6 +152,8 @@ mod tests {
             (",CONTROLLER://192.0.2.1:7", "here:7", true),
             (ANY, "there:9093", false),
             (ANY, "all:9093", false),
+            (ANY, "there", false),
+            (ANY, "1@here:9093", true),
             (ANY, "unknown:9093", false),
             (ANY, "localhost:9092", false),
             ("", "there:9093", false),

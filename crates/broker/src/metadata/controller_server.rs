@@ -72,6 +72,8 @@ pub(crate) struct ControllerServer {
     leadership: watch::Sender<Leadership>,
     events: mpsc::Sender<Event>,
     heartbeats: Arc<BrokerHeartbeatManager>,
+    /// Half of the time after which voters replace a silent leader.
+    followed_within: Duration,
     /// Notified when a broker has reported logs.
     reported: Notify,
     observers: Mutex<HashMap<BrokerId, Observer>>,
@@ -111,6 +113,7 @@ impl ControllerServer {
             leadership: watch::Sender::new(Leadership::UNKNOWN),
             events,
             heartbeats: Arc::clone(&heartbeats),
+            followed_within: config.quorum_fetch_timeout() / 2,
             reported: Notify::new(),
             observers: Mutex::default(),
         };
@@ -296,8 +299,17 @@ impl ControllerServer {
             error_code: 0,
             is_active: self.is_active(),
             fences_early: self.heartbeats.fences_early(),
-            is_unfenced,
+            is_unfenced: is_unfenced && self.is_followed(),
         }
+    }
+
+    /// Whether a majority of the voters has just answered this one. A leader that is cut off stays active for a while, but
+    /// the next one may already fence brokers.
+    fn is_followed(&self) -> bool {
+        let members = self.quorum.status().members;
+        let voters = members.iter().filter(|member| member.is_voter);
+        let ages = voters.clone().filter_map(|member| member.last_heard);
+        2 * ages.filter(|age| *age <= self.followed_within).count() > voters.count()
     }
 
     /// The connection from `peer` to a controller listener has closed.

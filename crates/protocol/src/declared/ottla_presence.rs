@@ -52,7 +52,7 @@ messages! {
         is_active: bool [0+],
         /// Whether it fences a broker whose signs of life end, without waiting for `broker.session.timeout.ms`.
         fences_early: bool [0+],
-        /// Whether the process is registered and not fenced.
+        /// Whether the process is registered and not fenced, and a majority of the voters has just answered this one.
         is_unfenced: bool [0+],
     }
 }
