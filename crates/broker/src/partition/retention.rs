@@ -176,7 +176,8 @@ impl PartitionManager {
         let logs: Vec<_> = done
             .map(|((partition, _), _)| Arc::clone(&partition.log))
             .collect();
-        if let Err(error) = self.logs().checkpoint_log_starts(&logs) {
+        // A log that loses whole segments is flushed first, because a snapshot is then all that is left of their producers.
+        if let Err(error) = self.logs().release(&logs) {
             tracing::error!(%error, "cannot checkpoint log start offsets");
             for result in results.iter_mut().filter(|result| result.is_ok()) {
                 *result = Err(DeleteRecordsError::Storage(error.to_string()));

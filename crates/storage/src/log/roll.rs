@@ -174,8 +174,15 @@ impl Log {
     pub(crate) fn create_segment(&mut self, base: Offset) -> io::Result<Arc<Segment>> {
         self.producers.set_end(base);
         self.save_snapshot()?;
-        self.unsynced_snapshots.push(base);
         let dir = self.dir.get();
+        // All earlier records were deleted, so recovery reads no earlier segment once it finds this one. The snapshot is
+        // then the only trace of the producers, and has to be on disk before the segment.
+        if base <= self.log_start_offset() && self.producers.producers().len() > 0 {
+            let path = dir.join(snapshot::file_name(base));
+            self.fs.open(&path, OpenMode::Write)?.sync_data()?;
+            self.fs.sync_dir(&dir)?;
+        }
+        self.unsynced_snapshots.push(base);
         for suffix in [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
             let path = dir.join(file_name(base, suffix));
             self.fs.open(&path, OpenMode::Truncate)?;

@@ -228,3 +228,19 @@ fn a_producer_whose_batches_were_deleted_is_known_after_a_kill_and_a_power_cut()
         }
     }
 }
+
+#[test]
+fn a_producer_is_known_after_a_power_cut_in_the_roll_of_an_emptied_log() {
+    let disk = CrashFs::default();
+    let life = Life::start(&disk);
+    life.produce(0, 1);
+    life.log.flush().unwrap();
+    life.log.lock().advance_start(Offset(1)).unwrap();
+    life.manager.release(&[Arc::clone(&life.log)]).unwrap();
+    life.log.lock().roll(NOW).unwrap();
+    for seed in seeds(100) {
+        let log = Life::start(&disk.crash(seed, 50)).log;
+        let is_known = log.lock().producers().get(ProducerId(0)).is_some();
+        assert!(is_known, "seed {seed}");
+    }
+}
