@@ -23,6 +23,7 @@ use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFF
 
 pub mod entries;
 pub mod journal;
+pub mod lost_batches;
 pub mod repair;
 pub mod verify;
 

@@ -45,6 +45,7 @@ mod deleted_topics;
 mod directories;
 mod kept_markers;
 mod kept_tails;
+mod lost_metadata;
 mod moves;
 mod open_logs;
 mod replicas;
@@ -87,6 +88,8 @@ pub struct PartitionManager {
     unchecked: UncheckedTopics,
     returned: ReturnedReplicas,
     kept_tails: KeptTails,
+    /// The file with the records that recovery has cut off the metadata log of a single node.
+    lost_metadata: Option<PathBuf>,
     trash: Trash,
     deleted: DeletedTopics,
     tier: Option<Arc<Tier>>,
@@ -174,6 +177,7 @@ impl PartitionManager {
             false => 0,
         });
         let manager = Self {
+            lost_metadata: lost_metadata::find(&*fs, &config)?,
             tier: tiering::open(&config, image, &clock),
             config,
             clock,
@@ -196,6 +200,9 @@ impl PartitionManager {
             trash,
             deleted: DeletedTopics::default(),
         };
+        if let Some(summary) = manager.lost_metadata_summary() {
+            tracing::error!("{summary}");
+        }
         manager.cordon(image);
         manager.limit_replication(image);
         let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
@@ -454,6 +461,7 @@ impl PartitionManager {
         let own = &*tiering::safe_configs(topic, image.configs.topic(topic));
         let layers = image.configs.layers(&self.config, own);
         let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
+        self.suspend_deletions(&mut rules);
         rules.remote = self.remote_rules((topic, image), &rules, &layers);
         let can_tier = rules.remote.is_some() && !rules.compact;
         rules.refusal = unsupported_configs::refusal(topic, own, can_tier);

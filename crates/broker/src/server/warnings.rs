@@ -13,6 +13,10 @@ pub(super) fn register(broker: &Broker) {
             partitions.offline_summary()
         }),
     );
+    let lost = check(&broker.parts().partitions, |it| it.lost_metadata_summary());
+    if lost().is_err() {
+        health.add_warning("metadata", lost);
+    }
     if !broker.config.is_single_node() {
         let truncated = check(&broker.parts().partitions, |it| it.truncation_summary());
         health.add_warning("replicas", truncated);

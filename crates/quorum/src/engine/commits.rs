@@ -14,8 +14,9 @@ use crate::raft_types::LogId;
 
 /// Why a member stops that has applied an entry which its leader lacks.
 pub(super) const DIVERGED: &str = "the leader lacks metadata that this node has applied, which happens if the disk of \
-    another voter was set back to an older image. Those changes are lost. Run `ottla quorum leave` on this node and \
-    start it again, so that it copies the metadata from the leader";
+    another voter was set back to an older image. Those changes are lost, and the partitions of this node may differ \
+    from their leaders in a way that it cannot detect. Move its data directories aside, since they may have the only \
+    copy of acknowledged records, and start it with empty ones";
 
 /// The last entry that a leader has called committed since this member was started. The member need not have it yet.
 #[derive(Debug, Default)]

@@ -118,7 +118,7 @@ fn the_voter_with_the_only_copy_stops_with_advice_if_the_others_have_gone_on() {
         }
         cluster.cut.clear();
         let text = cluster.wait_for_problem(leader, |it| matches!(it, Problem::Failed(_)));
-        assert!(text.contains("older image") && text.contains("`ottla quorum leave`"));
+        assert!(text.contains("older image") && text.contains("with empty ones"));
         assert!(
             cluster
                 .broken()

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, Timestamp, TopicId};
 
-use crate::checkpoint::partition_metadata;
+use crate::checkpoint::{LOG_START_FILE, partition_metadata};
 use crate::error::{OpenError, ReadError};
 use crate::fs::{Fs, OpenMode};
 use crate::log::append::RESERVE_AFTER;
@@ -160,6 +160,7 @@ impl Log {
         loading.load_epochs().map_err(io)?;
         loading.load_segments(&files)?;
         let end = loading.recover().map_err(|error| read_error(dir, error))?;
+        loading.check_tiered_start(end)?;
         let (start, end) = loading.resolve_start(&files, end).map_err(io)?;
         (loading.recover_first_epochs(start)).map_err(|error| read_error(dir, error))?;
         loading.release_preallocation().map_err(io)?;
@@ -315,6 +316,23 @@ impl Loading<'_> {
     fn first_base(&self, files: &Files) -> Offset {
         let mut up_to_start = files.logs.range(..=self.opening.log_start_offset);
         up_to_start.next_back().copied().unwrap_or(Offset(0))
+    }
+
+    /// Return an error if a tiered log has records, but its checkpointed start is above all that it has ever flushed. The
+    /// checkpoint is damaged then, and the tier would delete all remote segments on its word.
+    fn check_tiered_start(&self, end: Option<Offset>) -> Result<(), OpenError> {
+        let start = self.opening.log_start_offset;
+        let has_records = self.segments.iter().any(|segment| segment.size() > 0);
+        match end.filter(|end| start > self.opening.recovery_point.max(*end)) {
+            Some(end) if self.is_tiered && has_records => Err(OpenError::Corrupt {
+                path: self.dir.get().to_path_buf(),
+                what: format!(
+                    "the log ends at offset {end}, but {LOG_START_FILE} says that it starts at {start}: stop the broker, \
+                     and correct the line of this partition in that file"
+                ),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Return the log start and end offsets, and remove the segments below the start. If the log ends below its

@@ -37,6 +37,7 @@ mod kept_tails;
 mod load;
 mod load_order;
 mod lost_records;
+mod missing_start;
 mod removal;
 mod shared_dirs;
 mod tiered;
@@ -189,6 +190,8 @@ pub struct LogManager {
     future_logs: FutureLogs,
     /// Names of the topics whose logs are opened as tiered.
     tiered: Mutex<HashSet<String>>,
+    /// See [`Self::set_replicated`].
+    replicated: Mutex<HashSet<TopicPartition>>,
 }
 
 struct Dir {

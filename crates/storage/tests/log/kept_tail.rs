@@ -1,15 +1,16 @@
-//! A follower keeps exactly the batches that it truncates, and the list of incomplete replicas outlives a restart.
+//! A follower keeps exactly the batches that it truncates, and a start knows which logs lack records.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_protocol::testing::{Random, seeds};
-use ottla_storage::TailKind;
+use ottla_storage::inspect::lost_batches::file_with_lost_batches;
+use ottla_storage::{Disposition, LogDir, LogManager, TailKind};
 
 use crate::manager::{fill, start, tp};
-use crate::support::small_config;
+use crate::support::{batch, os_fs, small_config};
 
 fn concatenated(paths: &[PathBuf]) -> Vec<u8> {
     let contents = paths.iter().map(|path| fs::read(path).unwrap());
@@ -64,4 +65,41 @@ fn any_data_directory_remembers_the_incomplete_replicas() {
     assert_eq!(manager.incomplete_replicas().unwrap(), listed);
     manager.save_incomplete_replicas(&BTreeSet::new()).unwrap();
     assert!(manager.incomplete_replicas().unwrap().is_empty());
+}
+
+#[test]
+fn a_replica_whose_first_segment_is_missing_is_not_opened() {
+    let (dir, partition) = (tempfile::tempdir().unwrap(), tp("t", 0));
+    let (manager, _) = start(&[dir.path()]);
+    drop(manager.create(&partition, None, small_config(), Timestamp(0)));
+    fill(&manager, &partition, 60);
+    manager.close(1).unwrap();
+    drop(manager);
+    let fails = |replicated: &[TopicPartition]| {
+        let dirs = vec![LogDir::open(os_fs(), dir.path()).unwrap()];
+        let manager = LogManager::find(os_fs(), dirs, 1, Timestamp(0)).unwrap();
+        manager.set_replicated(replicated.iter().cloned().collect());
+        let open = |_: &TopicPartition, id| Disposition::Open(small_config(), id);
+        let report = manager.load(&|_| true, &open, &|_, _| {}, Timestamp(0));
+        report.failed.first().map(|(_, error)| error.to_string())
+    };
+    let replicated = [partition];
+    assert_eq!(fails(&replicated), None);
+    fs::remove_file(dir.path().join("t-0/00000000000000000000.log")).unwrap();
+    assert!(fails(&replicated).unwrap().contains("are missing"));
+    assert_eq!(fails(&[]), None);
+}
+
+#[test]
+fn a_kept_file_has_lost_batches_if_one_of_them_is_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("00000000000000000000-at-7.log.removed");
+    let whole = batch(&mut Random(1), 3, 50, 0).to_bytes().to_vec();
+    let damaged = [&[0; 20][..], &whole[20..]].concat();
+    let found = |bytes: &[u8]| {
+        fs::write(&path, bytes).unwrap();
+        file_with_lost_batches(&*os_fs(), dir.path()).unwrap()
+    };
+    assert_eq!(found(&damaged), None);
+    assert_eq!(found(&[damaged, whole].concat()).as_ref(), Some(&path));
 }

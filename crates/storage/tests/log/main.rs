@@ -30,6 +30,7 @@ mod inspect;
 mod journal;
 #[cfg(test)]
 mod kept_tail;
+#[cfg(test)]
 mod layout;
 #[cfg(test)]
 mod legacy;

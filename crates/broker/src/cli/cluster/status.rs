@@ -221,7 +221,7 @@ impl Status {
             let names: Vec<&str> = entries.map(|entry| &*entry.name).collect();
             let partitions = match names.len() {
                 0 => continue,
-                ..=NAMED => names.join(", "),
+                1..=NAMED => names.join(", "),
                 all => format!("{} and {} more", names[..NAMED].join(", "), all - NAMED),
             };
             let (lines, what) = match kind {

@@ -3,7 +3,7 @@
 //! The metadata may count such a replica as complete although its disk was replaced or set back. So while a partition has
 //! no leader, the controller gets the end of each log, and compares them (`metadata/controller/log_comparison.rs`).
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Mutex;
 
 use ottla_protocol::declared::ottla_presence::{
@@ -44,8 +44,11 @@ impl PartitionManager {
             tracing::warn!(%error, "cannot read which replicas are incomplete, so all count as that until they are in sync");
         });
         let (broker, listed) = (self.config.node_id(), listed.ok());
-        let mut histories = HashMap::new();
+        let (mut histories, mut local) = (HashMap::new(), HashSet::new());
         for topic in image.topics.iter() {
+            // The first segments of a topic that is or was tiered are missing on purpose.
+            let mut keys = image.configs.topic(topic.name()).keys();
+            let is_local = !keys.any(|key| key.starts_with("remote."));
             let replicas = (topic.partitions())
                 .filter(|(_, known)| known.is_replica(broker) && known.replicas.len() > 1);
             for (partition, _) in replicas {
@@ -54,9 +57,11 @@ impl PartitionManager {
                 let is_complete = self.logs.is_waiting(&id)
                     && !self.logs.is_found_empty(&id)
                     && listed.as_ref().is_some_and(|listed| !listed.contains(&id));
+                local.extend(is_local.then(|| id.clone()));
                 histories.insert(id, if is_complete { RESTARTED } else { INCOMPLETE });
             }
         }
+        self.logs.set_replicated(local);
         *lock(&self.returned.histories) = histories;
         *lock(&self.returned.saved) = listed;
         self.save_incomplete_replicas();

@@ -97,8 +97,14 @@ fn plausible_entries(segment: &Segment, end: Offset) -> Result<(Vec<AbortedTxn>,
     })?;
     let mut is_whole = segment.txn_index.file().len()? == (entries.len() * ENTRY_SIZE) as u64;
     // An entry that spans two blocks of the disk may have zeros at only one of its ends.
-    let may_be_torn =
-        |txn: &&AbortedTxn| txn.first_offset == Offset(0) || txn.last_stable_offset == Offset(0);
+    let may_be_torn = |txn: &&AbortedTxn| {
+        [
+            txn.producer_id.0,
+            txn.first_offset.0,
+            txn.last_stable_offset.0,
+        ]
+        .contains(&0)
+    };
     for txn in entries.iter().filter(may_be_torn) {
         is_whole = is_whole && has_marker(segment, txn)?;
     }

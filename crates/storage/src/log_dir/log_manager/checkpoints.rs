@@ -28,8 +28,13 @@ impl LogManager {
     /// flushed first: otherwise recovery could find an offset gap after them.
     pub fn release(&self, logs: &[Arc<PartitionLog>]) -> io::Result<()> {
         self.for_each(logs, |log| {
-            let has_segments_below_start = log.lock().has_segments_below_start();
-            if has_segments_below_start {
+            let must_flush = {
+                let log = log.lock();
+                // Recovery takes the start of a tiered log for damaged if it is above the end.
+                let is_ahead = log.log_start_offset() > log.recovery_point();
+                log.has_segments_below_start() || is_ahead && log.reader().is_tiered()
+            };
+            if must_flush {
                 // If the flush fails, the log goes offline and keeps its files.
                 let _offline = log.flush();
             }

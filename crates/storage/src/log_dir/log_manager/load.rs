@@ -172,6 +172,7 @@ impl LogManager {
             trash,
             future_logs: FutureLogs::new(found.future_logs),
             tiered: Mutex::default(),
+            replicated: Mutex::default(),
         };
         for (dir, is_damaged) in damaged_journals.into_iter().enumerate() {
             manager.find_lost_records(dir, is_damaged);
@@ -310,6 +311,10 @@ impl LogManager {
         };
         if id.is_none() {
             self.check_present(tp, dir)?;
+        }
+        // Compaction replaces the first segment in several steps.
+        if !config.compact {
+            self.check_start(tp, &path, &opening)?;
         }
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp));

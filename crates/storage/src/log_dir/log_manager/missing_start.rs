@@ -1,0 +1,58 @@
+//! Notices that the first segments of a replica are missing, although nothing has deleted their records.
+//!
+//! A log without them would start at its first segment. As a leader it would hand that offset to its followers, and they
+//! would delete their intact copies. So such a replica is not opened. A log without other replicas is, as in Apache Kafka.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use ottla_protocol::ids::TopicPartition;
+
+use super::{LogManager, Opening};
+use crate::error::OpenError;
+use crate::lock::lock;
+use crate::log::leader_epoch::{self, LeaderEpochs};
+use crate::segment::{LOG_SUFFIX, file_name, parse_offset};
+
+impl LogManager {
+    /// Name the logs that have other replicas and all their segments on this disk, before they are opened.
+    pub fn set_replicated(&self, partitions: HashSet<TopicPartition>) {
+        *lock(&self.replicated) = partitions;
+    }
+
+    /// Return an error if both the checkpoint and the leader epochs say that the log in `dir` has records before its first
+    /// segment. Apache Kafka leaves a log out of the checkpoint if it starts with a segment, so that alone says nothing.
+    pub(super) fn check_start(
+        &self,
+        partition: &TopicPartition,
+        dir: &Path,
+        opening: &Opening,
+    ) -> Result<(), OpenError> {
+        if !lock(&self.replicated).contains(partition) {
+            return Ok(());
+        }
+        // What cannot be read here is reported when the log is opened.
+        let entries = self.fs.list(dir).unwrap_or_default();
+        let names = entries.iter().map(|entry| &entry.name);
+        let bases = names.filter_map(|name| parse_offset(name.strip_suffix(LOG_SUFFIX)?));
+        let Some(first) = bases.min().filter(|base| *base > opening.log_start_offset) else {
+            return Ok(());
+        };
+        let epochs = LeaderEpochs::load(&*self.fs, dir).unwrap_or_default();
+        let start = epochs.entries().first().map_or(first, |it| it.start_offset);
+        // A follower that begins its log again creates an empty segment before it changes the two files.
+        let stat = self.fs.stat(&dir.join(file_name(first, LOG_SUFFIX)));
+        if start >= first || !stat.is_ok_and(|it| it.is_some_and(|stat| stat.len > 0)) {
+            return Ok(());
+        }
+        Err(OpenError::Corrupt {
+            path: dir.to_owned(),
+            what: format!(
+                "the segments below offset {first} are missing, although their records were not deleted. Stop the \
+                 broker, and remove this directory to copy the partition from its leader again. To give up these \
+                 records on all replicas instead, delete the file {} in it",
+                leader_epoch::FILE_NAME
+            ),
+        })
+    }
+}
