@@ -102,6 +102,24 @@ fn a_transfer_that_makes_progress_does_not_time_out() {
 }
 
 #[test]
+fn an_error_after_a_slow_upload_is_retried_and_silence_is_not() {
+    let fake = FakeS3::start();
+    let store = open(
+        &fake,
+        &[("storage.s3.api.call.attempt.timeout", "3000")],
+        &[],
+    );
+    // The first attempt takes more than four seconds.
+    fake.state().pause = Duration::from_millis(35);
+    fake.state().faults = [Fault::Status(503, "SlowDown")].into();
+    put(&*store, "k", &vec![7; 8 << 20]).unwrap();
+    assert_eq!(fake.state().requests, 2);
+    fake.state().faults = [Fault::Hang].into();
+    assert!(get(&*store, "k", 0..1).is_err());
+    assert_eq!(fake.state().requests, 3);
+}
+
+#[test]
 fn a_prefix_may_begin_with_a_slash_in_a_bucket_only() {
     let (fake, prefix) = (FakeS3::start(), [("key.prefix", "/kafka/")]);
     let store = open(&fake, &prefix, &[]);

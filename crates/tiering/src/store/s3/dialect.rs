@@ -12,6 +12,10 @@ use super::options::{S3Options, bucket_url};
 use super::{Outcome, failed};
 use crate::settings::{Credentials, S3Settings};
 
+/// The library repeats no request whose first attempt began longer ago than this. On a slow link one attempt takes
+/// minutes, so only the number of attempts is meant to be a limit. `http.rs` ends a request that makes no progress.
+const RETRY_BUDGET: Duration = Duration::from_secs(60 * 60);
+
 /// How requests are made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Dialect {
@@ -38,7 +42,7 @@ pub(super) fn build(
             base: 3.0,
         },
         max_retries: 4,
-        retry_timeout: settings.timeout,
+        retry_timeout: RETRY_BUDGET,
     };
     let slash = if dialect.is_rooted { "/" } else { "" };
     let mut builder = AmazonS3Builder::new()

@@ -226,9 +226,10 @@ impl Body for TimedBody {
     }
 }
 
+/// The library does not repeat a request after an error of this kind, so a silent store costs the timeout only once.
 fn timed_out() -> HttpError {
     let error = io::Error::new(io::ErrorKind::TimedOut, "the store does not answer");
-    HttpError::new(HttpErrorKind::Timeout, error)
+    HttpError::new(HttpErrorKind::Unknown, error)
 }
 
 /// The error with its innermost cause, which says most.
