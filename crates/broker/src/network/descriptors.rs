@@ -1,8 +1,9 @@
 //! Handles new connections when file descriptors run short.
 //!
 //! When connections use half of all descriptors or more, the last free ones are reserved for log files, which all clients
-//! need. A connection that cannot get a descriptor is closed immediately: a refused client retries or tries another
-//! broker, but one whose connection is never accepted hangs.
+//! need. However many the files use, the very last ones are reserved for the HTTP listener, so that probes are answered.
+//! A connection that cannot get a descriptor is closed immediately: a refused client retries or tries another broker,
+//! but one whose connection is never accepted hangs.
 
 use std::fs::File;
 use std::io;
@@ -15,9 +16,12 @@ use tokio::net::TcpListener;
 
 /// Maximum number of descriptors reserved for files.
 const MAX_KEPT: u64 = 256;
+/// Maximum number of descriptors reserved for the HTTP listener, which has up to 64 connections.
+const MAX_KEPT_FOR_HTTP: u64 = 96;
 
-/// Whether the descriptor of a new connection is one of those reserved for files, given the number of open connections.
-pub(super) fn is_reserved_for_files(socket: &impl AsFd, connections: usize) -> bool {
+/// Whether the descriptor of a new connection is one of those reserved for files or for the HTTP listener, given the
+/// number of open connections.
+pub(super) fn is_reserved(socket: &impl AsFd, connections: usize) -> bool {
     let number = u64::try_from(socket.as_fd().as_raw_fd()).unwrap_or(0);
     getrlimit(Resource::RLIMIT_NOFILE)
         .is_ok_and(|(limit, _)| is_too_high(number, connections as u64, limit))
@@ -26,7 +30,10 @@ pub(super) fn is_reserved_for_files(socket: &impl AsFd, connections: usize) -> b
 /// The kernel assigns the lowest free descriptor, so about `number` descriptors are in use.
 fn is_too_high(number: u64, connections: u64, limit: u64) -> bool {
     let kept = (limit / 8).min(MAX_KEPT);
-    number >= limit - kept && connections >= limit / 2
+    let for_http = (limit / 10).min(MAX_KEPT_FOR_HTTP);
+    // A few connections may use a quarter of that reserve, so that files alone do not lock all clients out.
+    (number >= limit - kept && connections >= limit / 2)
+        || (number >= limit - for_http && connections >= for_http / 4)
 }
 
 /// Whether accepting a connection failed because no descriptor was free.
@@ -65,12 +72,22 @@ mod tests {
         for (number, connections, limit, too_high) in [
             (895, 700, 1024, false),
             (896, 700, 1024, true),
-            (1000, 511, 1024, false),
+            (927, 511, 1024, false),
             ((1 << 20) - 257, 1 << 19, 1 << 20, false),
             ((1 << 20) - 256, 1 << 19, 1 << 20, true),
         ] {
             let found = is_too_high(number, connections, limit);
             assert_eq!(found, too_high, "{number} of {limit}");
+        }
+    }
+
+    #[test]
+    fn connections_leave_room_for_the_http_listener_however_many_files_are_open() {
+        for files in 0..=928 {
+            let admitted = (0..).take_while(|&open| !is_too_high(files + open, open, 1024));
+            let admitted = admitted.count() as u64;
+            assert!(admitted >= 24, "{files} files");
+            assert!(files + admitted < 1024 - 64, "{files} files");
         }
     }
 

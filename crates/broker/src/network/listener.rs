@@ -118,7 +118,7 @@ impl Acceptor {
         loop {
             match self.listener.socket.accept().await {
                 Ok((stream, _))
-                    if descriptors::is_reserved_for_files(&stream, self.network.slots.taken())
+                    if descriptors::is_reserved(&stream, self.network.slots.taken())
                         && !self.network.slots.make_room_for(&self.listener.name) =>
                 {
                     self.refuse_without_descriptor();
