@@ -12,6 +12,7 @@ mod context;
 mod contexts;
 mod distinguished_name;
 mod engine;
+mod node_trust;
 mod peer;
 mod principal_mapper;
 mod renewal;

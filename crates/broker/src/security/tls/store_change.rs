@@ -1,14 +1,17 @@
 //! Checks a change of the dynamic configs for keystores and truststores before it is stored, so that the operator gets
 //! an error instead of a broker that goes on with its old certificates (`SslFactory.validateReconfiguration`).
 
+use std::fmt::Display;
+
 use ottla_protocol::ids::Timestamp;
 
 use super::client::client_config;
 use super::context::ssl_config;
 use super::engine::{Chains, SslEngine, SslError};
+use super::node_trust::{self, Stores};
 use super::renewal::{self, Overrides, ReloadError};
-use crate::config::BrokerConfig;
 use crate::config::dynamic_protection::listener_of_store;
+use crate::config::{BrokerConfig, SecurityProtocol};
 
 /// Reads the stores of each listener that `changes` name, with the dynamic configs `current` as they would be afterwards.
 /// A change without a value is a deletion.
@@ -46,25 +49,36 @@ pub(crate) fn check_store_change(
             ));
         };
         let before = before.and_then(Result::ok);
-        let check = || -> Result<(), ReloadError> {
-            let after = after?;
-            if let Some(before) = &before {
-                let settings = renewal::listener_config(config, &changed, listener);
-                renewal::check_names(before, &after, &settings)?;
-            }
-            renewal::check_validity(&before.unwrap_or_default(), &after, now)
-        };
-        match check() {
+        let refusal =
+            |reason: &dyn Display| format!("Listener {listener} cannot use these stores: {reason}");
+        let after = after.map_err(|error| refusal(&error))?;
+        if let Some(before) = &before {
+            let settings = renewal::listener_config(config, &changed, listener);
+            renewal::check_names(before, &after, &settings).map_err(|error| refusal(&error))?;
+        }
+        let before = before.unwrap_or_default();
+        match renewal::check_validity(&before, &after, now) {
             // A certificate that is not valid yet is taken when it is.
             Ok(()) | Err(ReloadError::Early { .. }) => {}
-            Err(error) => {
-                return Err(format!(
-                    "Listener {listener} cannot use these stores: {error}"
-                ));
+            Err(error) => return Err(refusal(&error)),
+        }
+        if let Some(protocol) = protocol_between_nodes(config, listener) {
+            let old = Stores::read(&ssl_config(config, current, listener, protocol), &before);
+            let new = Stores::read(&ssl_config(config, &changed, listener, protocol), &after);
+            if let (Some(old), Some(new)) = (old, new) {
+                node_trust::check(&old, &new, now).map_err(|reason| refusal(&reason))?;
             }
         }
     }
     Ok(())
+}
+
+/// The protocol of `listener` if this node and others reach each other through it.
+fn protocol_between_nodes(config: &BrokerConfig, listener: &str) -> Option<SecurityProtocol> {
+    let between = [config.inter_broker_listener(), config.controller_listener()];
+    let mut between = between.into_iter().flatten();
+    let found = between.find(|one| one.name.eq_ignore_ascii_case(listener))?;
+    (!config.is_single_node()).then_some(found.protocol)
 }
 
 /// The certificates that this node would show on `listener`; `None` if it neither accepts nor opens connections with TLS
@@ -138,5 +152,51 @@ mod tests {
         let stored = [KEYSTORE, TRUSTSTORE].map(|name| (name.to_owned(), "/missing".to_owned()));
         let deleted = check_store_change(&config, &stored.into(), &[(KEYSTORE, None)], NOW);
         assert_eq!(deleted, Ok(()));
+    }
+
+    #[test]
+    fn a_change_that_cuts_the_node_off_is_refused() {
+        let (dir, old, new) = (tempfile::tempdir().unwrap(), ca("old"), ca("new"));
+        let file = |name: &str, text: String| write(&dir, name, text).display().to_string();
+        let old_key = file("old-key", server(&old).pem());
+        let new_key = file("new-key", server(&new).pem());
+        let old_ca = file("old-ca", old.certificate.pem());
+        let new_ca = file("new-ca", new.certificate.pem());
+        let both = file("both", old.certificate.pem() + &new.certificate.pem());
+        let config = BrokerConfig::with_overrides([
+            ("process.roles", "broker"),
+            ("controller.quorum.bootstrap.servers", "127.0.0.1:3"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "INNER://127.0.0.1:1,APPS://127.0.0.1:2"),
+            ("inter.broker.listener.name", "INNER"),
+            (
+                "listener.security.protocol.map",
+                "INNER:SSL,APPS:SSL,CONTROLLER:SSL",
+            ),
+            ("ssl.client.auth", "required"),
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", old_key.as_str()),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", old_ca.as_str()),
+        ]);
+        let config = config.unwrap();
+        for listener in ["inner", "controller", "apps"] {
+            let key = format!("listener.name.{listener}.ssl.keystore.location");
+            let trust = format!("listener.name.{listener}.ssl.truststore.location");
+            let new_key = (key.as_str(), Some(new_key.as_str()));
+            let new_ca = (trust.as_str(), Some(new_ca.as_str()));
+            let mut current = Overrides::new();
+            for (change, words) in [(new_key, "current truststore"), (new_ca, "new truststore")] {
+                let error = check_store_change(&config, &current, &[change], NOW).err();
+                let is_refused = error.as_ref().is_some_and(|error| error.contains(words));
+                assert_eq!(is_refused, listener != "apps", "{change:?}: {error:?}");
+            }
+            let at_once = check_store_change(&config, &current, &[new_key, new_ca], NOW);
+            assert_eq!(at_once, Ok(()));
+            for step in [(trust.as_str(), Some(both.as_str())), new_key, new_ca] {
+                assert_eq!(check_store_change(&config, &current, &[step], NOW), Ok(()));
+                current.insert(step.0.to_owned(), step.1.unwrap().to_owned());
+            }
+        }
     }
 }
