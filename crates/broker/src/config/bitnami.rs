@@ -124,9 +124,8 @@ impl Bitnami<'_> {
         if self.listeners.with_tls().next().is_none() {
             match self.variable(CLIENT_AUTH).as_deref() {
                 None | Some("none") => {}
-                Some("required") if !self.listeners.others_may_have_tls() => {
-                    self.refuse(CLIENT_AUTH, "no listener has TLS");
-                }
+                // `unapplied.rs` refuses the key unless other nodes may need it.
+                Some("required") => self.client_auth("ssl.client.auth", CLIENT_AUTH),
                 Some(_) => self.warn(CLIENT_AUTH, "has no effect, because no listener has TLS"),
             }
             return;
@@ -191,6 +190,12 @@ impl Bitnami<'_> {
             if value == "required" && for_clients.any(|one| Some(one.name.as_str()) == named) {
                 self.refuse(variable, "that listener has no TLS");
                 continue;
+            }
+            let mut of_controllers = listeners.of_controllers().iter();
+            let of_controllers = of_controllers.find(|one| Some(one.name.as_str()) == named);
+            if let Some(listener) = of_controllers.filter(|_| value == "required") {
+                // `unapplied.rs` refuses the key if this node opens the listener.
+                self.client_auth(&prefixed(&listener.name, "ssl.client.auth"), variable);
             }
             let is_known =
                 |name: &str| listeners.get(name).is_some() || listeners.is_of_other_nodes(name);

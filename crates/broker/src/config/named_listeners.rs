@@ -71,16 +71,18 @@ impl NamedListeners {
         })
     }
 
-    /// Whether `listener.security.protocol.map` gives TLS to a listener with a name of its own, which other nodes with
-    /// the same settings may have.
-    pub(super) fn others_may_have_tls(&self) -> bool {
+    /// Whether `listener.security.protocol.map` gives TLS to a listener that other nodes with the same settings may have.
+    /// A broker counts only listeners with a name of their own, because the default of the map has the others. A node
+    /// that is only a controller knows nothing else about the listeners of the brokers, so it counts all.
+    pub(super) fn others_may_have_tls(&self, is_broker: bool) -> bool {
         let map = self
             .network
             .listener_security_protocol_map
             .to_ascii_uppercase();
         let mut entries = map.split(',').filter_map(|entry| entry.split_once(':'));
         entries.any(|(name, protocol)| {
-            protocol.trim().ends_with("SSL") && SecurityProtocol::parse(name.trim()).is_err()
+            let has_own_name = SecurityProtocol::parse(name.trim()).is_err();
+            protocol.trim().ends_with("SSL") && (has_own_name || !is_broker)
         })
     }
 

@@ -5,7 +5,7 @@ use super::named_listeners::prefixed;
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::JaasFile;
 use super::value::ConfigType;
-use super::{BrokerConfig, Listener, Origin, SaslMechanism, SecurityProtocol};
+use super::{BrokerConfig, HTTP_LISTENER, Listener, Origin, SaslMechanism, SecurityProtocol};
 
 /// A warning about the text of a value. Passwords are not checked, as they can contain anything.
 pub(super) fn of_text(key: &Key, text: &str) -> Option<&'static str> {
@@ -102,6 +102,16 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
                 ),
             );
         }
+    }
+    let of_http = prefixed(HTTP_LISTENER, "ssl.client.auth");
+    let is_required = config
+        .get("ssl.client.auth")
+        .is_some_and(|text| text == "required");
+    if config.is_https() && is_required && !is_default && config.setting(&of_http).is_none() {
+        warn(
+            "ssl.client.auth",
+            format!("clients of the HTTP listener need no certificate; {of_http} asks for one"),
+        );
     }
     let has_tls = |one: &Listener| {
         matches!(

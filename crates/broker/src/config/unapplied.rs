@@ -3,9 +3,10 @@
 
 use super::named_listeners::{NamedListeners, prefixed};
 use super::report::{Finding, Verdict};
-use super::{BrokerConfig, HTTP_LISTENER};
+use super::{BrokerConfig, HTTP_LISTENER, Origin, SecurityProtocol};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// One finding for each such setting.
 pub(super) fn of_settings(config: &BrokerConfig, listeners: &NamedListeners) -> Vec<Finding> {
@@ -32,20 +33,36 @@ pub(super) fn of_settings(config: &BrokerConfig, listeners: &NamedListeners) -> 
         if !protocol.uses_tls() && is(&key, "required") {
             refuse(&key, reason("certificate"));
         }
-        let key = prefixed(name, "sasl.enabled.mechanisms");
+        let key = prefixed(name, MECHANISMS);
         if !protocol.uses_sasl() && text(&key).is_some_and(|text| !text.is_empty()) {
             refuse(&key, reason("login"));
         }
     }
-    let of_http = prefixed(HTTP_LISTENER, CLIENT_AUTH);
-    let has_tls = listeners.with_tls().next().is_some() || listeners.others_may_have_tls();
-    if is(CLIENT_AUTH, "required") && !has_tls && !is(&of_http, "required") {
-        let remedy = match config.is_https() {
-            true => format!("the key for the HTTP listener is {of_http}"),
-            false => "give a listener the protocol SSL, or remove this key".to_owned(),
-        };
-        let reason = format!("clients need no certificate, because no listener has TLS; {remedy}");
-        refuse(CLIENT_AUTH, reason);
+    // The defaults of an image are nobody's demand.
+    let is_written = |key: &str| {
+        let setting = config.setting(key);
+        setting.is_some_and(|setting| !matches!(setting.origin, Origin::Derived(_)))
+    };
+    if is(CLIENT_AUTH, "required")
+        && is_written(CLIENT_AUTH)
+        && !is(&prefixed(HTTP_LISTENER, CLIENT_AUTH), "required")
+        && let Some(reason) = why_no_certificate_is_needed(config, listeners)
+    {
+        refuse(
+            CLIENT_AUTH,
+            format!("clients need no certificate, because {reason}"),
+        );
+    }
+    // The nodes of a cluster may share a file, and GSSAPI is the default that lists of all keys have.
+    if config.is_single_node()
+        && is_written(MECHANISMS)
+        && !is(MECHANISMS, "")
+        && !is(MECHANISMS, "GSSAPI")
+        && !config.open_listeners().any(|one| one.protocol.uses_sasl())
+    {
+        let reason = "clients need no login, because no listener has SASL; give a listener the protocol SASL_SSL or \
+                      SASL_PLAINTEXT, or remove this key";
+        refuse(MECHANISMS, reason.to_owned());
     }
     let key = "allow.everyone.if.no.acl.found";
     if is(key, "false") && config.security.authorizer_class_name.is_empty() {
@@ -55,18 +72,76 @@ pub(super) fn of_settings(config: &BrokerConfig, listeners: &NamedListeners) -> 
     found
 }
 
+/// Why `ssl.client.auth` without a prefix applies to no listener, and what to do about it. `None` if it applies here,
+/// or may apply on other nodes with the same settings.
+fn why_no_certificate_is_needed(
+    config: &BrokerConfig,
+    listeners: &NamedListeners,
+) -> Option<String> {
+    if config.is_single_node() {
+        let mut with_sasl = None;
+        for listener in config
+            .open_listeners()
+            .filter(|one| one.protocol.uses_tls())
+        {
+            let own = prefixed(&listener.name, CLIENT_AUTH);
+            if listener.protocol == SecurityProtocol::Ssl || config.setting(&own).is_some() {
+                return None;
+            }
+            with_sasl = Some(own);
+        }
+        if let Some(own) = with_sasl {
+            return Some(format!(
+                "this key does not apply to listeners with SASL; set {own} instead, or remove this key"
+            ));
+        }
+    } else if listeners.with_tls().next().is_some()
+        || listeners.others_may_have_tls(config.is_broker())
+    {
+        return None;
+    }
+    let remedy = match config.is_https() {
+        true => format!(
+            "the key for the HTTP listener is {}",
+            prefixed(HTTP_LISTENER, CLIENT_AUTH)
+        ),
+        false => "give a listener the protocol SSL, or remove this key".to_owned(),
+    };
+    Some(format!("no listener has TLS; {remedy}"))
+}
+
 #[cfg(test)]
 mod tests {
     use crate::config::testing::{assert_refused, loaded};
 
     const HTTPS: &str = "ottla.http.listener=https://127.0.0.1:1";
+    const UNUSED: &str =
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,ELSEWHERE:SSL";
+    const SASL_SSL: &str = "listeners=SASL_SSL://:1\nsasl.enabled.mechanisms=SCRAM-SHA-512";
+    const VOTER: &str = "process.roles=broker,controller
+        node.id=1
+        controller.quorum.voters=1@a:3,2@b:3,3@c:3
+        controller.listener.names=CONTROLLER
+        listeners=PLAINTEXT://:1,CONTROLLER://:3";
+    const CONTROLLER: &str = "process.roles=controller
+        node.id=1
+        controller.quorum.voters=1@a:3
+        controller.listener.names=CONTROLLER
+        listeners=CONTROLLER://:3
+        listener.security.protocol.map=CONTROLLER:PLAINTEXT";
 
     #[test]
     fn a_demand_that_nothing_checks_stops_the_start() {
         for (line, beside) in [
             ("ssl.client.auth=required", ""),
             ("ssl.client.auth=required", HTTPS),
+            ("ssl.client.auth=required", UNUSED),
+            ("ssl.client.auth=required", SASL_SSL),
+            ("ssl.client.auth=required", CONTROLLER),
+            ("sasl.enabled.mechanisms=SCRAM-SHA-512", ""),
             ("KAFKA_TLS_CLIENT_AUTH=required", ""),
+            ("KAFKA_TLS_CLIENT_AUTH=required", UNUSED),
+            ("KAFKA_TLS_CONTROLLER_CLIENT_AUTH=required", VOTER),
             ("KAFKA_TLS_PLAINTEXT_CLIENT_AUTH=required", ""),
             ("listener.name.plaintext.ssl.client.auth=required", ""),
             ("listener.name.plaintext.sasl.enabled.mechanisms=PLAIN", ""),
@@ -87,11 +162,18 @@ mod tests {
 
     #[test]
     fn a_demand_that_is_met_here_or_on_other_nodes_does_not() {
-        let shared = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,ELSEWHERE:SSL";
+        let shared: &str = &format!("{VOTER}\n{UNUSED}");
+        let controller: &str = &format!("{CONTROLLER},SSL:SSL");
+        let own: &str = &format!("{SASL_SSL}\nlistener.name.sasl_ssl.ssl.client.auth=required");
         for (line, beside) in [
             ("ssl.client.auth=required", "listeners=SSL://:1"),
             ("ssl.client.auth=required", shared),
+            ("ssl.client.auth=required", controller),
+            ("ssl.client.auth=required", own),
             ("KAFKA_TLS_CLIENT_AUTH=required", shared),
+            ("KAFKA_TLS_CLIENT_AUTH=required", controller),
+            ("sasl.enabled.mechanisms=SCRAM-SHA-512", VOTER),
+            ("sasl.enabled.mechanisms=GSSAPI", ""),
             ("listener.name.plaintext.ssl.client.auth=none", ""),
             ("listener.name.http.ssl.client.auth=required", HTTPS),
             (

@@ -164,6 +164,10 @@ fn what_does_less_than_it_seems_to_gets_a_warning() {
             "clients of MY_APPS need no certificate",
         ),
         (
+            format!("{SECURED}ssl.client.auth=required\nottla.http.listener=https://127.0.0.1:3"),
+            "clients of the HTTP listener need no certificate",
+        ),
+        (
             "ssl.client.auth=requested".to_owned(),
             "no listener has TLS",
         ),
