@@ -30,7 +30,7 @@ pub(super) fn is_reserved(socket: &impl AsFd, connections: usize) -> bool {
 /// The kernel assigns the lowest free descriptor, so about `number` descriptors are in use.
 fn is_too_high(number: u64, connections: u64, limit: u64) -> bool {
     let kept = (limit / 8).min(MAX_KEPT);
-    let for_http = (limit / 10).min(MAX_KEPT_FOR_HTTP);
+    let for_http = (limit / 4).min(MAX_KEPT_FOR_HTTP);
     // A few connections may use a quarter of that reserve, so that files alone do not lock all clients out.
     (number >= limit - kept && connections >= limit / 2)
         || (number >= limit - for_http && connections >= for_http / 4)
@@ -73,6 +73,8 @@ mod tests {
             (895, 700, 1024, false),
             (896, 700, 1024, true),
             (927, 511, 1024, false),
+            (224, 100, 300, false),
+            (225, 100, 300, true),
             ((1 << 20) - 257, 1 << 19, 1 << 20, false),
             ((1 << 20) - 256, 1 << 19, 1 << 20, true),
         ] {
