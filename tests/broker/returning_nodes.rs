@@ -81,14 +81,16 @@ fn reads(node: &Node, numbers: Range<usize>) {
     });
 }
 
-/// What `cluster status` prints, once all replicas are in sync.
+/// What `cluster status` prints; an error unless all replicas are in sync.
+fn is_settled(node: &Node) -> Result<String, String> {
+    let (Ok(status) | Err(status)) = node.ask("cluster status", "");
+    let mut problems = status.lines().filter(|line| line.starts_with("problem"));
+    let is_settled = status.contains("healthy") && problems.all(|it| it.contains("removed"));
+    is_settled.then(|| status.clone()).ok_or(status)
+}
+
 fn settled(node: &Node) -> String {
-    eventually(|| {
-        let (Ok(status) | Err(status)) = node.ask("cluster status", "");
-        let mut problems = status.lines().filter(|line| line.starts_with("problem"));
-        let is_settled = status.contains("healthy") && problems.all(|it| it.contains("removed"));
-        is_settled.then(|| status.clone()).ok_or(status)
-    })
+    eventually(|| is_settled(node))
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -168,21 +170,31 @@ fn nodes_return(disks: [Disk; 3], order: [usize; 3]) {
         reads(&nodes[first[0]], kept.clone());
     }
     late.iter().for_each(|index| nodes[*index].start());
+    let all = values(0..RECORDS);
+    let has_all = |node: &Node| {
+        let bytes = stored(node, ".log");
+        all.iter().all(|value| bytes.contains(value))
+    };
+    if !is_whole {
+        // A node with more metadata than the quorum stops. Otherwise it follows, and keeps what it removes.
+        let intact = nodes.iter().zip(disks);
+        for (node, _) in intact.filter(|(_, disk)| [Intact, Absent].contains(disk)) {
+            let has_stopped = || node.log().contains("set back to an older image");
+            let is_in_sync = || is_settled(node).is_ok();
+            eventually(|| {
+                (has_stopped() || is_in_sync())
+                    .then_some(())
+                    .ok_or(node.log())
+            });
+            assert!(has_all(node), "node {}", node.id);
+        }
+        return;
+    }
     nodes.iter().for_each(Node::ready);
     let status = settled(&nodes[0]);
-    if !kept.is_empty() {
-        reads(&nodes[1], kept);
-    }
-    assert!(!is_whole || !status.contains("removed"), "{status}");
-    for (node, disk) in nodes.iter().zip(disks) {
-        let (bytes, all) = (stored(node, ".log"), values(0..RECORDS));
-        let has_all = all.iter().all(|value| bytes.contains(value));
-        assert!(
-            has_all || !is_whole && (disk == Empty || disk == Older),
-            "node {}",
-            node.id
-        );
-    }
+    reads(&nodes[1], kept);
+    assert!(!status.contains("removed"), "{status}");
+    assert!(nodes.iter().all(has_all));
 }
 
 /// Each seed is one of the 64 combinations of disks in one of the 6 orders. `OTTLA_ROUNDS=384` tries all.
