@@ -2,10 +2,7 @@
 # What a reader of docs/delegation-tokens.md has done before the commands of a section.
 
 before_delegation_tokens() {
-    {
-        echo 'listeners=SASL_PLAINTEXT://localhost:9094'
-        settings delegation-tokens
-    } >server.properties
+    settings delegation-tokens >server.properties
     sed 's/^security.protocol=.*/security.protocol=SASL_PLAINTEXT/; s/ tokenauth="true"//; s/TOKENID/alice/; s/HMAC/alice-secret/' \
         <(settings delegation-tokens 2) >alice.properties
     ottla format --config server.properties --add-scram 'SCRAM-SHA-256=[name=alice,password=alice-secret]'
