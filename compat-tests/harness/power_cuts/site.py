@@ -25,6 +25,12 @@ HASTY = {"broker.heartbeat.interval.ms": "300", "controller.quorum.fetch.timeout
          "replica.fetch.backoff.ms": "50", "replica.high.watermark.checkpoint.interval.ms": "1000"}
 
 
+def is_expected(file: Path, finding: str) -> bool:
+    """Whether `ottla log verify` reports this without a power cut too. Any stop leaves the files that are waiting for
+    `file.delete.delay.ms`. Compaction leaves gaps between segments, and the stream `Compacted` checks what is missing."""
+    return file.suffix == ".deleted" or (file.parent.name == "compacted-0" and finding.startswith("no records between"))
+
+
 class Node:
     """A broker and its disk."""
 
@@ -49,9 +55,8 @@ class Node:
         """`ottla log verify` must find nothing in the directory of a broker that was stopped cleanly."""
         done = self.log_command("verify", "--json")
         findings = [finding for line in done.stdout.splitlines() for finding in json.loads(line)["findings"]]
-        # Any stop leaves the files that are waiting for `file.delete.delay.ms`.
         faults = [f"{Path(one['file']).relative_to(self.disk.path)}: {one['what']}" for one in findings
-                  if not one["file"].endswith(".deleted")]
+                  if not is_expected(Path(one["file"]), one["what"])]
         if done.returncode or faults:
             raise Wrong(f"log verify on node {self.id} exits with {done.returncode}: {'; '.join(faults[:5])} {done.stderr.strip()}")
 
