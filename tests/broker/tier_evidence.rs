@@ -284,12 +284,13 @@ fn a_follower_rejoins_a_leader_whose_log_leaves_a_remote_segment_in_its_middle()
     fill(&nodes[..2], "t", 2);
     start(std::slice::from_mut(&mut keeper));
     eventually(|| keeper.ask(&format!("topic alter {MAP} --replication-factor 3"), ""));
-    let in_sync = |topic: &str, count: usize| {
+    let describe = |topic: &str| -> Value {
         let described = keeper.ask(&format!("topic describe {topic} --json"), "");
-        let described: Value =
-            serde_json::from_str(&described.unwrap_or_default()).unwrap_or_default();
+        serde_json::from_str(&described.unwrap_or_default()).unwrap_or_default()
+    };
+    let in_sync = |topic: &str, count: usize| {
         let has_count = |one: &Value| one["inSyncReplicas"].as_array().unwrap().len() == count;
-        (described["partitions"].as_array()).is_some_and(|all| all.iter().all(has_count))
+        (describe(topic)["partitions"].as_array()).is_some_and(|all| all.iter().all(has_count))
     };
     until("three replicas of the map", || in_sync(MAP, 3));
     let local = |node: &Node| -> Vec<String> {
@@ -310,6 +311,9 @@ fn a_follower_rejoins_a_leader_whose_log_leaves_a_remote_segment_in_its_middle()
     nodes[0].kill();
     nodes[1].start();
     nodes[1].ready();
+    until("an unclean election", || {
+        describe("t")["partitions"][0]["leader"] == 2
+    });
     eventually(|| keeper.ask("topic alter t --config local.retention.ms=1", ""));
     until("an empty local log", || {
         local(&nodes[1]) == [format!("{RECORDS:020}.log")]
