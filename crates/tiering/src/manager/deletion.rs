@@ -56,7 +56,9 @@ impl Turn<'_> {
             (expired, segments_of(abandoned))
         });
         if !is_disabled {
-            due.extend(self.expired_of_other_histories(epoch));
+            let expired = self.expired_of_other_histories(epoch);
+            abandoned.retain(|one| expired.iter().all(|other| other.id != one.id));
+            due.extend(expired);
         }
         if let Some(first) = due.first().filter(|_| is_disabled) {
             tracing::info!(topic = %first.topic, partition = %self.partition.index, segments = due.len(), "deleting the remote segments of a topic whose tiered storage was turned off");
@@ -74,7 +76,7 @@ impl Turn<'_> {
 
     /// The segments of earlier leaders that an unclean election has cut off, once `retention.ms` has passed for all their
     /// records. The log start offset may never reach their end. Until then they stay: they may be the only copy of
-    /// acknowledged records.
+    /// acknowledged records. A copy that such a leader did not finish expires in the same way.
     fn expired_of_other_histories(&self, epoch: LeaderEpoch) -> Vec<Arc<RemoteSegment>> {
         let (reader, retention_ms) = (self.log.reader(), self.policy.retention.ms);
         if retention_ms < 0 {
@@ -97,7 +99,13 @@ impl Turn<'_> {
                 && now.0.saturating_sub(segment.max_timestamp.0) > retention_ms
                 && (from >= end || segment.agrees_until(&history, from) == from)
         };
-        self.look(|segments| segments.copied().filter(is_due).cloned().collect())
+        self.look(|segments| {
+            let started = (segments.unfinished())
+                .filter(|entry| entry.state == SegmentState::CopyStarted)
+                .map(|entry| &entry.segment);
+            let all = segments.copied().chain(started);
+            all.filter(is_due).cloned().collect()
+        })
     }
 
     /// Whether an unfinished copy has records of the log that are neither local nor in a finished copy. Records leave the

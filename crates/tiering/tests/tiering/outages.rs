@@ -327,6 +327,15 @@ fn after_an_unclean_election_only_the_new_history_is_served() {
 
 #[test]
 fn segments_that_an_unclean_election_has_cut_off_stay_until_their_retention_ends() {
+    cut_off_segments_expire(true);
+}
+
+#[test]
+fn a_copy_that_the_old_leader_did_not_finish_expires_with_its_other_segments() {
+    cut_off_segments_expire(false);
+}
+
+fn cut_off_segments_expire(is_last_copy_finished: bool) {
     let (random, fs, mut model) = (&mut Random(9), CrashFs::default(), Model::default());
     let old = Node::start(&fs, &Arc::default(), SMALL, POLICY);
     (0..3).for_each(|_| model.write_records(&old, 0, None, &[vec![1; 200]]));
@@ -334,6 +343,9 @@ fn segments_that_an_unclean_election_has_cut_off_stay_until_their_retention_ends
     (0..40).for_each(|_| lost.write_records(&old, 0, None, &[vec![2; 200]]));
     old.settle();
     let (world, before) = (&old.broker.world, objects(&old));
+    if !is_last_copy_finished {
+        world.outside().metadata.pop();
+    }
     let new = Node::start(&behind, world, Shape { broker: 2, ..SMALL }, POLICY);
     new.broker.epoch.store(1, SeqCst);
     model.write_records(&new, 0, None, &[vec![3]]);
