@@ -64,7 +64,14 @@ impl Log {
         while let Some(first) = next.first() {
             let is_roll_due = self.should_roll(&first.header, first.size(), 0, now);
             if is_roll_due.map_err(|error| self.io_error(error))? {
-                self.roll_for(first.segment_base(self.end), now)?;
+                // A topic that was compacted earlier has gaps. Between its segments, recovery would take one for damage.
+                let is_near = first.header.last_offset().0 - self.end.0 <= i64::from(i32::MAX);
+                let base = if is_near && !self.config.compact {
+                    self.end
+                } else {
+                    first.segment_base(self.end)
+                };
+                self.roll_for(base, now)?;
             }
             let (together, later) = next.split_at(self.fitting(next, now)?);
             let size: usize = together.iter().map(|batch| batch.bytes.len()).sum();
