@@ -258,8 +258,13 @@ pub fn decode_response<R: Request>(
     frame: &mut Bytes,
     version: i16,
 ) -> Result<(i32, R::Response), DecodeError> {
-    let header =
-        ResponseHeader::decode(frame, R::Response::header_version(version)).map_err(malformed)?;
+    let header_version = R::Response::header_version(version);
+    if header_version > 0 {
+        guard::check_header_tags(frame.get(size_of::<i32>()..).unwrap_or_default())
+            .map_err(|error| malformed(error.into()))?;
+    }
+    let header = ResponseHeader::decode(frame, header_version).map_err(malformed)?;
+    guard::check_response(R::KEY, version, frame).map_err(|error| malformed(error.into()))?;
     let response = R::Response::decode(frame, version).map_err(malformed)?;
     Ok((header.correlation_id, response))
 }

@@ -13,6 +13,7 @@
 //!
 //! The [`declared`] requests need no shape: their tables are read instead.
 
+mod responses;
 mod shape;
 mod shapes;
 
@@ -85,6 +86,26 @@ pub fn check(api_key: i16, api_version: i16, body: &[u8]) -> Result<(), GuardErr
         Format::Shape(shape) => walk.structure(shape.fields),
         Format::Declared(schema) => walk.declared(schema.fields),
     }
+}
+
+/// As [`check`], for the responses that a broker reads from another cluster. Others pass.
+pub(crate) fn check_response(
+    api_key: i16,
+    api_version: i16,
+    body: &[u8],
+) -> Result<(), GuardError> {
+    /// Responses have longer lists of smaller elements than requests.
+    const PER_BYTE: usize = 16;
+    const MAX_MEMORY: usize = 1 << 30;
+    let is_it = |shape: &&Shape| {
+        shape.api_key == api_key && (shape.oldest..=shape.newest).contains(&api_version)
+    };
+    let Some(shape) = responses::ALL.into_iter().find(is_it) else {
+        return Ok(());
+    };
+    let mut walk = Walk::new(body, api_version, api_version >= shape.flexible);
+    walk.memory = MEMORY_BASE + body.len().saturating_mul(PER_BYTE).min(MAX_MEMORY);
+    walk.structure(shape.fields)
 }
 
 /// The version of the header before such a request, or `None` if the API is not supported. The version of the API may be

@@ -444,3 +444,35 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_response_passes_only_if_its_lists_are_there() {
+    use kafka_protocol::messages::ResponseKind;
+    for shape in responses::ALL {
+        let key = ApiKey::try_from(shape.api_key).unwrap();
+        for (version, seed) in
+            (shape.oldest..=shape.newest).flat_map(|it| seeds(20).map(move |seed| (it, seed)))
+        {
+            let mut body = Author::write(shape, version, seed);
+            assert_eq!(check_response(shape.api_key, version, &body), Ok(()));
+            let decoded = ResponseKind::decode(key, &mut Bytes::from(body.clone()), version);
+            let mut encoded = BytesMut::new();
+            decoded.unwrap().encode(&mut encoded, version).unwrap();
+            assert_eq!(encoded, body, "{key:?} {version} seed {seed}");
+
+            // Without the guard, such a count makes the decoder abort the process.
+            let at = Random(seed).below(body.len() as u64) as usize;
+            let huge: &[u8] = if version >= shape.flexible {
+                b"\xff\xff\xff\xff\x0f"
+            } else {
+                b"\x7f\xff\xff\xff"
+            };
+            body.splice(at..at, huge.iter().copied());
+            if check_response(shape.api_key, version, &body).is_ok() {
+                drop(ResponseKind::decode(key, &mut body.into(), version));
+            }
+        }
+    }
+    let no_brokers = check_response(ApiKey::Metadata as i16, 1, b"\x7f\xff\xff\xff");
+    assert!(matches!(no_brokers, Err(GuardError::Count { .. })));
+}
