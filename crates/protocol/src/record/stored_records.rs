@@ -18,12 +18,22 @@ impl ValidBatch {
     /// # Errors
     /// It is such a message, and is damaged or too large for a batch.
     pub fn from_stored(header: BatchHeader, bytes: &Bytes) -> Result<Self, RecordError> {
+        let skipped = if header.is_legacy() {
+            0
+        } else {
+            HEADER_LEN.min(bytes.len())
+        };
+        Self::from_body(header, bytes.slice(skipped..))
+    }
+
+    /// As [`Self::from_stored`], with the bytes after the header. Those of an old message are the whole message.
+    ///
+    /// # Errors
+    /// An old message cannot be read.
+    pub fn from_body(header: BatchHeader, body: Bytes) -> Result<Self, RecordError> {
         match header.is_legacy() {
-            true => LegacyBatch::parse(bytes)?.up_convert(),
-            false => Ok(Self::trusted(
-                header,
-                bytes.slice(HEADER_LEN.min(bytes.len())..),
-            )),
+            true => LegacyBatch::parse(&body)?.up_convert(),
+            false => Ok(Self::trusted(header, body)),
         }
     }
 }

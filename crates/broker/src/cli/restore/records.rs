@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use ottla_protocol::compression::Compression;
-use ottla_protocol::record::{LegacyBatch, ValidBatch};
+use ottla_protocol::record::ValidBatch;
 use ottla_storage::backup::{BackupLog, Committed, next_intact};
 use ottla_storage::fs::OpenMode;
 use ottla_storage::inspect::{Batch, BatchWalk};
@@ -64,13 +64,7 @@ fn append(
         let (dir, offset) = (log.dir.display(), batch.header.base_offset());
         CommandError::Failed(format!("{dir}, offset {offset}: {error}"))
     };
-    let body = bytes::Bytes::from(body);
-    let valid = match batch.header.is_legacy() {
-        true => LegacyBatch::parse(&body)
-            .and_then(|message| message.up_convert())
-            .map_err(|error| failed(&error))?,
-        false => ValidBatch::trusted(batch.header, body),
-    };
+    let valid = ValidBatch::from_body(batch.header, body.into()).map_err(|error| failed(&error))?;
     let header = valid.header();
     let mut records = valid.records(MAX_CONTENT).map_err(|error| failed(&error))?;
     let mut count = 0;

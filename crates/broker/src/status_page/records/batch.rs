@@ -1,7 +1,6 @@
 //! Decodes a stored batch of any format, which may be damaged or expand without end. No I/O.
 
-use ottla_protocol::record::batch::HEADER_LEN;
-use ottla_protocol::record::{BatchHeader, LegacyBatch, Record, RecordError, StoredRecords};
+use ottla_protocol::record::{BatchHeader, Record, RecordError, StoredRecords, ValidBatch};
 
 /// Maximum size of a batch, as it is stored and when it is decompressed, bytes.
 pub(super) const MAX_BATCH: usize = 64 << 20;
@@ -63,13 +62,8 @@ impl Decoded {
         bytes: &[u8],
         each: Visitor<'_>,
     ) -> Result<(), RecordError> {
-        let converted;
-        let (header, body) = if header.is_legacy() {
-            converted = LegacyBatch::parse(bytes)?.up_convert()?;
-            (converted.header(), &converted.body()[..])
-        } else {
-            (header, bytes.get(HEADER_LEN..).unwrap_or_default())
-        };
+        let batch = ValidBatch::from_stored(*header, &bytes.to_vec().into())?;
+        let (header, body) = (batch.header(), batch.body());
         (self.first, self.next) = (header.base_offset().0, header.base_offset().0);
         let mut records = StoredRecords::new(header, body, MAX_BATCH)?;
         while let Some((offset, record)) = records.next()? {
