@@ -17,6 +17,7 @@ use crate::coordinator::transaction::coordinator::TransactionCoordinator;
 use crate::metadata::controller_client::{ControllerClient, Requester};
 use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::service::MetadataService;
+use crate::mirror::Mirrors;
 use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::manager::PartitionManager;
 use crate::quota::ClientQuotas;
@@ -59,6 +60,7 @@ pub(crate) struct BrokerParts {
     pub(crate) fetch_sessions: Arc<FetchSessionCache>,
     pub(crate) producer_limit: ProducerLimit,
     pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) leaders: Arc<Leaders>,
     pub(crate) shares: Arc<ShareCoordinator>,
     pub(crate) share_partitions: Arc<SharePartitionManager>,

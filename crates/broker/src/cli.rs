@@ -31,6 +31,7 @@ mod load;
 mod local_cluster;
 mod log;
 mod metadata;
+mod mirror;
 mod password;
 mod place;
 mod printable;
@@ -110,6 +111,9 @@ enum Command {
     /// List, show, register, check and import the schemas of a schema registry
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
+    /// Copy the topics of another Kafka cluster with the same offsets, and take them over
+    #[command(subcommand)]
+    Mirror(mirror::MirrorCommand),
     /// List open transactions and abort them
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
@@ -289,6 +293,7 @@ fn execute(cli: Cli) -> Exit {
         Command::Topic(command) => topic::run(command),
         Command::Group(command) => group::run(command),
         Command::Schema(command) => schema::run(&command),
+        Command::Mirror(command) => mirror::run(&command),
         Command::Transaction(command) => transaction::run(&command),
         Command::Cluster(command) => cluster::run(&command),
         Command::Quorum(command) => quorum::run(&command),

@@ -8,6 +8,7 @@ pub(crate) mod address;
 mod brokers;
 mod cluster;
 mod config;
+pub(crate) mod configs;
 mod connection;
 pub mod consumer;
 mod error;

@@ -68,6 +68,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
+mod mirror_topics;
 mod mutation_quota;
 mod nodes;
 mod offset_commit;
@@ -76,6 +77,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod offset_topics;
 mod ottla_lag;
+mod ottla_mirror;
 mod ottla_status;
 mod partition_view;
 mod produce;
@@ -257,9 +259,10 @@ pub static APIS: &[Api] = &[
     api::<share_group_offsets::DeleteShareGroupOffsets>(),
 ];
 
-/// The APIs that only brokers of Ottla send to each other, on the same listeners. ApiVersions tells no other client of them.
+/// The APIs that only Ottla's brokers and commands send, on the same listeners. ApiVersions tells no other client of them.
 static OWN_APIS: &[Api] = &[
     api::<ottla_lag::OttlaLag>(),
+    api::<ottla_mirror::OttlaMirror>(),
     api::<ottla_status::OttlaStatus>(),
 ];
 

@@ -33,6 +33,7 @@ pub mod handlers;
 pub mod housekeeping;
 mod memory_limit;
 pub mod metadata;
+mod mirror;
 #[doc(hidden)]
 pub mod network;
 #[doc(hidden)]

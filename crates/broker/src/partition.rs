@@ -52,6 +52,7 @@ pub mod leader_state;
 mod load_progress;
 pub mod log_dirs;
 pub mod manager;
+mod mirrored;
 mod offline;
 pub mod pending_commits;
 mod producers;
@@ -104,7 +105,7 @@ pub enum NotAppended {
     /// This broker does not lead the partition, or has not led it since the epoch that the caller relies on.
     #[error("this broker is not the leader of the partition")]
     NotLeader,
-    /// The ISR is smaller than `min.insync.replicas`.
+    /// The ISR is smaller than `min.insync.replicas`, or the topic is a mirror. Producers retry in both cases.
     #[error("the partition has fewer in-sync replicas than min.insync.replicas")]
     NotEnoughReplicas,
     /// The log does not end at the offset that the writer expects.
@@ -305,7 +306,7 @@ impl Partition {
         acks_all: bool,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        self.check_space(&batch)?;
+        self.check_space(batch.size())?;
         let commit = Commit::new(acks_all, &self.rules());
         let origin = AppendOrigin::Client;
         self.append_if(batch, origin, commit, guard, now, |header, log| {
@@ -318,8 +319,8 @@ impl Partition {
     }
 
     /// Producers cannot use the reserve of the disk.
-    fn check_space(&self, batch: &ValidBatch) -> Result<(), NotAppended> {
-        if !self.take_space(batch.size()) && self.id.topic != ottla_tiering::record::TOPIC {
+    fn check_space(&self, bytes: usize) -> Result<(), NotAppended> {
+        if !self.take_space(bytes) && self.id.topic != ottla_tiering::record::TOPIC {
             let full = io::Error::new(
                 io::ErrorKind::StorageFull,
                 "only the disk space reserved by ottla.disk.reserve.bytes is left",
@@ -345,6 +346,10 @@ impl Partition {
         let Assignment { role, leader_epoch } = self.assignment();
         if role != Role::Leader {
             return Err(NotAppended::NotLeader);
+        }
+        if self.is_mirror() {
+            marker.inspect(|marker| self.revoke_guards(marker, guard));
+            return mirrored::turn_away(batch.header(), &log);
         }
         let has_followers = self.has_followers();
         if has_followers && commit.acks_all {

@@ -7,11 +7,11 @@
 //! of them in a simulation.
 
 pub mod alter_partition_manager;
-mod fetch_session_handler;
+pub(crate) mod fetch_session_handler;
 pub mod fetcher;
 pub mod fetcher_manager;
 mod fetcher_task;
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod tier_state;

@@ -50,6 +50,7 @@ mod groups;
 mod history;
 mod html;
 mod layout;
+mod mirrors;
 mod nodes;
 mod overview;
 mod peers;

@@ -18,6 +18,7 @@ pub mod initialize_share_group_state;
 pub mod offset_commit;
 pub mod offset_fetch;
 pub mod ottla_lag;
+pub mod ottla_mirror;
 pub mod ottla_presence;
 pub mod ottla_raft;
 pub mod ottla_status;
@@ -81,7 +82,8 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
-static OWN: [DeclaredApi; 4] = [
+static OWN: [DeclaredApi; 5] = [
+    api::<ottla_mirror::OttlaMirrorRequest>().large(),
     api::<ottla_status::OttlaStatusRequest>().large(),
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),

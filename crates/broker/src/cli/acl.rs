@@ -9,7 +9,7 @@ use ottla_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAcl
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::table::Table;
-use crate::client::{Client, check};
+use crate::client::{Client, ClientError, check};
 use crate::computation::in_order::InOrder;
 use crate::security::authorizer::operation_name;
 
@@ -18,9 +18,9 @@ mod pitfalls;
 /// The name of the only resource of the type `cluster`.
 const CLUSTER: &str = "kafka-cluster";
 /// `ResourceType.ANY`, `AclOperation.ANY` and `AclPermissionType.ANY`.
-const ANY: i8 = 1;
+pub(super) const ANY: i8 = 1;
 /// `AclPermissionType`.
-const DENY: i8 = 2;
+pub(super) const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 /// `PatternType`: in a filter, `MATCH` selects all patterns that apply to a name.
 const MATCH: i8 = 2;
@@ -229,24 +229,34 @@ async fn list(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Comm
             .with_host_filter(filter.host_filter)
             .with_operation(filter.operation)
             .with_permission_type(filter.permission_type);
-        let response = client.any().await?.call(&request, 3).await?;
-        check(response.error_code, response.error_message.as_ref(), "ACLs")?;
-        for resource in response.resources {
-            for acl in resource.acls {
-                found.push(
-                    AclCreation::default()
-                        .with_resource_type(resource.resource_type)
-                        .with_resource_name(resource.resource_name.clone())
-                        .with_resource_pattern_type(resource.pattern_type)
-                        .with_principal(acl.principal)
-                        .with_host(acl.host)
-                        .with_operation(acl.operation)
-                        .with_permission_type(acl.permission_type),
-                );
-            }
-        }
+        found.extend(describe(client, &request).await?);
     }
     print(found, json)
+}
+
+/// The ACLs that match a filter.
+pub(super) async fn describe(
+    client: &Client,
+    request: &DescribeAclsRequest,
+) -> Result<Vec<AclCreation>, ClientError> {
+    let mut found = Vec::new();
+    let response = client.any().await?.call(request, 3).await?;
+    check(response.error_code, response.error_message.as_ref(), "ACLs")?;
+    for resource in response.resources {
+        for acl in resource.acls {
+            found.push(
+                AclCreation::default()
+                    .with_resource_type(resource.resource_type)
+                    .with_resource_name(resource.resource_name.clone())
+                    .with_resource_pattern_type(resource.pattern_type)
+                    .with_principal(acl.principal)
+                    .with_host(acl.host)
+                    .with_operation(acl.operation)
+                    .with_permission_type(acl.permission_type),
+            );
+        }
+    }
+    Ok(found)
 }
 
 async fn add(
@@ -332,7 +342,7 @@ async fn remove(client: &Client, rule: &RuleArgs, json: bool) -> Result<Exit, Co
 }
 
 /// Prints ACLs, each once.
-fn print(acls: Vec<AclCreation>, json: bool) -> Result<Exit, CommandError> {
+pub(super) fn print(acls: Vec<AclCreation>, json: bool) -> Result<Exit, CommandError> {
     let name = |names: &[&'static str], first: i8, code: i8| {
         let index = usize::try_from(code - first).ok();
         index

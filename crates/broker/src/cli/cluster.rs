@@ -11,7 +11,7 @@ use replicate::Wanted;
 
 mod config;
 mod cordon;
-mod layout;
+pub(super) mod layout;
 mod min_insync_replicas;
 mod planner;
 mod reassignment;

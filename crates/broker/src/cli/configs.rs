@@ -1,37 +1,9 @@
-//! Reads and changes the configs of topics, brokers and groups in a running cluster.
+//! The flags for configs of topics, brokers and groups. The client has the requests.
 
 use clap::Args;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult,
-};
-use ottla_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use ottla_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
-use crate::client::{ClientError, Connection, check};
+pub(super) use crate::client::configs::*;
 use crate::config::units;
-
-/// `ConfigResource.Type`.
-pub(super) const TOPIC: i8 = 2;
-pub(super) const BROKER: i8 = 4;
-pub(super) const GROUP: i8 = 32;
-/// `ConfigEntry.ConfigSource`: for what a value is set.
-pub(super) const OF_TOPIC: i8 = 1;
-pub(super) const OF_BROKER: i8 = 2;
-pub(super) const OF_CLUSTER: i8 = 3;
-pub(super) const OF_FILE: i8 = 4;
-pub(super) const OF_GROUP: i8 = 8;
-/// `AlterConfigOp.OpType`.
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-/// Resources in one request.
-const PER_REQUEST: usize = 500;
-
-/// A key with its new value, or with `None` to reset it.
-pub(super) type Change = (String, Option<String>);
 
 /// Flags of the commands that show or change configs.
 #[derive(Args, Clone, Debug)]
@@ -58,93 +30,4 @@ pub(super) fn changes(set: &[(String, String)], deleted: &[String]) -> Vec<Chang
     let set = (set.iter()).map(|(key, value)| (key.clone(), Some(value.clone())));
     let deleted = deleted.iter().map(|key| (key.clone(), None));
     set.chain(deleted).collect()
-}
-
-/// A text as requests have it.
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-/// The configs `keys`, or all, of several resources, each with its own error code.
-pub(super) async fn describe(
-    connection: &Connection,
-    kind: i8,
-    names: &[String],
-    keys: &[&str],
-) -> Result<Vec<DescribeConfigsResult>, ClientError> {
-    let keys = (!keys.is_empty()).then(|| keys.iter().map(|key| text(key)).collect::<Vec<_>>());
-    let mut results = Vec::new();
-    for names in names.chunks(PER_REQUEST) {
-        let resources = names.iter().map(|name| {
-            DescribeConfigsResource::default()
-                .with_resource_type(kind)
-                .with_resource_name(text(name))
-                .with_configuration_keys(keys.clone())
-        });
-        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-        results.append(&mut connection.call(&request, 4).await?.results);
-    }
-    Ok(results)
-}
-
-/// All configs of one resource, by name. Those of a broker are only known to that broker.
-pub(super) async fn of(
-    connection: &Connection,
-    kind: i8,
-    name: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
-    let results = describe(connection, kind, &[name.to_owned()], &[]).await?;
-    let result = results.into_iter().next().unwrap_or_default();
-    let what = format!("configs of {}", resource(kind, name));
-    check(result.error_code, result.error_message.as_ref(), what)?;
-    let mut configs = result.configs;
-    configs.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(configs)
-}
-
-/// The value of a key among described configs.
-pub(super) fn value<'a>(
-    configs: &'a [DescribeConfigsResourceResult],
-    key: &str,
-) -> Option<&'a str> {
-    let config = configs.iter().find(|config| &*config.name == key)?;
-    config.value.as_deref()
-}
-
-/// Changes the configs of resources. The changes of one resource are made together or not at all.
-pub(super) async fn alter(
-    connection: &Connection,
-    kind: i8,
-    resources: &[(String, Vec<Change>)],
-) -> Result<(), ClientError> {
-    for resources in resources.chunks(PER_REQUEST) {
-        let resources = resources.iter().map(|(name, changes)| {
-            let configs = changes.iter().map(|(key, value)| {
-                AlterableConfig::default()
-                    .with_name(text(key))
-                    .with_config_operation(if value.is_some() { SET } else { DELETE })
-                    .with_value(value.as_deref().map(text))
-            });
-            AlterConfigsResource::default()
-                .with_resource_type(kind)
-                .with_resource_name(text(name))
-                .with_configs(configs.collect())
-        });
-        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
-        for result in connection.call(&request, 1).await?.responses {
-            let what = resource(kind, &result.resource_name);
-            check(result.error_code, result.error_message.as_ref(), what)?;
-        }
-    }
-    Ok(())
-}
-
-/// A resource as messages name it.
-pub(super) fn resource(kind: i8, name: &str) -> String {
-    match (kind, name) {
-        (BROKER, "") => "all brokers".to_owned(),
-        (BROKER, _) => format!("broker {name}"),
-        (GROUP, _) => format!("group {name}"),
-        _ => format!("topic {name}"),
-    }
 }

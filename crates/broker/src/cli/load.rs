@@ -1,16 +1,14 @@
 //! Reads the sources of the configuration: file, environment and command line.
 
 use std::ffi::OsString;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{ConfigArgs, ephemeral};
+pub(super) use crate::config::input::read_file as read;
 use crate::config::load::{Input, load};
 use crate::config::report::Report;
 use crate::config::{BrokerConfig, ConfigError, mounts};
-
-/// Maximum size of a configuration or secret file, bytes.
-const MAX_FILE: u64 = 4 * 1024 * 1024;
 
 /// Searched in this order without `--config`, and then the directories that are mounted for other images.
 const DEFAULT_FILES: [&str; 2] = ["server.properties", "/etc/ottla/server.properties"];
@@ -124,20 +122,6 @@ fn environment() -> Vec<(String, String)> {
         ))
     };
     std::env::vars_os().filter_map(text).collect()
-}
-
-pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?
-        .take(MAX_FILE + 1)
-        .read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MAX_FILE {
-        return Err(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            "larger than 4 MiB",
-        ));
-    }
-    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -85,6 +85,23 @@ impl Client {
         })
     }
 
+    /// A new client with new connections. If `config` has the same bootstrap servers and none of them answers, the brokers
+    /// that this client knows are tried.
+    pub(crate) async fn reconnect(&self, mut config: ClientConfig) -> Result<Self, ClientError> {
+        let bootstrap = config.bootstrap.clone();
+        if bootstrap == self.config.bootstrap {
+            config.bootstrap = self.known_addresses();
+        }
+        let mut client = Self::connect(config).await?;
+        client.config.bootstrap = bootstrap;
+        Ok(client)
+    }
+
+    /// Empty if the brokers have none.
+    pub(crate) fn cluster_id(&self) -> &str {
+        self.cluster_id.as_deref().unwrap_or_default()
+    }
+
     /// A connection to some broker.
     ///
     /// # Errors

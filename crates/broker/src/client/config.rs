@@ -9,6 +9,7 @@ use ottla_storage::properties;
 use thiserror::Error;
 
 use super::address::Address;
+use crate::config::input::read_file;
 use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
 use crate::config::sasl::jaas_file::JaasFile;
@@ -17,10 +18,12 @@ use crate::config::{
     java_security, protection,
 };
 use crate::security::sasl::client::Credentials;
+use crate::security::sasl::token_file::TokenFile;
 use crate::security::tls::ClientTls;
 use librdkafka::{Texts, either, get};
 
 mod librdkafka;
+mod oauthbearer;
 mod schema_registry;
 mod security_keys;
 
@@ -33,6 +36,8 @@ pub struct ClientConfig {
     pub protocol: SecurityProtocol,
     pub(super) tls: Option<Arc<ClientTls>>,
     pub(crate) credentials: Option<Credentials>,
+    /// Takes the place of `credentials` for OAUTHBEARER.
+    pub(super) token: Option<TokenFile>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -49,7 +54,25 @@ impl ClientConfig {
             protocol: SecurityProtocol::Plaintext,
             tls: None,
             credentials: None,
+            token: None,
             warnings: Vec::new(),
+        }
+    }
+
+    /// Reads the file for the source of a mirror. The JAAS file and truststore in `KAFKA_OPTS` are meant for this
+    /// cluster, so they are not used.
+    pub(crate) fn of_source(file: &Path) -> Result<Self, String> {
+        let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
+        let bytes = read_file(file).map_err(|error| failed(&error))?;
+        let env = |name: &str| {
+            std::env::var(name)
+                .ok()
+                .filter(|_| !name.ends_with("_OPTS") && !name.ends_with("_OPTIONS"))
+        };
+        let config = Self::parse(&bytes, None, &env, &read_file).map_err(|error| failed(&error))?;
+        match config.bootstrap.is_empty() {
+            true => Err(failed(&"bootstrap.servers is missing")),
+            false => Ok(config),
         }
     }
 
@@ -83,7 +106,7 @@ impl ClientConfig {
             SecurityProtocol::Ssl | SecurityProtocol::SaslSsl => Some(tls(&texts, &system, read)?),
             SecurityProtocol::Plaintext | SecurityProtocol::SaslPlaintext => None,
         };
-        let credentials = match protocol.uses_sasl() {
+        let (credentials, token) = match protocol.uses_sasl() {
             true => {
                 let file = || {
                     Some(JaasFile::read(
@@ -94,9 +117,17 @@ impl ClientConfig {
                     ))
                 };
                 let context = JaasContext::of_client(text("sasl.jaas.config"), file, &system);
-                Some(login(&texts, context)?)
+                let (_, name) =
+                    either(&texts, "sasl.mechanism", "sasl.mechanisms").map_err(ConfigFileError)?;
+                if name.eq_ignore_ascii_case(SaslMechanism::OAuthBearer.name()) {
+                    let token = context
+                        .and_then(|context| oauthbearer::token_file(&texts, context.as_ref()));
+                    (None, Some(token.map_err(ConfigFileError)?))
+                } else {
+                    (Some(login(&texts, context)?), None)
+                }
             }
-            false => None,
+            false => (None, None),
         };
         let bootstrap = match bootstrap {
             Some(bootstrap) => bootstrap,
@@ -112,6 +143,7 @@ impl ClientConfig {
             protocol,
             tls,
             credentials,
+            token,
             warnings,
         })
     }

@@ -29,8 +29,9 @@ use uuid::Uuid;
 use super::config::ClientConfig;
 use super::error::ClientError;
 use crate::computation::spawn;
-use crate::config::Endpoint;
+use crate::config::{Endpoint, SaslMechanism};
 use crate::security::sasl::client::{Credentials, SaslClient};
+use crate::security::sasl::token_file::TokenFile;
 use crate::security::tls::Refusal;
 use crate::version;
 
@@ -115,11 +116,13 @@ impl Connection {
             fault,
         };
         connection.versions = connection.ask_versions().await?;
-        if let Some(credentials) = &config.credentials {
-            let lifetime = connection.log_in(credentials).await?;
-            connection.outdated =
-                lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME));
-        }
+        let lifetime = match (&config.credentials, &config.token) {
+            (Some(credentials), _) => connection.log_in(credentials).await?,
+            (None, Some(token)) => connection.log_in_with_token(token.clone()).await?,
+            (None, None) => None,
+        };
+        connection.outdated = lifetime
+            .and_then(|lifetime| Instant::now().checked_add(lifetime.mul_f64(USED_LIFETIME)));
         Ok(connection)
     }
 
@@ -284,19 +287,21 @@ impl Connection {
         Ok(versions)
     }
 
-    /// Log in. Returns how long the login is valid, if that is limited.
-    async fn log_in(&self, credentials: &Credentials) -> Result<Option<Duration>, ClientError> {
-        let refused = |reason: String| ClientError::Login {
+    fn refused(&self, reason: String) -> ClientError {
+        ClientError::Login {
             endpoint: self.endpoint.clone(),
             reason,
-        };
-        let mechanism = credentials.mechanism.name();
+        }
+    }
+
+    async fn choose_mechanism(&self, mechanism: SaslMechanism) -> Result<(), ClientError> {
+        let mechanism = mechanism.name();
         let handshake =
             SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
         let offered = self.call(&handshake, 1).await?;
         if offered.error_code != 0 {
             let enabled: Vec<_> = offered.mechanisms.iter().map(|name| &**name).collect();
-            return Err(refused(match enabled.is_empty() {
+            return Err(self.refused(match enabled.is_empty() {
                 true => {
                     "its listener has none; set security.protocol to PLAINTEXT or SSL".to_owned()
                 }
@@ -306,6 +311,39 @@ impl Connection {
                 ),
             }));
         }
+        Ok(())
+    }
+
+    /// As [`Self::log_in`], with OAUTHBEARER. The token is read anew, because it expires.
+    async fn log_in_with_token(&self, token: TokenFile) -> Result<Option<Duration>, ClientError> {
+        let message = spawn::blocking(move || token.message()).await;
+        let message = message
+            .unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(ClientError::Invalid)?;
+        self.choose_mechanism(SaslMechanism::OAuthBearer).await?;
+        let response = self
+            .call(
+                &SaslAuthenticateRequest::default().with_auth_bytes(message.into()),
+                2,
+            )
+            .await?;
+        // A broker refuses a token with a challenge in JSON that has a status.
+        let challenge =
+            serde_json::from_slice::<serde_json::Value>(&response.auth_bytes).unwrap_or_default();
+        match (response.error_code, challenge["status"].as_str()) {
+            (0, None) => Ok(lifetime(response.session_lifetime_ms)),
+            (_, status) => {
+                let cause = status
+                    .or(response.error_message.as_deref())
+                    .unwrap_or_default();
+                Err(self.refused(format!("the token is wrong or has expired ({cause})")))
+            }
+        }
+    }
+
+    /// Log in. Returns how long the login is valid, if that is limited.
+    async fn log_in(&self, credentials: &Credentials) -> Result<Option<Duration>, ClientError> {
+        self.choose_mechanism(credentials.mechanism).await?;
         let mut client = SaslClient::new(credentials, Uuid::new_v4().simple().to_string());
         let (mut token, mut lifetime_ms) = (Bytes::new(), 0);
         loop {
@@ -314,14 +352,13 @@ impl Connection {
                 error,
             })?;
             let Some(answer) = answer else {
-                let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0);
-                return Ok(lifetime.map(Duration::from_millis));
+                return Ok(lifetime(lifetime_ms));
             };
             let request = SaslAuthenticateRequest::default().with_auth_bytes(answer.into());
             let response = self.call(&request, 2).await?;
             if response.error_code != 0 {
                 let message = response.error_message.as_deref().unwrap_or_default();
-                return Err(refused(match message {
+                return Err(self.refused(match message {
                     "" => "the user name or password is wrong".to_owned(),
                     message => message.to_owned(),
                 }));
@@ -329,6 +366,14 @@ impl Connection {
             (token, lifetime_ms) = (response.auth_bytes, response.session_lifetime_ms);
         }
     }
+}
+
+/// The lifetime of a login; 0 ms means no limit.
+fn lifetime(ms: i64) -> Option<Duration> {
+    u64::try_from(ms)
+        .ok()
+        .filter(|ms| *ms > 0)
+        .map(Duration::from_millis)
 }
 
 /// The frame of a request with another version in its header.

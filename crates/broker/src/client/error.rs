@@ -142,6 +142,20 @@ impl ClientError {
         }
     }
 
+    /// The message about the source of a mirror, to which the options and advice of the commands do not apply.
+    pub(crate) fn without_options(&self) -> String {
+        match self {
+            Self::Connect { .. } => self.for_log(),
+            Self::Refused { what, message, .. } if message.contains("`ottla ") => {
+                format!("{what}: {}", message.split(';').next().unwrap_or_default())
+            }
+            error => error
+                .to_string()
+                .replace(" (--command-config)", "")
+                .replace("--bootstrap-server", "bootstrap.servers"),
+        }
+    }
+
     /// The error code of a refused request.
     pub fn code(&self) -> Option<ResponseError> {
         match self {

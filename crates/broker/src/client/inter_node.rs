@@ -99,6 +99,7 @@ fn of_listener(
         protocol: *protocol,
         tls,
         credentials,
+        token: None,
         warnings: Vec::new(),
     })
 }

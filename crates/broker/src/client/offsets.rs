@@ -216,7 +216,7 @@ impl Client {
     }
 
     /// The leaders of those partitions of `topics` that have one now.
-    pub(super) async fn current_leaders(
+    pub(crate) async fn current_leaders(
         &self,
         topics: &[String],
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {

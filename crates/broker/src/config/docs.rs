@@ -13,6 +13,11 @@ pub fn markdown() -> String {
         section(&mut text, subject, keys);
     }
     section(&mut text, "Topic configs", &TOPIC_KEYS);
+    section(
+        &mut text,
+        "Configs of mirror topics",
+        super::mirror_topic::KEYS,
+    );
     section(&mut text, "Group configs", &GROUP_KEYS);
     section(&mut text, "Client metrics configs", CLIENT_METRICS_KEYS);
     text

@@ -1,7 +1,7 @@
 //! The sources of a configuration, and the values that they set.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::Setting;
@@ -41,4 +41,22 @@ impl Input<'_> {
         let found = self.environment.iter().find(|(other, _)| other == name);
         found.map(|(_, value)| value.clone())
     }
+}
+
+/// Maximum size of a configuration or secret file, bytes.
+const MAX_FILE: u64 = 4 * 1024 * 1024;
+
+/// Reads a properties file, or a file that one names.
+pub(crate) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?
+        .take(MAX_FILE + 1)
+        .read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE {
+        return Err(io::Error::new(
+            io::ErrorKind::FileTooLarge,
+            "larger than 4 MiB",
+        ));
+    }
+    Ok(bytes)
 }

@@ -156,7 +156,7 @@ pub struct InvalidValue {
 macro_rules! config_keys {
     (
         $(#[$struct_doc:meta])*
-        pub struct $settings:ident, keys $keys:ident {
+        $visibility:vis struct $settings:ident, keys $keys:ident {
             $(
                 $(#[doc = $doc:literal])+
                 $field:ident : $type:ty, $name:literal = $default:tt, $mode:ident,
@@ -175,12 +175,12 @@ macro_rules! config_keys {
     ) => {
         $(#[$struct_doc])*
         #[derive(Clone, Debug, PartialEq)]
-        pub struct $settings {
+        $visibility struct $settings {
             $( $(#[doc = $doc])+ pub $field: $type, )*
         }
 
         #[allow(dead_code, reason = "all keys of a table may be without a field")]
-        pub(super) const $keys: &[super::key::Key] = &[
+        pub(crate) const $keys: &[super::key::Key] = &[
             $( super::key::Key {
                 name: $name,
                 kind: <$type as super::value::Field>::KIND,

@@ -101,6 +101,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         None => Supplements::default(),
     };
     supplements.remote_storage = RemoteStorage::find(&texts, &mut settings, &mut report.findings);
+    supplements.mirror_sources = super::mirror_source::find(&texts, &mut report.findings);
     let config = BrokerConfig::from_settings(settings, supplements);
     review(&config, listeners.as_ref(), &mut report);
     if report.fatal(input.strict).next().is_none() {

@@ -1,8 +1,11 @@
-//! What a configuration has besides its keys: Java's system properties, the JAAS file, the users of a new cluster, and
-//! the remote tier.
+//! What a configuration has besides its keys: Java's system properties, the JAAS file, the users of a new cluster,
+//! the remote tier, and the sources of mirrors.
+
+use std::collections::BTreeMap;
 
 use super::bitnami::{Bitnami, ScramUser};
 use super::input::{Input, Settings};
+use super::mirror_source::SourceSettings;
 use super::named_listeners::{NamedListeners, prefixed};
 use super::remote_storage::RemoteStorage;
 use super::report::{Finding, Verdict};
@@ -18,6 +21,7 @@ pub(super) struct Supplements {
     jaas_file: Option<JaasFile>,
     first_scram_users: Vec<ScramUser>,
     pub(super) remote_storage: Option<RemoteStorage>,
+    pub(super) mirror_sources: BTreeMap<String, SourceSettings>,
 }
 
 impl Supplements {
@@ -75,6 +79,7 @@ impl Supplements {
             jaas_file,
             first_scram_users,
             remote_storage: None,
+            mirror_sources: BTreeMap::new(),
         }
     }
 }
@@ -146,6 +151,11 @@ fn has_peers(settings: &Settings) -> bool {
 }
 
 impl BrokerConfig {
+    /// The clusters from which topics can be mirrored, by name.
+    pub(crate) fn mirror_sources(&self) -> &BTreeMap<String, SourceSettings> {
+        &self.supplements.mirror_sources
+    }
+
     /// The options `-Dkey=value` in `KAFKA_OPTS` and the other variables for the JVM.
     pub fn system_properties(&self) -> &SystemProperties {
         &self.supplements.system_properties

@@ -123,6 +123,11 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
         .binary_search_by(|key| key.name.cmp(name))
         .ok()
         .map(|index| &TOPIC_KEYS[index])
+        .or_else(|| {
+            super::mirror_topic::KEYS
+                .iter()
+                .find(|key| key.name == name)
+        })
 }
 
 /// Validates a topic's own configs for CreateTopics and AlterConfigs (`LogConfig.validate`): names, types, bounds and

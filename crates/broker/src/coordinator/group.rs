@@ -34,6 +34,7 @@ mod memory;
 mod modern_group;
 mod offset_commit;
 mod offset_expiration;
+mod offsets_topic;
 mod partition_for;
 mod shard_state;
 mod streams;

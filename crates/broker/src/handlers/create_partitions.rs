@@ -10,7 +10,7 @@ use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use ottla_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use super::mutation_quota::QuotaLimitedController;
-use super::{Errors, Handler, ThrottleTime, denied, protected_topics};
+use super::{Errors, Handler, ThrottleTime, denied, mirror_topics, protected_topics};
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::Operation;
@@ -47,7 +47,8 @@ impl Handler for CreatePartitions {
         request
             .topics
             .retain(|topic| denied.binary_search(&topic.name).is_err());
-        let in_use = protected_topics::refuse_partitions(broker, &mut request);
+        let mut in_use = protected_topics::refuse_partitions(broker, &mut request);
+        in_use.extend(mirror_topics::refuse_partitions(broker, &mut request));
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();
         let response = limited.client().create_partitions(request).await;

@@ -13,7 +13,7 @@ use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use super::mutation_quota::QuotaLimitedController;
-use super::{Errors, Handler, ThrottleTime, denied, undelete_topic};
+use super::{Errors, Handler, ThrottleTime, denied, mirror_topics, undelete_topic};
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
@@ -53,6 +53,7 @@ impl Handler for CreateTopics {
         request
             .topics
             .retain(|topic| denied.binary_search(&topic.name).is_err());
+        let mirrors = mirror_topics::refuse_creation(broker, context, &mut request);
         let returning = undelete_topic::take_topics(&mut request);
         let validate_only = request.validate_only;
         let topics = request.topics.iter();
@@ -64,6 +65,7 @@ impl Handler for CreateTopics {
                 .map(|name| refused(name, ResponseError::NotController));
             CreateTopicsResponse::default().with_topics(stopped.collect())
         });
+        response.topics.extend(mirrors);
         for topic in &returning {
             let controller = limited.client();
             let result = undelete_topic::create(broker, context, controller, topic, validate_only);

@@ -159,7 +159,13 @@ impl Query<'_> {
         let layers = self
             .metadata
             .layers(self.image, self.image.configs.topic(name));
-        let wanted = TOPIC_KEYS.iter().filter(|key| self.wants(key.name));
+        let of_mirror = config::mirror_topic::KEYS
+            .iter()
+            .filter(|key| self.image.configs.topic(name).contains_key(key.name));
+        let wanted = TOPIC_KEYS
+            .iter()
+            .chain(of_mirror)
+            .filter(|key| self.wants(key.name));
         Ok(wanted
             .map(|key| self.entry(key, dynamic::describe_topic(key, &layers), false))
             .collect())

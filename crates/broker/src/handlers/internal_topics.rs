@@ -6,32 +6,17 @@ use ottla_protocol::messages::create_topics_request::CreatableTopic;
 
 use crate::broker::Broker;
 use crate::coordinator::internal_topic::{self, config};
-use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 
 /// Start the group coordinator, and create its topic if necessary.
 ///
 /// # Errors
 /// COORDINATOR_NOT_AVAILABLE when the topic cannot be created.
 pub(super) async fn start_groups(broker: &Broker) -> Result<(), ResponseError> {
-    if broker.groups().start() {
-        return Ok(());
-    }
-    let settings = &broker.config().groups;
-    let replicas = settings.offsets_topic_replication_factor;
-    let topic = CreatableTopic::default()
-        .with_name(StrBytes::from_static_str(OFFSETS_TOPIC).into())
-        .with_num_partitions(settings.offsets_topic_num_partitions)
-        .with_replication_factor(replicas)
-        .with_configs(vec![
-            config("cleanup.policy", "compact"),
-            config("compression.type", "producer"),
-            config("segment.bytes", settings.offsets_topic_segment_bytes),
-        ]);
-    internal_topic::create(broker.metadata(), broker.now(), topic).await?;
-    match broker.groups().start() {
-        true => Ok(()),
-        false => Err(ResponseError::CoordinatorNotAvailable),
-    }
+    broker
+        .groups()
+        .start_or_create(broker.metadata(), broker.now())
+        .await
 }
 
 /// Start the transaction coordinator, and create its topic if necessary.

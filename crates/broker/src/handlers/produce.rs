@@ -361,6 +361,22 @@ impl TopicProduce<'_> {
                 is_lost_race: expected != Some(Offset(0)),
                 ..error.code().into()
             },
+            NotAppended::NotEnoughReplicas if partition.is_mirror() => {
+                let source = partition
+                    .rules()
+                    .mirror
+                    .as_ref()
+                    .map(|it| it.source.clone())
+                    .unwrap_or_default();
+                let reason = format!(
+                    "The topic is a mirror. It takes records after `ottla mirror promote {source}`"
+                );
+                Failure {
+                    message: Some(reason.clone()),
+                    reason,
+                    ..error.code().into()
+                }
+            }
             NotAppended::NotLeader | NotAppended::NotEnoughReplicas => error.code().into(),
             NotAppended::Log(AppendError::InvalidTxnState(_)) if is_transactional => {
                 self.not_in_transaction(partition, append_refusal(error.code()))

@@ -27,6 +27,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
 use crate::metadata::testing::service;
+use crate::mirror::{self, Mirrors};
 use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::manager::PartitionManager;
 use crate::quota::{ClientQuotas, Throttle};
@@ -122,6 +123,18 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
         Arc::clone(&clock),
         None,
     );
+    let leaders = Arc::new(leaders);
+    let mirrors = Mirrors::new(mirror::Dependencies {
+        metadata: metadata.clone(),
+        partitions: Arc::clone(&partitions),
+        groups: Arc::clone(&groups),
+        leaders: Arc::clone(&leaders),
+        shares: Arc::clone(&shares),
+        share_partitions: Arc::clone(&share_partitions),
+        others: None,
+        clock: Arc::clone(&clock),
+        shutdown: shutdown.clone(),
+    });
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
         role: Role::Broker(BrokerParts {
@@ -129,7 +142,8 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
             partitions,
             groups,
-            leaders: Arc::new(leaders),
+            leaders,
+            mirrors,
             shares,
             share_partitions,
             transactions,

@@ -16,7 +16,7 @@ impl Partition {
         batch: ValidBatch,
         now: Timestamp,
     ) -> Result<Produced, NotAppended> {
-        self.check_space(&batch)?;
+        self.check_space(batch.size())?;
         // The batch of any ordinary producer expects offset 0.
         let is_allowed = expected != Offset(0) || is_noop(&batch);
         let commit = Commit {

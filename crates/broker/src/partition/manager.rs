@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::{cordoned_log_dirs, topic_config};
+use crate::config::mirror_topic::Mirror;
 use crate::lock::{lock, unpoisoned};
 use crate::metadata::delta::{ChangedTopic, MetadataDelta};
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
@@ -105,6 +106,8 @@ struct Topics {
     compacted: HashMap<TopicId, Arc<Topic>>,
     /// Topics with a partition without a leader, usually none. They are reported several times a second.
     leaderless: HashMap<TopicId, Arc<Topic>>,
+    /// Mirrors, usually none.
+    mirrors: HashMap<TopicId, Arc<Topic>>,
 }
 
 impl Topics {
@@ -115,6 +118,7 @@ impl Topics {
             (&mut self.by_id, true),
             (&mut self.flushed_by_time, rules.log.flush_ms < i64::MAX),
             (&mut self.compacted, rules.compact),
+            (&mut self.mirrors, rules.mirror.is_some()),
             (&mut self.leaderless, topic.lacks_a_leader()),
         ];
         for (topics, belongs) in maps {
@@ -131,6 +135,7 @@ impl Topics {
     fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         self.flushed_by_time.remove(&id);
         self.compacted.remove(&id);
+        self.mirrors.remove(&id);
         self.leaderless.remove(&id);
         let removed = self.by_id.remove(&id)?;
         if (self.by_name.get(&removed.name)).is_some_and(|topic| topic.id == id) {
@@ -275,6 +280,11 @@ impl PartitionManager {
     /// The compacted topics, in no particular order.
     pub fn compacted_topics(&self) -> Vec<Arc<Topic>> {
         self.read().compacted.values().cloned().collect()
+    }
+
+    /// The mirrors, in no particular order.
+    pub(crate) fn mirror_topics(&self) -> Vec<Arc<Topic>> {
+        self.read().mirrors.values().cloned().collect()
     }
 
     /// The log manager.
@@ -461,6 +471,7 @@ impl PartitionManager {
         let own = &*tiering::safe_configs(topic, image.configs.topic(topic));
         let layers = image.configs.layers(&self.config, own);
         let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
+        rules.mirror = Mirror::of(own).map(Arc::new);
         self.suspend_deletions(&mut rules);
         rules.remote = self.remote_rules((topic, image), &rules, &layers);
         let can_tier = rules.remote.is_some() && !rules.compact;

@@ -17,8 +17,10 @@ use crate::partition::manager::PartitionManager;
 /// Why DeleteRecords failed for a partition.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// `cleanup.policy` does not include `delete`.
-    #[error("cannot delete records of a topic whose cleanup.policy is only compact")]
+    /// `cleanup.policy` does not include `delete`, or the topic is a mirror.
+    #[error(
+        "cannot delete records of a mirror, or of a topic whose cleanup.policy is only compact"
+    )]
     Policy,
     /// The offset is negative or above the high watermark.
     #[error("offset {0} is out of range: the high watermark is {1}")]
@@ -93,7 +95,7 @@ impl Partition {
     /// Advance the log start offset to `offset` and return the resulting one. It is not checkpointed yet.
     fn delete_before(&self, offset: Offset, now: Timestamp) -> Result<Offset, DeleteRecordsError> {
         let rules = self.rules();
-        if rules.log.compact && !rules.log.delete {
+        if rules.log.compact && !rules.log.delete || rules.mirror.is_some() {
             return Err(DeleteRecordsError::Policy);
         }
         let visible = self.visible_via(Source::Disk, now);

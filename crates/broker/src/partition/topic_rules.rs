@@ -8,6 +8,7 @@ use ottla_storage::Log;
 use ottla_storage::log_config::LogConfig;
 use ottla_tiering::Tier;
 
+use crate::config::mirror_topic::Mirror;
 use crate::config::{self, BrokerConfig, CompressionType, TopicConfig};
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::remote_log::RemoteRules;
@@ -38,6 +39,8 @@ pub struct TopicRules {
     pub(super) refusal: Option<String>,
     /// Set if the broker has a remote tier.
     pub(crate) remote: Option<RemoteRules>,
+    /// Set if the topic copies one of another cluster.
+    pub(crate) mirror: Option<Arc<Mirror>>,
     max_message_bytes: usize,
     max_record_bytes: usize,
     decompressed_limit: DecompressedLimit,
@@ -62,6 +65,7 @@ impl TopicRules {
             allows_unclean_election: topic.unclean_leader_election_enable,
             refusal: None,
             remote: None,
+            mirror: None,
             max_message_bytes: bytes(topic.max_message_bytes) as usize,
             max_record_bytes: bytes(topic.max_decompressed_message_bytes) as usize,
             decompressed_limit: DecompressedLimit::new(&broker.ottla),

@@ -14,14 +14,14 @@ pub type PartitionKey = (TopicId, PartitionIndex);
 
 /// What the follower wants from a partition: the records after this position, from the leader of this epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FetchPosition {
-    pub(super) leader_epoch: LeaderEpoch,
-    pub(super) position: LogPosition,
+pub(crate) struct FetchPosition {
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) position: LogPosition,
 }
 
 /// The follower's copy of a fetch session, from which it builds incremental requests.
 #[derive(Debug)]
-pub(super) struct FetchSessionHandler {
+pub(crate) struct FetchSessionHandler {
     id: i32,
     /// The epoch of the next request.
     epoch: i32,
@@ -31,17 +31,17 @@ pub(super) struct FetchSessionHandler {
 
 /// What the next request tells the leader.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SessionChanges {
-    pub(super) id: i32,
-    pub(super) epoch: i32,
+pub(crate) struct SessionChanges {
+    pub(crate) id: i32,
+    pub(crate) epoch: i32,
     /// Partitions that are new in the session or have changed, in the order of the arguments.
-    pub(super) wanted: Vec<(PartitionKey, FetchPosition)>,
+    pub(crate) wanted: Vec<(PartitionKey, FetchPosition)>,
     /// Partitions that are no longer wanted.
-    pub(super) forgotten: Vec<PartitionKey>,
+    pub(crate) forgotten: Vec<PartitionKey>,
 }
 
 impl FetchSessionHandler {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             id: NO_SESSION,
             epoch: INITIAL_EPOCH,
@@ -50,18 +50,18 @@ impl FetchSessionHandler {
     }
 
     /// Whether the next request lists all partitions.
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.epoch == INITIAL_EPOCH
     }
 
     /// What the last request wanted from a partition, directly or by the session.
-    pub(super) fn wanted(&self, partition: &PartitionKey) -> Option<FetchPosition> {
+    pub(crate) fn wanted(&self, partition: &PartitionKey) -> Option<FetchPosition> {
         self.wanted.get(partition).copied()
     }
 
     /// The next request, after these partitions may have changed: all of them if the session is new. `None` if nothing is
     /// wanted any more; the next session then ends this one.
-    pub(super) fn next(
+    pub(crate) fn next(
         &mut self,
         partitions: impl IntoIterator<Item = (PartitionKey, Option<FetchPosition>)>,
     ) -> Option<SessionChanges> {
@@ -92,7 +92,7 @@ impl FetchSessionHandler {
     }
 
     /// Note the answer to the request: the session id, or an error of the whole request.
-    pub(super) fn answered(&mut self, answer: Result<i32, ResponseError>) {
+    pub(crate) fn answered(&mut self, answer: Result<i32, ResponseError>) {
         match answer {
             Err(ResponseError::FetchSessionIdNotFound) | Ok(NO_SESSION) => {
                 self.id = NO_SESSION;
@@ -107,7 +107,7 @@ impl FetchSessionHandler {
     }
 
     /// It is unknown what the leader knows: the next request ends the session and begins another one.
-    pub(super) fn begin_again(&mut self) {
+    pub(crate) fn begin_again(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }
 }

@@ -13,7 +13,7 @@
 mod checker;
 mod metadata;
 mod node;
-mod simulation;
+pub(crate) mod simulation;
 
 use ottla_protocol::testing::seeds;
 

@@ -32,6 +32,7 @@ pub(crate) mod http_login;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
+pub(crate) mod token_file;
 
 /// Highest version of SaslHandshake.
 const HANDSHAKE_MAX: i16 = 1;

@@ -34,6 +34,7 @@ use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::controller_client::{ControllerCall, ControllerClient};
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::service::MetadataService;
+use crate::mirror::{self, Mirrors};
 use crate::network::NetworkResources;
 use crate::network::samples::NetworkSamples;
 use crate::partition::decompressed_limit::DecompressedLimit;
@@ -157,6 +158,18 @@ pub(super) fn assemble(
         Arc::clone(clock),
         brokers.clone(),
     );
+    let leaders = Arc::new(leaders);
+    let mirrors = Mirrors::new(mirror::Dependencies {
+        metadata: metadata.clone(),
+        partitions: Arc::clone(partitions),
+        groups: Arc::clone(&groups),
+        leaders: Arc::clone(&leaders),
+        shares: Arc::clone(&shares),
+        share_partitions: Arc::clone(&share_partitions),
+        others: brokers.clone(),
+        clock: Arc::clone(clock),
+        shutdown: opening.shutdown.clone(),
+    });
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     let broker = Broker {
         config: Arc::clone(config),
@@ -169,7 +182,8 @@ pub(super) fn assemble(
             fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
             partitions: Arc::clone(partitions),
             groups,
-            leaders: Arc::new(leaders),
+            leaders,
+            mirrors,
             shares,
             share_partitions,
             transactions,

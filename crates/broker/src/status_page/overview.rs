@@ -15,7 +15,7 @@ use super::reports::Reports;
 use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
 use super::verdict::{self, Line};
-use super::{clients, groups, remote_tier};
+use super::{clients, groups, mirrors, remote_tier};
 use crate::cluster_health::{BrokerState, ClusterState, Controllers, Standing, replica_counts};
 use crate::config::Endpoint;
 
@@ -160,6 +160,7 @@ pub(super) fn page(overview: &Overview, html: &mut Html) {
         let directories = reports.nodes().flat_map(|(_, node)| &node.directories);
         directories.for_each(|directory| disk(directory, html));
     }
+    mirrors::tile(reports, html);
     remote_tier::tile(reports, overview.size.is_complete, html);
     html.markup("</section>");
     if overview.topics.1 == 0 {

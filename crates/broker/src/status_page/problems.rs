@@ -146,6 +146,10 @@ fn finding(name: &str) -> (&'static str, &'static str) {
             "Tiered storage has a problem",
             "Segments stay on the local disk until they are copied, and consumers of old records may wait. The broker keeps trying.",
         ),
+        "mirrors" => (
+            "Not everything is mirrored",
+            "The mirrors keep the records that they have. `ottla mirror status` shows each topic.",
+        ),
         "groups" => (
             "Consumer groups cannot be served",
             "Their consumers wait. The log has the details.",

@@ -15,10 +15,10 @@ use tokio::time::Instant;
 
 use super::history::{Flow, History, Samples, Series};
 use super::problems::{self, BrokerFacts, Directory, Expiry};
-use super::remote_tier;
 use super::reports::merge_clients;
 use super::table::ROWS;
 use super::units::to_i64;
+use super::{mirrors, remote_tier};
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
 use crate::cluster_health::{DefaultReplicas, KeptTails};
@@ -182,6 +182,7 @@ impl Reader<'_> {
             default_replicas: (DefaultReplicas::KEYS.map(|key| factor(key).unwrap_or(0))).to_vec(),
             traffic: traffic(samples.total(), true, &samples),
             tier,
+            mirrors: mirrors::status(&self.broker.parts().mirrors.report()),
             http: listener.map(|(endpoint, port)| HttpListener {
                 is_https: config.is_https(),
                 host: endpoint.host,

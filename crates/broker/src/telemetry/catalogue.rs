@@ -235,6 +235,10 @@ catalogue! {
     LimitCapacity Gauge "ottla_limit_capacity" ["limit"] "Value of ottla_limit_used at which the broker refuses clients or makes them wait";
     SchemaRegistryCurrent Gauge "ottla_schema_registry_current" [] "1 if the schema registry of this broker has read the topic _schemas to its end. With 0, it serves only the schemas that it knows";
     SchemaRegistryVersions Gauge "ottla_schema_registry_versions" [] "Versions in all subjects of the schema registry, including soft-deleted ones. Each broker reports the number for the whole cluster";
+    MirrorLagRecords Gauge "ottla_mirror_lag_records" ["source", "topic"] "Offsets that the mirror partitions led by this broker are known to lack. The value does not grow while the source is unreachable";
+    MirrorLagSeconds Gauge "ottla_mirror_lag_seconds" ["source", "topic"] "Longest time since a mirror partition led by this broker had all records of its source, in seconds";
+    MirrorPartitions Gauge "ottla_mirror_partitions" ["source", "state"] "Mirror partitions that this broker leads. The state is copying, starting, waiting or stopped";
+    MirrorSyncFailing Gauge "ottla_mirror_sync_failing" ["source"] "1 if this broker fails to copy new topics, configs or group offsets from the source";
     CertificateExpiry Gauge "ottla_certificate_expiry_seconds" ["listener", "subject"] "Time until a certificate of the listener expires, in seconds. The value is negative if the certificate has expired";
     SendfileBytes Counter "ottla_sendfile_bytes_total" ["tls"] "Record bytes sent with sendfile";
     CopiedBytes Counter "ottla_fetch_copied_bytes_total" [] "Record bytes sent through a buffer in memory";

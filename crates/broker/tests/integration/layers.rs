@@ -6,7 +6,7 @@ mod imports;
 use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 19] = [
+const LAYERS: [&[&str]; 20] = [
     &["lock"],
     &["clock", "computation", "platform"],
     &[
@@ -27,6 +27,7 @@ const LAYERS: [&[&str]; 19] = [
     &["replica"],
     &["cluster", "coordinator"],
     &["share"],
+    &["mirror"],
     &["broker"],
     &["handlers", "housekeeping"],
     &["network"],

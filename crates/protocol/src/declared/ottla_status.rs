@@ -58,6 +58,20 @@ messages! {
         tier: Option<TierStatus> [0+],
         /// Its HTTP listener, unless that is turned off.
         http: Option<HttpListener> [0+],
+        /// Its part of the mirrors.
+        mirrors: MirrorStatus [0+] tag 0,
+    }
+
+    /// The mirror partitions that a node leads.
+    MirrorStatus {
+        /// Number of all mirror partitions in the cluster.
+        partitions: i64 [0+],
+        /// Number of those that this node is copying.
+        copying: i64 [0+],
+        /// The offsets that its partitions are known to lack.
+        lag: i64 [0+],
+        /// The longest time since one of them had everything, ms.
+        lag_ms: i64 [0+],
     }
 
     /// A problem of a node, in words.

@@ -204,6 +204,11 @@ impl BatchHeader {
         self.put(12, epoch.0.to_be_bytes());
     }
 
+    /// Set the producer id. The batch then needs [`Self::seal`].
+    pub fn set_producer_id(&mut self, id: ProducerId) {
+        self.put(43, id.0.to_be_bytes());
+    }
+
     /// Set the timestamp type to `LogAppendTime`, with `timestamp` for all records. The caller must then update the CRC
     /// with [`Self::seal`].
     pub(crate) fn set_log_append_time(&mut self, timestamp: Timestamp) {

@@ -189,6 +189,13 @@ impl ProducerState {
         self.producers.iter().map(|(id, entry)| (*id, entry))
     }
 
+    /// The producers with an open transaction, the oldest first.
+    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
+        self.ongoing
+            .values()
+            .filter_map(|id| Some((*id, self.get(*id)?)))
+    }
+
     /// The state of one producer.
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&id)

@@ -103,7 +103,7 @@ pub(super) async fn registered_brokers(client: &Client) -> Result<Option<Vec<i32
 }
 
 /// The data directories of a running broker, with the sizes of its replicas if they are wanted.
-pub(super) async fn log_dirs(
+pub(in crate::cli) async fn log_dirs(
     client: &Client,
     broker: i32,
     with_sizes: bool,
@@ -119,7 +119,10 @@ pub(super) async fn log_dirs(
 }
 
 /// Passes the size of each replica in these directories to `each`.
-pub(super) fn sizes(dirs: &[DescribeLogDirsResult], each: &mut dyn FnMut(TopicPartition, u64)) {
+pub(in crate::cli) fn sizes(
+    dirs: &[DescribeLogDirsResult],
+    each: &mut dyn FnMut(TopicPartition, u64),
+) {
     for topic in dirs.iter().flat_map(|dir| &dir.topics) {
         for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
             let bytes = u64::try_from(one.partition_size).unwrap_or(0);

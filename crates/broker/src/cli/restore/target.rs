@@ -169,7 +169,9 @@ async fn create(
 ) -> Result<(), CommandError> {
     let factor = Some(source.replication_factor).filter(|factor| (2..=brokers).contains(factor));
     let configs = source.configs.iter();
-    let configs = configs.filter(|(key, _)| !key.ends_with(".throttled.replicas"));
+    let configs = configs.filter(|(key, _)| {
+        !key.ends_with(".throttled.replicas") && !crate::config::mirror_topic::is_key(key)
+    });
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(source.partition_count as i32)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_protocol::declared::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
 };
-use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::ids::{ProducerId, TopicPartition};
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::describe_producers_response::ProducerState;
 use ottla_protocol::messages::describe_transactions_response::TransactionState;
@@ -17,6 +17,7 @@ use crate::cli::connect::CommandError;
 use crate::cli::table::Table;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
 use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
+use crate::mirror::batches::is_mirrored;
 
 /// The leader and the producer's state, by partition, producer id and first offset.
 type Open = BTreeMap<(TopicPartition, i64, i64), (BrokerId, ProducerState)>;
@@ -142,7 +143,8 @@ async fn open_in_partitions(client: &Client) -> Result<Open, ClientError> {
                 check(one.error_code, one.error_message.as_ref(), &partition)?;
                 for state in one.active_producers {
                     let (id, first) = (state.producer_id.0, state.current_txn_start_offset);
-                    if first >= 0 {
+                    // The coordinator of a mirrored transaction is in another cluster.
+                    if first >= 0 && !is_mirrored(ProducerId(id)) {
                         open.insert((partition.clone(), id, first), (leader, state));
                     }
                 }

@@ -17,10 +17,14 @@ const UNSUPPORTED: [(&str, &str, &str); 12] = [
     (
         "enable.sasl.oauthbearer.unsecure.jwt",
         "false",
-        "the mechanisms are PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512",
+        "tokens are read from the file in sasl.oauthbearer.token.endpoint.url",
     ),
     ("sasl.client.callback.handler.class", "", NO_JAVA),
-    ("sasl.login.callback.handler.class", "", NO_JAVA),
+    (
+        "sasl.login.callback.handler.class",
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
+        NO_JAVA,
+    ),
     ("sasl.login.class", "", NO_JAVA),
     (
         "ssl.ca.certificate.stores",
@@ -39,7 +43,7 @@ const UNSUPPORTED: [(&str, &str, &str); 12] = [
     ("ssl.sigalgs.list", "", NO_OPENSSL),
 ];
 
-/// Beginnings of the keys for mechanisms that are refused if they are chosen.
+/// Beginnings of the keys for mechanisms that are refused or checked if they are chosen.
 const OF_OTHER_MECHANISMS: [&str; 2] = ["sasl.kerberos.", "sasl.oauthbearer."];
 
 /// Refuse what cannot be done as the file says. Returns a warning for keys that `security.protocol` turns off.

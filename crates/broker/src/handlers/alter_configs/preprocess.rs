@@ -12,7 +12,7 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use crate::broker::Broker;
 use crate::computation;
 use crate::config::{self, dynamic_protection};
-use crate::handlers::denied;
+use crate::handlers::{denied, mirror_topics};
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::schema_topic;
@@ -80,6 +80,13 @@ impl<'a> Preprocess<'a> {
         let (operation, named) = (Operation::AlterConfigs, (kind.0, name));
         if let Some(error) = denied::config_resource(self.broker, self.context, operation, named) {
             return Some(Err(ApiError::with_default_message(error)));
+        }
+        if let Some(error) = mirror_topics::refuse_configs(
+            self.broker,
+            self.context,
+            configs.iter().map(|it| it.name),
+        ) {
+            return Some(Err(error));
         }
         match kind {
             ConfigResourceType::BROKER => self.check_broker(name, configs, is_incremental).map(Err),

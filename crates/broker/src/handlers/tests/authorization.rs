@@ -634,6 +634,24 @@ async fn the_lag_at_offsets_is_for_brokers() {
 }
 
 #[tokio::test]
+async fn resuming_a_mirror_needs_more_than_asking_about_it() {
+    for (operation, resume) in [(Describe, vec![]), (Alter, vec!["t".to_owned()])] {
+        let request = ottla_protocol::declared::ottla_mirror::OttlaMirrorRequest {
+            resume,
+            ..Default::default()
+        };
+        check(
+            0,
+            request,
+            &[(operation, Cluster)],
+            E::ClusterAuthorizationFailed,
+            |response| response.error_code,
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn the_report_for_a_status_page_is_for_brokers() {
     let request = ottla_protocol::declared::ottla_status::OttlaStatusRequest::default();
     let (needs, denied) = ([(ClusterAction, Cluster)], E::ClusterAuthorizationFailed);

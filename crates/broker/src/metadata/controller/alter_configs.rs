@@ -16,7 +16,7 @@ use super::update_features::MIN_INSYNC_REPLICAS;
 use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
 use crate::config::client_metrics::CLIENT_METRICS_KEYS;
 use crate::config::dynamic_group::validate_group;
-use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, tiered_topic};
+use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, mirror_topic, tiered_topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
 use crate::metadata::record::{ClearElrRecord, ConfigRecord, MetadataRecord};
@@ -29,7 +29,7 @@ type Changes = BTreeMap<String, Option<String>>;
 /// A config in a request that changes those of a resource.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestedConfig<'a> {
-    name: &'a str,
+    pub(crate) name: &'a str,
     value: Option<&'a str>,
     /// It needs no value then.
     is_deletion: bool,
@@ -185,7 +185,7 @@ impl Controller<'_> {
         Decision { records, response }
     }
 
-    /// Handle AlterConfigs, which removes all configs that are not in the request.
+    /// Handle AlterConfigs, which removes all configs that are not in the request. It never promotes a mirror.
     pub fn alter_configs(&self, request: &AlterConfigsRequest) -> Decision<AlterConfigsResponse> {
         let resources = request.resources.iter().map(|resource| {
             let id = resource_id(resource.resource_type, &resource.resource_name);
@@ -199,6 +199,7 @@ impl Controller<'_> {
                 .configs
                 .get(&id)
                 .keys()
+                .filter(|name| !mirror_topic::is_key(name))
                 .map(|name| (name.clone(), None));
             let requested = resource.configs.iter().map(|config| {
                 (
@@ -425,6 +426,7 @@ impl Controller<'_> {
         }
         topic_name::validate(&resource.name)
             .map_err(|message| ApiError::new(ResponseError::InvalidTopicException, message))?;
+        mirror_topic::validate(&resource.name, altered).map_err(invalid_config)?;
         tier_metadata::check_change(&resource.name, self.image.configs.get(resource), altered)
             .map_err(invalid_config)?;
         tiered_topic::validate_change(

@@ -15,7 +15,7 @@ use super::{
     ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count, ids,
 };
 use crate::config::dynamic::{self, ConfigEntry};
-use crate::config::{TOPIC_KEYS, tiered_topic};
+use crate::config::{TOPIC_KEYS, mirror_topic, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
 use crate::metadata::{tier_metadata, topic_name};
@@ -86,6 +86,8 @@ impl Controller<'_> {
     fn create_topic(&self, topic: &CreatableTopic) -> Result<NewTopic, ApiError> {
         self.check_new_name(&topic.name)?;
         let mut configs = self.check_configs(&topic.configs)?;
+        mirror_topic::validate(&topic.name, &configs)
+            .map_err(|message| ApiError::new(ResponseError::InvalidConfig, message))?;
         tier_metadata::correct(&topic.name, &mut configs);
         let partitions = if topic.assignments.is_empty() {
             self.automatic_assignment(topic)?

@@ -16,6 +16,7 @@ use super::metadata::{Metadata, SESSION};
 use super::node::{FETCH_VERSION, FetchAnswer, Node, Setup};
 use crate::clock::{Clock, ManualClock};
 use crate::metadata::record::DIRECTORY_LOST;
+use crate::partition::Partition;
 use crate::partition::pending_commits::PendingCommits;
 
 mod failures;
@@ -28,7 +29,7 @@ type Unacknowledged = PendingCommits<(Vec<u8>, Offset)>;
 
 /// A fault that the checks have to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     /// Followers learn a high watermark that is one record too high.
     HighWatermark,
     /// Followers do not notice that their log differs from the leader's.
@@ -86,7 +87,7 @@ enum Broker {
     },
 }
 
-pub(super) struct Simulation {
+pub(crate) struct Simulation {
     random: Random,
     fault: Option<Fault>,
     clock: Arc<ManualClock>,
@@ -119,9 +120,29 @@ impl Drop for Simulation {
 }
 
 impl Simulation {
-    pub(super) fn new(seed: u64, fault: Option<Fault>) -> Self {
+    pub(crate) fn new(seed: u64, fault: Option<Fault>) -> Self {
+        Self::with_configs(seed, fault, &[])
+    }
+
+    /// From here on, the history is another one than that of its first seed.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.random = Random(seed);
+    }
+
+    /// The partition on each broker that believes that it leads.
+    pub(crate) fn leaders(&self) -> Vec<Arc<Partition>> {
+        BROKERS
+            .into_iter()
+            .filter_map(|id| self.running(id)?.led())
+            .collect()
+    }
+
+    pub(crate) fn with_configs(seed: u64, fault: Option<Fault>, configs: &[(&str, &str)]) -> Self {
         let (min_isr, is_durable) = (1 + seed % 2, seed % 4 < 2);
         let mut metadata = Metadata::new(&BROKERS, min_isr);
+        configs
+            .iter()
+            .for_each(|(name, value)| metadata.configure(name, value));
         if seed % 3 == 2 {
             // Nothing is compacted, but recovery accepts gaps between the segments.
             metadata.configure("cleanup.policy", "compact");
@@ -229,7 +250,7 @@ impl Simulation {
     }
 
     /// One random event.
-    pub(super) fn step(&mut self) {
+    pub(crate) fn step(&mut self) {
         let any = self.any();
         let event = self.random.below(200);
         match event {
@@ -656,7 +677,7 @@ impl Simulation {
     }
 
     /// Let everything recover. All replicas must then be in sync and equal.
-    pub(super) fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.is_healing = true;
         BROKERS.into_iter().for_each(|id| self.set_disk(id, false));
         for round in 0.. {

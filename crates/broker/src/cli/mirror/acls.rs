@@ -1,0 +1,74 @@
+//! Copies the ACLs of a source.
+
+use ottla_protocol::messages::create_acls_request::AclCreation;
+use ottla_protocol::messages::{CreateAclsRequest, DescribeAclsRequest};
+
+use super::selection::at_source;
+use crate::cli::acl::{self, ANY, DENY};
+use crate::cli::connect::{CommandError, notice};
+use crate::client::{Client, ClientError, check};
+
+/// `ResourceType.CLUSTER`.
+const CLUSTER: i8 = 4;
+const PER_REQUEST: usize = 500;
+
+pub(super) async fn all(client: &Client) -> Result<Vec<AclCreation>, ClientError> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    acl::describe(client, &request).await
+}
+
+/// Prints the ACLs to copy, and returns them. Those of the cluster resource would let the source's brokers and
+/// administrators manage this cluster, so they are left out.
+pub(super) async fn show(
+    client: &Client,
+    source: &Client,
+    json: bool,
+) -> Result<Vec<AclCreation>, CommandError> {
+    // This fails if there is no authorizer here.
+    all(client).await?;
+    let (left_out, acls): (Vec<_>, Vec<_>) = all(source)
+        .await
+        .map_err(at_source)?
+        .into_iter()
+        .partition(|it| it.resource_type == CLUSTER);
+    acl::print(acls.clone(), json)?;
+    if !left_out.is_empty() {
+        notice(&format!(
+            "the ACLs of the cluster resource are not copied; the source has {}",
+            left_out.len()
+        ));
+    }
+    Ok(acls)
+}
+
+/// Nothing is allowed before all denials are in place.
+pub(super) async fn create(client: &Client, acls: Vec<AclCreation>) -> Result<(), ClientError> {
+    let (denials, others): (Vec<_>, Vec<_>) =
+        acls.into_iter().partition(|it| it.permission_type == DENY);
+    for acls in denials
+        .chunks(PER_REQUEST)
+        .chain(others.chunks(PER_REQUEST))
+    {
+        let response = client
+            .to_controller(
+                &CreateAclsRequest::default().with_creations(acls.to_vec()),
+                3,
+            )
+            .await?;
+        for (acl, result) in acls.iter().zip(response.results) {
+            check(
+                result.error_code,
+                result.error_message.as_ref(),
+                format!("ACL for {}", &*acl.principal),
+            )?;
+        }
+    }
+    Ok(())
+}

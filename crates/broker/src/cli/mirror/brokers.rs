@@ -1,0 +1,129 @@
+//! Asks all running brokers about their mirrors, and merges the answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_protocol::declared::ottla_mirror::{
+    MirrorPartition, MirrorSource, MirrorTopic, OttlaMirrorRequest, OttlaMirrorResponse,
+};
+
+use crate::client::{Client, ClientError, check};
+use crate::mirror::report::{WAITING, unconfigured};
+
+/// How long a broker may take for a report, and for a copy of all group offsets.
+const REPORT_LIMIT: Duration = Duration::from_secs(10);
+const SYNC_LIMIT: Duration = Duration::from_secs(120);
+
+pub(super) struct Reports {
+    /// By node id.
+    pub(super) answers: BTreeMap<i32, OttlaMirrorResponse>,
+    /// Why the other running brokers have not answered.
+    pub(super) absent: Vec<String>,
+}
+
+impl Reports {
+    pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
+        Self::after(client, &OttlaMirrorRequest::default()).await
+    }
+
+    pub(super) async fn after(
+        client: &Client,
+        request: &OttlaMirrorRequest,
+    ) -> Result<Self, ClientError> {
+        let limit = if request.sync.is_empty() {
+            REPORT_LIMIT
+        } else {
+            SYNC_LIMIT
+        };
+        let brokers = client.metadata(Some(&[]), false).await?.brokers;
+        let asked = brokers.iter().map(async |broker| {
+            tokio::time::timeout(limit, async {
+                client
+                    .broker(broker.node_id)
+                    .await?
+                    .send(request, 0, limit)?
+                    .await
+            })
+            .await
+        });
+        let (mut answers, mut absent) = (BTreeMap::new(), Vec::new());
+        for (id, answer) in brokers
+            .iter()
+            .map(|it| it.node_id.0)
+            .zip(join_all(asked).await)
+        {
+            match answer {
+                Ok(Ok(answer)) => {
+                    check(answer.error_code, None, "mirrors")?;
+                    answers.insert(id, answer);
+                }
+                Ok(Err(ClientError::Unsupported { .. })) => absent.push(format!(
+                    "broker {id} does not know mirrors: it is not Ottla, or an older release"
+                )),
+                Ok(Err(error)) => absent.push(error.to_string()),
+                Err(_) => absent.push(format!("broker {id} does not answer")),
+            }
+        }
+        match answers.is_empty() {
+            true => Err(ClientError::NotAvailable(
+                absent.pop().unwrap_or("no broker is running".to_owned()),
+            )),
+            false => Ok(Self { answers, absent }),
+        }
+    }
+
+    /// The settings of a source on each broker that has it.
+    pub(super) fn settings(&self, name: &str) -> impl Iterator<Item = &MirrorSource> {
+        self.answers
+            .values()
+            .flat_map(|it| &it.sources)
+            .filter(move |it| it.name == name)
+    }
+
+    /// Why some broker could not lead a mirror of this source.
+    pub(super) fn unprepared(&self, name: &str) -> Option<String> {
+        let without = self
+            .answers
+            .iter()
+            .find(|(_, it)| it.sources.iter().all(|it| it.name != name));
+        let without = without.map(|(id, _)| {
+            format!(
+                "{}. Set it, and restart the broker",
+                unconfigured(*id, name)
+            )
+        });
+        without.or_else(|| self.absent.first().cloned())
+    }
+
+    /// All mirrors by name, each with all its partitions. One of which no leader has told counts as waiting.
+    pub(super) fn mirrors(&self) -> BTreeMap<String, MirrorTopic> {
+        let untold = |index| MirrorPartition {
+            index,
+            leader_epoch: -1,
+            state: WAITING,
+            reason: "it has no leader here that answers".to_owned(),
+            ..Default::default()
+        };
+        let mut mirrors = BTreeMap::new();
+        for told in self.answers.values().flat_map(|it| &it.topics) {
+            let merged = mirrors
+                .entry(told.name.clone())
+                .or_insert_with(|| MirrorTopic {
+                    partitions: Vec::new(),
+                    ..told.clone()
+                });
+            let partitions = &mut merged.partitions;
+            partitions.extend((partitions.len() as i32..told.partition_count).map(untold));
+            for partition in &told.partitions {
+                if let Some(known) = partitions
+                    .get_mut(partition.index as usize)
+                    .filter(|it| it.leader_epoch < partition.leader_epoch)
+                {
+                    known.clone_from(partition);
+                }
+            }
+        }
+        mirrors
+    }
+}

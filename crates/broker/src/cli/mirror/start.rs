@@ -1,0 +1,345 @@
+//! `ottla mirror start`: decides for each topic of the source whether it gets a mirror, and creates those.
+
+use std::collections::{BTreeMap, HashSet};
+
+use clap::Args;
+use ottla_protocol::ids::{Offset, Timestamp};
+use serde_json::json;
+
+use super::acls;
+use super::brokers::Reports;
+use super::log_comparison::{Side, compare};
+use super::selection::{Selection, at_source, check_origin};
+use crate::cli::configs::key_and_value;
+use crate::cli::connect::CommandError;
+use crate::cli::exit::Exit;
+use crate::cli::table::Table;
+use crate::client::configs::{self, TOPIC};
+use crate::client::{Client, ClientError, OffsetSpec, PATIENCE, Retry, check};
+use crate::clock::{Clock, SystemClock};
+use crate::computation::in_order::InOrder;
+use crate::config::mirror_source::pattern;
+use crate::config::mirror_topic;
+use crate::mirror::source_topic::{
+    self, NewMirrors, SourceTopic, is_compacted, is_copied, is_internal, name_of,
+};
+
+/// The last offsets of an existing topic that are compared first. If they decide nothing, ever more are.
+const TAIL: i64 = 1000;
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct StartArgs {
+    #[command(flatten)]
+    pub(super) selection: Selection,
+    /// Replicas of each new mirror. The default is that of this cluster
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Topic config for the mirrors, such as min.insync.replicas=2; repeatable
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = own_config)]
+    config: Vec<(String, String)>,
+    /// Also turn topics that exist here into mirrors, if the source continues their records. This is the way back after a
+    /// move
+    #[arg(long)]
+    existing: bool,
+    /// Also copy all ACLs of the source, except those of the cluster resource
+    #[arg(long)]
+    pub(super) acls: bool,
+}
+
+fn own_config(text: &str) -> Result<(String, String), String> {
+    match key_and_value(text)? {
+        (key, _) if is_copied(&key) || mirror_topic::is_key(&key) => {
+            Err(format!("a mirror gets {key} from its source"))
+        }
+        config => Ok(config),
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Create,
+    /// An ordinary topic becomes a mirror.
+    Continue,
+    /// It is a mirror already.
+    Keep,
+    Refuse(String),
+}
+
+impl Action {
+    pub(super) fn reason(&self) -> Option<&str> {
+        match self {
+            Self::Refuse(reason) => Some(reason),
+            _ => None,
+        }
+    }
+}
+
+/// What is to happen with the selected topics of a source.
+pub(super) struct Plan<'a> {
+    client: &'a Client,
+    pub(super) topics: BTreeMap<String, (SourceTopic, Action)>,
+    mirrors: NewMirrors<'a>,
+}
+
+impl<'a> Plan<'a> {
+    pub(super) async fn make(
+        client: &'a Client,
+        source: &'a Client,
+        reports: &Reports,
+        args: &'a StartArgs,
+    ) -> Result<Self, CommandError> {
+        let (name, named) = (
+            &args.selection.name,
+            args.selection.topics.iter().cloned().distinct(),
+        );
+        let settings = reports.settings(name).next().cloned().unwrap_or_default();
+        let mut listed = source
+            .metadata((!named.is_empty()).then_some(&named), false)
+            .await
+            .map_err(at_source)?
+            .topics;
+        if named.is_empty() {
+            let wanted = pattern(if settings.topics.is_empty() {
+                ".*"
+            } else {
+                &settings.topics
+            })
+            .map_err(CommandError::Config)?;
+            listed.retain(|topic| !is_internal(name_of(topic)) && wanted.is_match(name_of(topic)));
+        }
+        let local = client.metadata(None, false).await?.topics;
+        let (local, known): (HashSet<_>, _) =
+            (local.iter().map(name_of).collect(), reports.mirrors());
+        let mut topics = BTreeMap::new();
+        for (topic, listed) in source_topic::read(source, &listed, client.cluster_id())
+            .await
+            .map_err(at_source)?
+            .into_iter()
+            .zip(&listed)
+        {
+            let action = match (&topic.configs, known.get(&topic.name)) {
+                (_, Some(mirror)) if mirror.source != *name => {
+                    Err(format!("it is a mirror of {} here", mirror.source))
+                }
+                (_, Some(mirror)) => check_origin(mirror, source, listed).map(|()| Action::Keep),
+                (Err(reason), _) => Err(reason.clone()),
+                _ if !local.contains(&*topic.name) => Ok(Action::Create),
+                _ if !args.existing => {
+                    Err("an ordinary topic of this name exists here; see --existing".to_owned())
+                }
+                (Ok(configs), _) => {
+                    let checked =
+                        check_continuation(client, source, &topic.name, is_compacted(configs))
+                            .await;
+                    checked
+                        .map(|()| Action::Continue)
+                        .map_err(|error| error.without_options())
+                }
+            };
+            topics.insert(
+                topic.name.clone(),
+                (topic, action.unwrap_or_else(Action::Refuse)),
+            );
+        }
+        let mirrors = NewMirrors {
+            source: name,
+            cluster_id: source.cluster_id(),
+            started: SystemClock.now(),
+            is_tiered: settings.is_tiered,
+            replication_factor: args.replication_factor.unwrap_or(-1),
+            more_configs: &args.config,
+        };
+        Ok(Self {
+            client,
+            topics,
+            mirrors,
+        })
+    }
+
+    /// Creates the new mirrors, or only asks the controller whether it would. Those that fail become refusals.
+    pub(super) async fn create(&mut self, validate_only: bool) -> Result<(), ClientError> {
+        let new: Vec<_> = self
+            .topics
+            .values()
+            .filter(|(_, action)| *action == Action::Create)
+            .map(|(topic, _)| topic)
+            .collect();
+        for request in self.mirrors.requests(&new) {
+            for result in self
+                .client
+                .to_controller(&request.with_validate_only(validate_only), 7)
+                .await?
+                .topics
+            {
+                if let Err(error) = check(
+                    result.error_code,
+                    result.error_message.as_ref(),
+                    "it cannot be created here",
+                ) && let Some((_, action)) = self.topics.get_mut(result.name.as_str())
+                {
+                    let reason = match error.to_string() {
+                        text if text.contains("Unknown topic config name: ottla.mirror") => "the controllers do not know mirrors: they are not Ottla, or an older release".to_owned(),
+                        text => text,
+                    };
+                    *action = Action::Refuse(reason);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn convert(&mut self) -> Result<(), ClientError> {
+        let mirrors = NewMirrors {
+            started: Timestamp(0),
+            is_tiered: false,
+            ..self.mirrors
+        };
+        for (topic, action) in self
+            .topics
+            .values_mut()
+            .filter(|(_, action)| *action == Action::Continue)
+        {
+            let changes = mirrors
+                .configs(topic)
+                .into_iter()
+                .flatten()
+                .map(|(key, text)| (key, Some(text)))
+                .collect();
+            if let Err(error) = configs::alter(
+                &*self.client.any().await?,
+                TOPIC,
+                &[(topic.name.clone(), changes)],
+            )
+            .await
+            {
+                *action = Action::Refuse(error.to_string());
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the leaders know the mirrors, so that the next command finds them.
+    async fn settle(&self) {
+        let mut retry = Retry::within(PATIENCE / 3);
+        while let Ok(known) = Reports::read(self.client).await.map(|it| it.mirrors()) {
+            let mut started = self
+                .topics
+                .iter()
+                .filter(|(_, (_, action))| matches!(action, Action::Create | Action::Continue));
+            if started.all(|(name, _)| {
+                known
+                    .get(name)
+                    .is_some_and(|it| it.partitions.iter().all(|it| it.end >= 0))
+            }) || !retry.wait().await
+            {
+                break;
+            }
+        }
+    }
+
+    pub(super) fn exit(&self) -> Exit {
+        if self
+            .topics
+            .values()
+            .any(|(_, action)| action.reason().is_some())
+        {
+            Exit::Failure
+        } else {
+            Exit::Success
+        }
+    }
+}
+
+/// Checks that a topic of this cluster is a prefix of the source's. It is about to get the source's retention and log
+/// start, so records that cannot be compared do not count as equal.
+async fn check_continuation(
+    client: &Client,
+    source: &Client,
+    topic: &str,
+    is_compacted: bool,
+) -> Result<(), ClientError> {
+    let mut sides = Side::both(client, source, topic).await?;
+    let stable = client
+        .offsets_of(&[topic.to_owned()], OffsetSpec::Latest, true)
+        .await?;
+    if sides[0].logs.len() > sides[1].logs.len() {
+        return Err(ClientError::Invalid(
+            "it has more partitions here than at the source".to_owned(),
+        ));
+    }
+    let (mut faults, mut has_records, mut has_proof) = (Vec::new(), false, false);
+    for (partition, here) in sides[0].logs.clone() {
+        let (index, mut tail) = (partition.partition, TAIL);
+        let compared = loop {
+            let from = Offset(here.end.0.saturating_sub(tail));
+            let compared = compare(&mut sides, &partition, from, is_compacted).await?;
+            if compared.equal > 0 || from <= here.start {
+                break compared;
+            }
+            tail = tail.saturating_mul(32);
+        };
+        has_records |= !here.is_empty();
+        has_proof |= compared.equal > 0;
+        let source_start = sides[1]
+            .logs
+            .get(&partition)
+            .map_or(Offset(0), |log| log.start);
+        if let Some(first) = compared.difference {
+            faults.push(format!(
+                "the source does not have the offsets {first} to {} of partition {index}",
+                here.end.plus(-1)
+            ));
+        } else if let Some(open) = stable
+            .get(&partition)
+            .copied()
+            .flatten()
+            .filter(|it| *it < here.end)
+        {
+            faults.push(format!(
+                "a transaction is open at offset {open} of partition {index}"
+            ));
+        } else if here.end > Offset(0) && source_start > here.end {
+            faults.push(format!("the source has deleted the offsets that follow partition {index}; delete the topic here to copy it anew"));
+        }
+    }
+    if faults.is_empty() && has_records && !has_proof {
+        faults.push("the source has none of its records left to compare; delete the topic here to copy it anew".to_owned());
+    }
+    match faults.is_empty() {
+        true => Ok(()),
+        false => Err(ClientError::Invalid(faults.join("; "))),
+    }
+}
+
+pub(super) async fn run(client: &Client, args: &StartArgs) -> Result<Exit, CommandError> {
+    let (reports, json) = (Reports::read(client).await?, args.selection.common.json);
+    if let Some(reason) = reports.unprepared(&args.selection.name) {
+        return Err(CommandError::Failed(reason));
+    }
+    let source = args.selection.connect(client, &reports).await?;
+    let mut plan = Plan::make(client, &source, &reports, args).await?;
+    // The ACLs come first, so that no record is here without its protection.
+    if args.acls {
+        acls::create(client, acls::show(client, &source, json).await?).await?;
+    }
+    plan.create(false).await?;
+    plan.convert().await?;
+    plan.settle().await;
+    let mut table = Table::new(json, &["topic", "partitions", "result", "reason"]);
+    for (topic, action) in plan.topics.values() {
+        let result = match action {
+            Action::Create => "created",
+            Action::Continue => "continued",
+            Action::Keep => "unchanged",
+            Action::Refuse(_) => "refused",
+        };
+        table.row([
+            json!(topic.name),
+            json!(topic.partitions),
+            json!(result),
+            json!(action.reason()),
+        ]);
+    }
+    table.print()?;
+    Ok(plan.exit())
+}

@@ -1,0 +1,165 @@
+//! The configs that make a topic a mirror. They are all of a mirror's state in the metadata, and promotion removes them.
+//! Other topics do not show these keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use ottla_protocol::ids::{Timestamp, TopicId};
+use uuid::Uuid;
+
+use super::key::config_keys;
+use super::mirror_source::check_name;
+
+pub(crate) const SOURCE: &str = "ottla.mirror.source";
+pub(crate) const ORIGIN: &str = "ottla.mirror.origin";
+pub(crate) const DIVERGED: &str = "ottla.mirror.diverged";
+
+config_keys! {
+    /// The configs of a mirror topic, as they are stored.
+    struct MirrorConfigs, keys KEYS {
+        /// Name of the cluster from which the topic is copied. `ottla mirror` sets and removes this config.
+        source: Option<String>, "ottla.mirror.source" = null, ClusterWide, Any, Applied;
+        /// The cluster id and topic id at the source, and the time at which the copy began.
+        origin: Option<String>, "ottla.mirror.origin" = null, ClusterWide, Any, Applied;
+        /// The partitions whose source was seen to have lost records. Their leaders maintain this list.
+        diverged: Vec<String>, "ottla.mirror.diverged" = "", ClusterWide, Any, Applied;
+    }
+}
+
+/// Which topic a mirror copies, written as `CLUSTER:TOPIC:STARTED`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// Empty if the source has none.
+    pub(crate) cluster_id: String,
+    /// Empty if the source has none.
+    pub(crate) topic_id: String,
+    /// When the mirror was created without records; 0 if it had some.
+    pub(crate) started: Timestamp,
+}
+
+impl Origin {
+    pub(crate) fn new(cluster_id: &str, topic_id: Uuid, started: Timestamp) -> Self {
+        let topic_id = if topic_id.is_nil() {
+            String::new()
+        } else {
+            TopicId(topic_id).to_string()
+        };
+        Self {
+            cluster_id: cluster_id.to_owned(),
+            topic_id,
+            started,
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (ids, started) = text.trim().rsplit_once(':')?;
+        let (cluster_id, topic_id) = ids.rsplit_once(':')?;
+        Some(Self {
+            cluster_id: cluster_id.to_owned(),
+            topic_id: topic_id.to_owned(),
+            started: Timestamp(started.parse().ok().filter(|ms| *ms >= 0)?),
+        })
+    }
+
+    /// Whether a topic of the same cluster and name can be this one. An upgrade of the source gives ids to its topics.
+    pub(crate) fn is_topic(&self, id: Uuid) -> bool {
+        self.topic_id.is_empty() || self.topic_id == TopicId(id).to_string()
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}:{}:{}",
+            self.cluster_id, self.topic_id, self.started.0
+        )
+    }
+}
+
+/// The meaning of [`MirrorConfigs`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mirror {
+    pub(crate) source: String,
+    pub(crate) origin: Origin,
+    pub(crate) diverged: BTreeSet<i32>,
+}
+
+impl Mirror {
+    /// `None` if a topic with these configs of its own is no mirror.
+    pub(crate) fn of(configs: &BTreeMap<String, String>) -> Option<Self> {
+        configs.get(SOURCE)?;
+        let mut stored = MirrorConfigs::default();
+        for key in KEYS {
+            if let Some(value) = configs.get(key.name).and_then(|text| key.parse(text).ok()) {
+                stored.assign(key.name, Some(&value));
+            }
+        }
+        // An origin that cannot be read matches no cluster, so nothing is copied.
+        let unreadable = || Origin::new("(unreadable)", Uuid::nil(), Timestamp(0));
+        Some(Self {
+            source: stored.source.unwrap_or_default(),
+            origin: stored
+                .origin
+                .as_deref()
+                .and_then(Origin::parse)
+                .unwrap_or_else(unreadable),
+            diverged: stored
+                .diverged
+                .iter()
+                .filter_map(|it| it.parse().ok())
+                .collect(),
+        })
+    }
+}
+
+/// Whether `name` is one of these configs.
+pub(crate) fn is_key(name: &str) -> bool {
+    KEYS.iter().any(|key| key.name == name)
+}
+
+/// Validates the configs that `topic` would have after a change.
+pub(crate) fn validate(topic: &str, configs: &BTreeMap<String, String>) -> Result<(), String> {
+    if !configs.keys().any(|name| is_key(name)) {
+        return Ok(());
+    }
+    let (Some(source), Some(_)) = (
+        configs.get(SOURCE),
+        configs.get(ORIGIN).and_then(|it| Origin::parse(it)),
+    ) else {
+        return Err(format!(
+            "A mirror needs both {SOURCE} and {ORIGIN}. Use `ottla mirror start` and `ottla mirror promote`."
+        ));
+    };
+    if topic.starts_with("__") {
+        return Err("A topic whose name begins with __ cannot be a mirror.".to_owned());
+    }
+    check_name(source)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_has_a_source_and_an_origin() {
+        let origin = Origin::new("with:colon", Uuid::from_u128(7), Timestamp(5));
+        let all = [
+            (SOURCE, "old".to_owned()),
+            (ORIGIN, origin.to_string()),
+            (DIVERGED, "3,1".to_owned()),
+        ];
+        let configs = |some: &[(&str, String)]| {
+            some.iter()
+                .map(|(key, text)| ((*key).to_owned(), text.clone()))
+                .collect()
+        };
+        let mirror = Mirror::of(&configs(&all)).unwrap();
+        assert_eq!((mirror.origin, mirror.diverged), (origin, [1, 3].into()));
+        assert_eq!(validate("orders", &configs(&all)), Ok(()));
+        assert!(validate("__consumer_offsets", &configs(&all)).is_err());
+        for part in [&all[..1], &all[1..], &all[2..]] {
+            assert!(validate("orders", &configs(part)).is_err());
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! OttlaMirror, version 0: `ottla mirror` asks for the state of mirrors, which needs Describe on the cluster and shows
+//! the topics that the client may describe. To sync or resume them, it needs Alter on the cluster.
+
+use std::ops::RangeInclusive;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_mirror::{OttlaMirrorRequest, OttlaMirrorResponse};
+
+use super::{Errors, Handler, ThrottleTime};
+use crate::broker::Broker;
+use crate::request::RequestContext;
+use crate::security::{Operation, Resource};
+
+/// The OttlaMirror API.
+#[derive(Debug)]
+pub(super) struct OttlaMirror;
+
+impl Handler for OttlaMirror {
+    type Request = OttlaMirrorRequest;
+    const NAME: &'static str = "OttlaMirror";
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+    const ERRORS: Errors<Self> = |response, errors| errors.add(response.error_code);
+    const THROTTLE_TIME: ThrottleTime<Self> = |_, _| {};
+
+    async fn handle(
+        broker: &Broker,
+        context: &RequestContext<'_>,
+        _: i16,
+        request: OttlaMirrorRequest,
+    ) -> OttlaMirrorResponse {
+        let only_asks = request.sync.is_empty() && request.resume.is_empty();
+        let operation = if only_asks {
+            Operation::Describe
+        } else {
+            Operation::Alter
+        };
+        if !broker.authorize(context, operation, Resource::Cluster) {
+            return OttlaMirrorResponse {
+                error_code: ResponseError::ClusterAuthorizationFailed.code(),
+                ..Default::default()
+            };
+        }
+        let mut response = broker.parts().mirrors.answer(&request).await;
+        // Whoever may promote must see all mirrors, or some would be left behind unnoticed.
+        if !broker.authorize_quietly(context, Operation::Alter, Resource::Cluster) {
+            response.topics.retain(|topic| {
+                broker.authorize_quietly(context, Operation::Describe, Resource::Topic(&topic.name))
+            });
+            for source in response
+                .sources
+                .iter_mut()
+                .filter(|it| !it.problems.is_empty())
+            {
+                source.problems = vec!["the broker's log has the cause".to_owned()];
+            }
+        }
+        response
+    }
+}

@@ -1,0 +1,164 @@
+//! Runs a [`Fetcher`] over a connection to a broker of the source. The next request is under way while the records of the
+//! last one are committed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_protocol::messages::{BrokerId, FetchResponse};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::dependencies::Dependencies;
+use super::fetcher::{Assigned, Fetcher, Handled, PERIOD};
+use super::source::Source;
+use crate::client::{ClientError, Connection};
+use crate::computation::spawn;
+use crate::partition::pending_commits::PendingCommits;
+
+/// The pause after a connection has failed.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// How long the copy waits for followers. Without this wait, they would fall out of the ISR while a mirror catches up.
+const COMMIT_LIMIT: Duration = Duration::from_secs(5);
+/// The longest `throttle_time_ms` that is obeyed.
+const MAX_THROTTLE_MS: i32 = 300_000;
+/// Later versions of ListOffsets have nothing that is needed here.
+const LIST_OFFSETS: i16 = 6;
+
+/// Identifies a fetcher. Partitions that catch up have their own, so that slow reads of old records do not delay new ones.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct FetcherId {
+    pub(super) cluster_id: Arc<str>,
+    pub(super) leader: BrokerId,
+    pub(super) is_live: bool,
+}
+
+struct FetcherTask {
+    broker: Arc<Dependencies>,
+    source: Arc<Source>,
+    id: FetcherId,
+    connection: Option<Connection>,
+    uncommitted: PendingCommits<()>,
+    /// The wait that the source has asked for, or the backoff after an error.
+    pause: Duration,
+    asked_at: Duration,
+}
+
+/// Starts a fetcher, which runs until the returned sender of its partitions is dropped.
+pub(super) fn start(
+    broker: &Arc<Dependencies>,
+    source: &Arc<Source>,
+    id: FetcherId,
+    partitions: Vec<Assigned>,
+) -> watch::Sender<Vec<Assigned>> {
+    let (sender, mut assigned) = watch::channel(partitions);
+    assigned.mark_changed();
+    let task = FetcherTask {
+        broker: Arc::clone(broker),
+        source: Arc::clone(source),
+        id,
+        connection: None,
+        uncommitted: PendingCommits::default(),
+        pause: Duration::ZERO,
+        asked_at: Duration::ZERO,
+    };
+    let busy = broker.shutdown.busy();
+    spawn::task(async move {
+        task.run(assigned).await;
+        drop(busy);
+    });
+    sender
+}
+
+impl FetcherTask {
+    async fn run(mut self, mut assigned: watch::Receiver<Vec<Assigned>>) {
+        let mut fetcher = Fetcher::new(
+            Arc::clone(&self.broker.clock),
+            self.source.settings.follows_log_start,
+        );
+        let mut until_dropped = assigned.clone();
+        while let Ok(has_changed) = assigned.has_changed() {
+            if has_changed {
+                fetcher.assign(&assigned.borrow_and_update());
+            }
+            let fetched = tokio::select! {
+                fetched = self.fetch(&mut fetcher) => fetched,
+                _ = until_dropped.wait_for(|_| false) => return,
+            };
+            let outcome = match fetched {
+                Ok(None) => continue,
+                Ok(Some(response)) => {
+                    // The router replaces a fetcher that has panicked.
+                    let Ok((handled, returned)) =
+                        spawn::blocking(move || (handle(&mut fetcher, &response), fetcher)).await
+                    else {
+                        return;
+                    };
+                    fetcher = returned;
+                    handled
+                }
+                Err(error) => Err(error),
+            };
+            match outcome {
+                Ok(handled) => self.account(handled),
+                Err(error) => {
+                    (self.connection, self.pause) = (None, BACKOFF);
+                    let reason = self.source.failed(&error, self.broker.clock.now());
+                    // Partitions that another fetcher has taken over are not waiting.
+                    fetcher.assign(&assigned.borrow_and_update());
+                    fetcher.wait(&reason);
+                }
+            }
+        }
+    }
+
+    fn account(&mut self, handled: Handled) {
+        self.source.rate_limit.record(handled.bytes, self.asked_at);
+        if handled.has_errors {
+            self.source.doubt_metadata();
+        }
+        self.uncommitted = handled.commits;
+    }
+
+    /// `None` if there was nothing to ask for.
+    async fn fetch(&mut self, fetcher: &mut Fetcher) -> Result<Option<FetchResponse>, ClientError> {
+        let limit = &self.source.rate_limit;
+        let pause = std::mem::take(&mut self.pause)
+            .max(limit.pause(self.id.is_live, self.broker.clock.monotonic()));
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let connection = match self.connection.take().filter(|it| !it.is_closed()) {
+            Some(connection) => connection,
+            None => {
+                let connection =
+                    Box::pin(self.source.open(&self.id.cluster_id, self.id.leader)).await?;
+                fetcher.reconnect();
+                connection
+            }
+        };
+        let connection = self.connection.insert(connection);
+        if let Some([starts, ends]) = fetcher.range_requests() {
+            let starts = connection.call(&starts, LIST_OFFSETS).await?;
+            fetcher.handle_ranges([starts, connection.call(&ends, LIST_OFFSETS).await?]);
+        }
+        let Some(request) = fetcher.next_request(limit.response_bytes()) else {
+            self.pause = PERIOD;
+            return Ok(None);
+        };
+        self.asked_at = self.broker.clock.monotonic();
+        let response = connection.call(&request, fetcher.version()).await?;
+        self.pause =
+            Duration::from_millis(response.throttle_time_ms.clamp(0, MAX_THROTTLE_MS) as u64);
+        // Records that are not committed in time stay in the log, and are committed later or fetched by the next leader.
+        self.uncommitted.wait().done().await;
+        Ok(Some(response))
+    }
+}
+
+fn handle(fetcher: &mut Fetcher, response: &FetchResponse) -> Result<Handled, ClientError> {
+    let refused =
+        |error| ClientError::NotAvailable(format!("it answers Fetch with the error {error:?}"));
+    let handled = fetcher.handle(response).map_err(refused)?;
+    handled.commits.limit(COMMIT_LIMIT);
+    Ok(handled)
+}

@@ -1,0 +1,260 @@
+//! A topic of a source, and the mirror that it gets. The broker and `ottla mirror` share these rules.
+
+use std::collections::{BTreeMap, HashMap};
+
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use uuid::Uuid;
+
+use crate::client::configs::{self, TOPIC};
+use crate::client::{Client, ClientError, check, topic_name};
+use crate::config::mirror_topic::{ORIGIN, Origin, SOURCE};
+use crate::config::topic::{REMOTE_STORAGE_ENABLE, validate_topic_value};
+
+const POLICY: &str = "cleanup.policy";
+const DELAY: &str = "ottla.delivery.delay.ms";
+const FOREVER: &str = "9223372036854775807";
+/// The configs that are copied. Some have a value that deletes nothing, for a source that does not tell its own.
+const COPIED: [(&str, Option<&str>); 9] = [
+    (POLICY, None),
+    ("retention.ms", Some("-1")),
+    ("retention.bytes", Some("-1")),
+    ("delete.retention.ms", Some(FOREVER)),
+    ("min.compaction.lag.ms", None),
+    ("max.compaction.lag.ms", None),
+    ("max.message.bytes", None),
+    ("message.timestamp.type", None),
+    ("compression.type", None),
+];
+/// Partitions that one request creates. A controller takes 10,000 records at a time, and larger topics grow in steps.
+pub(super) const PARTITIONS_PER_REQUEST: usize = 5000;
+const TOPICS_PER_REQUEST: usize = 100;
+
+pub(crate) type Configs = BTreeMap<String, String>;
+
+#[derive(Clone, Debug)]
+pub(crate) struct SourceTopic {
+    pub(crate) name: String,
+    /// Nil if the source has no topic ids.
+    pub(crate) id: Uuid,
+    pub(crate) partitions: usize,
+    /// The configs to copy, or why the topic cannot be mirrored.
+    pub(crate) configs: Result<Configs, String>,
+}
+
+pub(crate) fn name_of(topic: &MetadataResponseTopic) -> &str {
+    topic.name.as_ref().map_or("", |name| name.as_str())
+}
+
+/// Whether the topic belongs to the brokers of the source, not to its users.
+pub(crate) fn is_internal(name: &str) -> bool {
+    name.starts_with("__")
+}
+
+/// Refuses a source that has the id of the cluster `own`.
+pub(crate) fn check_cluster(source: &Client, own: &str) -> Result<(), String> {
+    match source.cluster_id() == own {
+        true => Err(format!(
+            "the source is this cluster itself, or has the same cluster id, {own}"
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Reads the configs of `topics`, for mirrors in the cluster `own`.
+pub(crate) async fn read(
+    source: &Client,
+    topics: &[MetadataResponseTopic],
+    own: &str,
+) -> Result<Vec<SourceTopic>, ClientError> {
+    let names: Vec<_> = topics
+        .iter()
+        .map(|topic| name_of(topic).to_owned())
+        .collect();
+    let keys: Vec<_> = COPIED
+        .iter()
+        .map(|(key, _)| *key)
+        .chain([DELAY, ORIGIN])
+        .collect();
+    let described = configs::describe(&*source.any().await?, TOPIC, &names, &keys).await?;
+    let described: HashMap<_, _> = described
+        .iter()
+        .map(|it| (&*it.resource_name, it))
+        .collect();
+    let read = names.into_iter().zip(topics).map(|(name, topic)| {
+        let configs = match (
+            check(topic.error_code, None, "at the source"),
+            described.get(&*name),
+        ) {
+            _ if is_internal(&name) => {
+                Err("topics whose names begin with __ belong to the brokers".to_owned())
+            }
+            (Err(error), _) => Err(error.without_options()),
+            (_, None) => Err("the source does not tell its configs".to_owned()),
+            (_, Some(described)) => copied_configs(described, own),
+        };
+        SourceTopic {
+            name,
+            id: topic.topic_id,
+            partitions: topic.partitions.len(),
+            configs,
+        }
+    });
+    Ok(read.collect())
+}
+
+/// The effective values are copied, also the source's defaults. This cluster's defaults could delete more.
+fn copied_configs(described: &DescribeConfigsResult, own: &str) -> Result<Configs, String> {
+    check(
+        described.error_code,
+        described.error_message.as_ref(),
+        "DescribeConfigs at the source",
+    )
+    .map_err(|error| error.without_options())?;
+    let value = |key| configs::value(&described.configs, key);
+    if value(ORIGIN)
+        .and_then(Origin::parse)
+        .is_some_and(|origin| origin.cluster_id == own)
+    {
+        return Err(
+            "at the source it is a mirror of this cluster; promote it there first".to_owned(),
+        );
+    }
+    if value(DELAY).is_some_and(|ms| ms != "0") {
+        return Err(
+            "it is a delay topic, so the source hides the records that are not due".to_owned(),
+        );
+    }
+    value(POLICY).ok_or("the source does not tell its cleanup.policy")?;
+    let mut copied = Configs::new();
+    for (key, unlimited) in COPIED {
+        // Brokers have several negative values for no limit.
+        if let Some(text) = value(key)
+            .filter(|text| !text.starts_with('-'))
+            .or(unlimited)
+        {
+            validate_topic_value(key, text)?;
+            copied.insert(key.to_owned(), text.to_owned());
+        }
+    }
+    Ok(copied)
+}
+
+pub(crate) fn is_compacted(configs: &Configs) -> bool {
+    configs
+        .get(POLICY)
+        .is_some_and(|policy| policy.contains("compact"))
+}
+
+/// Whether a mirror gets this config from its source.
+pub(crate) fn is_copied(name: &str) -> bool {
+    COPIED.iter().any(|(key, _)| *key == name)
+}
+
+/// What new mirrors of one source have in common.
+pub(crate) struct NewMirrors<'a> {
+    pub(crate) source: &'a str,
+    pub(crate) cluster_id: &'a str,
+    /// See [`Origin::started`].
+    pub(crate) started: Timestamp,
+    pub(crate) is_tiered: bool,
+    /// -1 for the default.
+    pub(crate) replication_factor: i16,
+    pub(crate) more_configs: &'a [(String, String)],
+}
+
+impl NewMirrors<'_> {
+    /// All configs of the mirror of `topic`; `None` if it cannot have one.
+    pub(crate) fn configs(&self, topic: &SourceTopic) -> Option<Configs> {
+        let mut configs = topic.configs.clone().ok()?;
+        if self.is_tiered && !is_compacted(&configs) {
+            configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
+        }
+        configs.extend(self.more_configs.iter().cloned());
+        configs.insert(SOURCE.to_owned(), self.source.to_owned());
+        configs.insert(
+            ORIGIN.to_owned(),
+            Origin::new(self.cluster_id, topic.id, self.started).to_string(),
+        );
+        Some(configs)
+    }
+
+    /// The requests that create mirrors for those of `topics` that can have one.
+    pub(crate) fn requests(&self, topics: &[&SourceTopic]) -> Vec<CreateTopicsRequest> {
+        let (mut requests, mut room) = (Vec::<CreateTopicsRequest>::new(), 0);
+        for (topic, configs) in topics
+            .iter()
+            .filter_map(|topic| Some((topic, self.configs(topic)?)))
+        {
+            let configs = configs.into_iter().map(|(key, text)| {
+                CreatableTopicConfig::default()
+                    .with_name(key.into())
+                    .with_value(Some(text.into()))
+            });
+            let partitions = topic.partitions.min(PARTITIONS_PER_REQUEST);
+            let new = CreatableTopic::default()
+                .with_name(topic_name(&topic.name))
+                .with_num_partitions(partitions as i32)
+                .with_replication_factor(self.replication_factor)
+                .with_configs(configs.collect());
+            match requests.last_mut() {
+                Some(request)
+                    if partitions <= room && request.topics.len() < TOPICS_PER_REQUEST =>
+                {
+                    request.topics.push(new)
+                }
+                _ => {
+                    requests.push(CreateTopicsRequest::default().with_topics(vec![new]));
+                    room = PARTITIONS_PER_REQUEST;
+                }
+            }
+            room -= partitions;
+        }
+        requests
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+    use super::*;
+
+    fn copied(told: &[(&'static str, &'static str)]) -> Result<Configs, String> {
+        let configs = told.iter().map(|(key, text)| {
+            DescribeConfigsResourceResult::default()
+                .with_name((*key).into())
+                .with_value(Some((*text).into()))
+        });
+        copied_configs(
+            &DescribeConfigsResult::default().with_configs(configs.collect()),
+            "own",
+        )
+    }
+
+    #[test]
+    fn a_retention_that_the_source_does_not_tell_deletes_nothing() {
+        let configs = copied(&[
+            (POLICY, "delete"),
+            ("delete.retention.ms", "-1"),
+            ("min.insync.replicas", "2"),
+        ])
+        .unwrap();
+        assert_eq!(
+            Vec::from_iter(configs.values()),
+            ["delete", FOREVER, "-1", "-1"]
+        );
+    }
+
+    #[test]
+    fn what_is_not_understood_gets_no_mirror() {
+        assert!(copied(&[]).is_err());
+        for other in [("retention.ms", "soon"), (DELAY, "5"), (ORIGIN, "own::0")] {
+            assert!(copied(&[(POLICY, "delete"), other]).is_err(), "{other:?}");
+        }
+        assert!(copied(&[(POLICY, "delete"), (ORIGIN, "third::0"), (DELAY, "0")]).is_ok());
+    }
+}

@@ -1,0 +1,116 @@
+//! The job that copies what is not a record: new topics and partitions, configs, and the offsets of groups.
+//!
+//! The running broker with the lowest id changes the topics. Each broker copies the groups that it coordinates, so a
+//! group has a single writer. Every step can be repeated.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_protocol::declared::ottla_mirror::MirrorSync;
+
+use super::dependencies::Dependencies;
+use super::source::Source;
+use crate::client::ClientError;
+use crate::lock::lock;
+use pass::Pass;
+use topics::Unconfirmed;
+
+mod groups;
+mod pass;
+pub(super) mod topics;
+
+const PERIOD: Duration = Duration::from_secs(5);
+/// Problems and notes that one pass reports.
+const MAX_REPORTED: usize = 20;
+
+pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
+    let (mut unconfirmed, mut has_failed) = (Unconfirmed::new(), false);
+    loop {
+        let mut problems = once(&broker, &source, None, &mut unconfirmed)
+            .await
+            .problems;
+        // A single pass can fail because of an election.
+        if !std::mem::replace(&mut has_failed, !problems.is_empty()) {
+            problems.clear();
+        }
+        let known = std::mem::replace(&mut *lock(&source.problems), problems.clone());
+        for problem in problems.iter().filter(|it| !known.contains(it)) {
+            tracing::warn!(
+                source = source.name,
+                "topics, configs or offsets are not copied: {problem}"
+            );
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// The last pass for `topics`.
+pub(super) async fn before_promotion(
+    broker: &Dependencies,
+    source: &Source,
+    topics: &[String],
+) -> MirrorSync {
+    once(broker, source, Some(topics), &mut Unconfirmed::new()).await
+}
+
+async fn once(
+    broker: &Dependencies,
+    source: &Source,
+    promoted: Option<&[String]>,
+    unconfirmed: &mut Unconfirmed,
+) -> MirrorSync {
+    let _turn = source.sync_turn.acquire().await;
+    let mut outcome = MirrorSync::default();
+    if let Err(error) = Box::pin(copy(broker, source, promoted, unconfirmed, &mut outcome)).await {
+        outcome
+            .problems
+            .push(source.failed(&error, broker.clock.now()));
+    }
+    for lines in [&mut outcome.problems, &mut outcome.notes] {
+        lines.sort();
+        if lines.len() > MAX_REPORTED {
+            let more = lines.split_off(MAX_REPORTED).len();
+            lines.push(format!("and {more} more"));
+        }
+    }
+    outcome
+}
+
+async fn copy(
+    broker: &Dependencies,
+    source: &Source,
+    promoted: Option<&[String]>,
+    unconfirmed: &mut Unconfirmed,
+    outcome: &mut MirrorSync,
+) -> Result<(), ClientError> {
+    let first = broker
+        .metadata
+        .image()
+        .cluster
+        .brokers()
+        .filter(|it| it.is_active())
+        .map(|it| it.id())
+        .min();
+    let is_first = first == Some(broker.metadata.node_id());
+    let creates = is_first && promoted.is_none() && !source.settings.topics.is_empty();
+    let only: Option<HashSet<&str>> =
+        promoted.map(|names| names.iter().map(String::as_str).collect());
+    let mirrors = broker.mirrors().filter(|(topic, mirror)| {
+        mirror.source == source.name && only.as_ref().is_none_or(|only| only.contains(&*topic.name))
+    });
+    let names: Vec<_> = mirrors.map(|(topic, _)| topic.name.to_string()).collect();
+    if names.is_empty() && !creates {
+        return source.client_config().await.map(drop);
+    }
+    let (client, metadata) = source.metadata((!creates).then_some(&names)).await?;
+    let pass = Pass::new(broker, source, client, metadata, promoted.is_some());
+    groups::copy(&pass, outcome).await?;
+    if is_first {
+        topics::update(&pass, unconfirmed, &mut outcome.problems).await?;
+    }
+    if creates {
+        topics::create(&pass, &mut outcome.problems).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! The client's side of OAUTHBEARER (RFC 7628), with a token that another program keeps current in a file.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::config::input::read_file;
+
+/// Where the token is, and the extensions that are sent with it (KIP-342).
+#[derive(Clone, Debug)]
+pub(crate) struct TokenFile {
+    pub(crate) path: PathBuf,
+    pub(crate) extensions: BTreeMap<String, String>,
+}
+
+impl TokenFile {
+    /// Reads the token, and returns the client's first message. An error never contains the token.
+    pub(crate) fn message(&self) -> Result<Vec<u8>, String> {
+        let bytes = read_file(&self.path).map_err(|error| error.to_string());
+        let message = bytes.and_then(|bytes| self.message_with(bytes));
+        message.map_err(|reason| {
+            format!(
+                "the token in {} cannot be read: {reason}",
+                self.path.display()
+            )
+        })
+    }
+
+    fn message_with(&self, mut file: Vec<u8>) -> Result<Vec<u8>, String> {
+        // A token is ASCII, also when it was saved as UTF-16 or with a byte order mark.
+        file.retain(|byte| (1..0x80).contains(byte));
+        let token = file.trim_ascii();
+        if token.is_empty() || token.starts_with(b"{") || !token.iter().all(u8::is_ascii_graphic) {
+            return Err("the file must contain the token and nothing else".to_owned());
+        }
+        let mut message = [b"n,,\x01auth=Bearer ", token, b"\x01"].concat();
+        for (key, value) in &self.extensions {
+            message.extend(format!("{key}={value}\x01").bytes());
+        }
+        message.push(1);
+        Ok(message)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_read_however_it_was_saved() {
+        let file = TokenFile {
+            path: PathBuf::new(),
+            extensions: [("pool".to_owned(), "7".to_owned())].into(),
+        };
+        for saved in [
+            &b"a.b"[..],
+            b"\xef\xbb\xbfa.b\r\n",
+            b"\xff\xfea\0.\0b\0\n\0",
+        ] {
+            assert_eq!(
+                file.message_with(saved.to_vec()).unwrap(),
+                b"n,,\x01auth=Bearer a.b\x01pool=7\x01\x01"
+            );
+        }
+        for wrong in ["\n", "Bearer a.b", "a\x01b=c", r#"{"access_token":"a.b"}"#] {
+            assert!(file.message_with(wrong.into()).is_err(), "{wrong}");
+        }
+    }
+}

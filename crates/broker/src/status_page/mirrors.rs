@@ -1,0 +1,55 @@
+//! The tile of the first page for a cluster with mirrors.
+
+use ottla_protocol::declared::ottla_mirror::OttlaMirrorResponse;
+use ottla_protocol::declared::ottla_status::MirrorStatus;
+
+use super::figure::Figure;
+use super::html::Html;
+use super::reports::Reports;
+use super::units::{counted, duration, to_i64};
+use crate::mirror::report::{COPYING, Lag};
+
+/// This broker's part of the mirrors.
+pub(super) fn status(report: &OttlaMirrorResponse) -> MirrorStatus {
+    let led = report.topics.iter().flat_map(|topic| &topic.partitions);
+    let lag = Lag::of(led.clone());
+    MirrorStatus {
+        partitions: report
+            .topics
+            .iter()
+            .map(|topic| i64::from(topic.partition_count))
+            .sum(),
+        copying: to_i64(led.filter(|it| it.state == COPYING).count()),
+        lag: lag.records,
+        lag_ms: lag.ms,
+    }
+}
+
+/// Write the tile, if a broker knows of a mirror.
+pub(super) fn tile(reports: &Reports, html: &mut Html) {
+    let parts: Vec<_> = reports.nodes().map(|(_, node)| &node.mirrors).collect();
+    let Some(partitions @ 1..) = parts.iter().map(|it| it.partitions).max() else {
+        return;
+    };
+    let copying = parts
+        .iter()
+        .map(|it| it.copying)
+        .sum::<i64>()
+        .min(partitions);
+    let figure = |known: f64| Figure {
+        known,
+        is_complete: copying == partitions,
+    };
+    let records = figure(parts.iter().map(|it| it.lag as f64).sum());
+    let ms = figure(parts.iter().map(|it| it.lag_ms).max().unwrap_or(0) as f64);
+    html.markup("<div><h2>Lag of mirrors</h2><strong>")
+        .text(records.text(|it| counted(it as u64, "record", "records")))
+        .markup("</strong><figure><figcaption><span>")
+        .text(ms.text(|it| duration(it as i64)))
+        .markup(" behind</span><span>")
+        .text(format!(
+            "{copying} of {} copying",
+            counted(partitions as u64, "partition", "partitions")
+        ))
+        .markup("</span></figcaption></figure></div>");
+}
