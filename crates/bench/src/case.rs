@@ -43,6 +43,8 @@ pub(crate) enum Path {
     Scrape,
     /// Tiered storage, with `--kafka` also beside Apache Kafka's, and with `--seaweed` on S3; only if it is named.
     Tiering,
+    /// Mirrors beside a follower, with `--mirror-maker` also beside MirrorMaker 2; only if it is named.
+    Mirroring,
     /// An unmodified librdkafka producer.
     Librdkafka,
     /// Apache Kafka's own tools and librdkafka with their defaults; only with `--kafka`.

@@ -26,6 +26,7 @@ mod kafka;
 mod latency;
 mod librdkafka;
 mod machine;
+mod mirroring;
 mod network;
 mod other;
 mod plan;
@@ -139,6 +140,9 @@ struct RunArgs {
     /// The program `weed` of SeaweedFS, for the cases of `--only tiering` that need S3
     #[arg(long, value_name = "PATH")]
     seaweed: Option<PathBuf>,
+    /// Directory with the jars of MirrorMaker 2, for `--only mirroring`; by default that of --kafka
+    #[arg(long, value_name = "JARS", conflicts_with_all = ["bootstrap", "baseline"])]
+    mirror_maker: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
     /// main ones to the README.md above it; takes about 20 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
@@ -186,7 +190,11 @@ impl RunArgs {
             | Path::VersusFailOver
             | Path::VersusStart => self.kafka.is_some(),
             Path::Journal => true,
-            Path::Scale | Path::Scrape | Path::Tiering | Path::VersusControllers => false,
+            Path::Scale
+            | Path::Scrape
+            | Path::Tiering
+            | Path::Mirroring
+            | Path::VersusControllers => false,
             _ => self.kafka.is_none(),
         }
     }
@@ -361,6 +369,8 @@ fn run_stage(
         kafka: kafka.as_ref(),
         jars: args.kafka.as_deref(),
         weed: args.seaweed.as_deref(),
+        mirror_maker: args.mirror_maker.as_deref().or(args.kafka.as_deref()),
+        chosen: args.case.as_deref(),
         tools,
         other: other.as_ref().map(|(testbed, name)| (testbed, *name)),
     };
@@ -416,6 +426,7 @@ fn measure(
     let plan_of_baseline = baseline.map(|(testbed, program)| {
         let subject = Subject {
             program: Some(program),
+            chosen: subject.chosen,
             ..Subject::default()
         };
         Plan::prepare(testbed, subject, wanted)

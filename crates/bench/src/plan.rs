@@ -13,8 +13,8 @@ use crate::versus::Versus;
 use crate::versus::controllers::Controllers;
 use crate::versus::replicas::Replicas;
 use crate::{
-    cold, consume, durability, groups, journal, latency, librdkafka, produce, recovery, scale,
-    scrape, sessions, startup, tls, tools, transactions, validation, versus,
+    cold, consume, durability, groups, journal, latency, librdkafka, mirroring, produce, recovery,
+    scale, scrape, sessions, startup, tls, tools, transactions, validation, versus,
 };
 
 /// The data for the selected cases.
@@ -47,6 +47,10 @@ pub(crate) struct Subject<'a> {
     pub(crate) tools: Option<&'a ToolHost>,
     /// Any other broker for comparison, with its name.
     pub(crate) other: Option<(&'a Testbed, &'static str)>,
+    /// The directory with the jars of MirrorMaker 2.
+    pub(crate) mirror_maker: Option<&'a FilePath>,
+    /// The text of `--case`, for cases that run only if they are named.
+    pub(crate) chosen: Option<&'a str>,
 }
 
 impl<'a> Plan<'a> {
@@ -143,6 +147,12 @@ impl<'a> Plan<'a> {
             }
             (Path::Scale, Some(program)) => scale::cases(program, testbed),
             (Path::Tiering, _) => self.tiers.as_ref().map(Tiers::cases).unwrap_or_default(),
+            (Path::Mirroring, Some(program)) => mirroring::cases(
+                testbed,
+                program,
+                self.subject.mirror_maker,
+                self.subject.chosen,
+            )?,
             (Path::Librdkafka, _) => librdkafka::cases(testbed, name)?,
             (Path::Versus, _) => self.versus.as_ref().map(Versus::cases).unwrap_or_default(),
             (Path::VersusGroups, _) => match self.subject.kafka.zip(self.subject.jars) {
@@ -175,6 +185,7 @@ impl<'a> Plan<'a> {
                 | Path::Recovery
                 | Path::Scale
                 | Path::Scrape
+                | Path::Mirroring
                 | Path::VersusStart,
                 None,
             ) => Vec::new(),

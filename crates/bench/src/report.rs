@@ -1,5 +1,7 @@
 //! Formats the results of a run as tables and as JSON.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
@@ -295,6 +297,23 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
+        Path::Mirroring => (
+            "MIRRORS (CPU of the receiving side; idempotent batches of 16 KiB at a fixed rate, 24 partitions, acks=all)",
+            vec![
+                "case",
+                "side",
+                "CPU s/GiB",
+                "broker + JVM",
+                "x first",
+                "(min-max)",
+                "MB/s",
+                "p50 ms",
+                "p99 ms",
+                "pause ms",
+                "target",
+                "",
+            ],
+        ),
         Path::Librdkafka => (
             "LIBRDKAFKA PRODUCER",
             vec![
@@ -490,6 +509,7 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
         .map(|metric| Some(figure(metric)).filter(|value| value.is_normal()))
         .map(|value| value.map_or(String::new(), |value| format!("{value:.2}")))
         .into(),
+        Path::Mirroring => mirroring_figures(first, side, samples),
         Path::VersusFailOver => vec![format!("{:.0}", figure(Metric::Millis))],
         Path::Librdkafka => {
             let each: Vec<f64> = samples
@@ -503,6 +523,39 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
             ]
         }
     }
+}
+
+/// A case of mirrors measures CPU time, lag or a pause. The other cells are empty.
+fn mirroring_figures(first: &[Sample], side: usize, samples: &[Sample]) -> Vec<String> {
+    let figure = |metric| median(samples.iter().map(|sample| sample.get(metric)));
+    let part = |cpu: fn(&Sample) -> Duration| {
+        let parts = samples.iter().map(|it| Sample {
+            cpu: cpu(it),
+            ..*it
+        });
+        median(parts.map(|it| it.get(Metric::CpuPerGib)))
+    };
+    let (broker, copier) = (
+        part(|it| it.cpu - it.cpu_of_copier),
+        part(|it| it.cpu_of_copier),
+    );
+    let times = ratios(first, samples, Metric::CpuPerGib);
+    let (low, high) = spread(&times);
+    let has_cpu = samples.iter().any(|it| !it.cpu.is_zero());
+    let has_load = samples.iter().any(|it| it.bytes > 0);
+    let has_lag = has_load && !has_cpu;
+    [
+        (has_cpu, format!("{:.2}", figure(Metric::CpuPerGib))),
+        (copier > 0.0, format!("{broker:.2} + {copier:.2}")),
+        (side > 0, format!("{:.2}", median(times))),
+        (side > 0, format!("({low:.2}-{high:.2})")),
+        (has_load, format!("{:.1}", figure(Metric::Throughput))),
+        (has_lag, format!("{:.2}", figure(Metric::P50) / 1e3)),
+        (has_lag, format!("{:.2}", figure(Metric::P99) / 1e3)),
+        (!has_load, format!("{:.0}", figure(Metric::Millis))),
+    ]
+    .map(|(is_shown, text)| if is_shown { text } else { String::new() })
+    .into()
 }
 
 fn target_result(outcome: &Outcome) -> [String; 2] {
@@ -601,6 +654,7 @@ fn case_json(outcome: &Outcome) -> Value {
 fn sample_json(sample: &Sample) -> Value {
     json!({
         "cpu_ns": sample.cpu.as_nanos() as u64,
+        "cpu_of_copier_ns": sample.cpu_of_copier.as_nanos() as u64,
         "wall_ns": sample.wall.as_nanos() as u64,
         "bytes": sample.bytes,
         "requests": sample.requests,

@@ -194,13 +194,7 @@ impl Template {
         let Some(batch) = len.and_then(|len| batch.get_mut(..len)) else {
             return;
         };
-        let attributes: i16 = if transactional { 0x10 } else { 0 };
-        batch[CRC_START..CRC_START + 2].copy_from_slice(&attributes.to_be_bytes());
-        batch[PRODUCER_AT..PRODUCER_AT + 8].copy_from_slice(&id.to_be_bytes());
-        batch[PRODUCER_AT + 8..PRODUCER_AT + 10].copy_from_slice(&epoch.to_be_bytes());
-        batch[PRODUCER_AT + 10..PRODUCER_AT + 14].copy_from_slice(&sequence.to_be_bytes());
-        let crc = crc32c(&batch[CRC_START..]);
-        batch[CRC_START - 4..CRC_START].copy_from_slice(&crc.to_be_bytes());
+        set_producer_of(batch, transactional, id, epoch, sequence);
     }
 
     /// Sends the request with the next correlation id, which it returns.
@@ -211,6 +205,23 @@ impl Template {
         socket.write_all(&self.frame).context("sending a request")?;
         Ok(self.correlation_id)
     }
+}
+
+/// Sets the producer fields of an uncompressed batch and updates its CRC.
+pub(crate) fn set_producer_of(
+    batch: &mut [u8],
+    transactional: bool,
+    id: i64,
+    epoch: i16,
+    sequence: i32,
+) {
+    let attributes: i16 = if transactional { 0x10 } else { 0 };
+    batch[CRC_START..CRC_START + 2].copy_from_slice(&attributes.to_be_bytes());
+    batch[PRODUCER_AT..PRODUCER_AT + 8].copy_from_slice(&id.to_be_bytes());
+    batch[PRODUCER_AT + 8..PRODUCER_AT + 10].copy_from_slice(&epoch.to_be_bytes());
+    batch[PRODUCER_AT + 10..PRODUCER_AT + 14].copy_from_slice(&sequence.to_be_bytes());
+    let crc = crc32c(&batch[CRC_START..]);
+    batch[CRC_START - 4..CRC_START].copy_from_slice(&crc.to_be_bytes());
 }
 
 /// Converts a topic name to the type in requests.

@@ -11,6 +11,8 @@ const GIB: f64 = (1u64 << 30) as f64;
 pub(crate) struct Sample {
     /// User and system CPU time of the server.
     pub(crate) cpu: Duration,
+    /// The part of `cpu` that a process beside the broker used to copy records to it.
+    pub(crate) cpu_of_copier: Duration,
     /// Wall-clock time.
     pub(crate) wall: Duration,
     /// Record bytes moved.

@@ -30,7 +30,8 @@ impl Stage {
             Path::VersusReplicas
             | Path::VersusFailOver
             | Path::VersusControllers
-            | Path::Tiering => Self::Cluster,
+            | Path::Tiering
+            | Path::Mirroring => Self::Cluster,
             _ => Self::Raw,
         }
     }

@@ -280,6 +280,7 @@ fn no_tls() -> BenchError {
     BenchError::Usage("only a broker that this program starts has a TLS listener".into())
 }
 
-fn segment(dir: &Path, topic: &str, partition: usize) -> PathBuf {
+/// The first segment of a partition in the data directory `dir`.
+pub(crate) fn segment(dir: &Path, topic: &str, partition: usize) -> PathBuf {
     dir.join(format!("{topic}-{partition}/00000000000000000000.log"))
 }

@@ -291,7 +291,11 @@ impl Conversation for Producer {
     }
 }
 
-fn init_producer_id(client: &mut Client, id: Option<&TransactionalId>) -> Result<(i64, i16)> {
+/// A new producer id and its epoch.
+pub(crate) fn init_producer_id(
+    client: &mut Client,
+    id: Option<&TransactionalId>,
+) -> Result<(i64, i16)> {
     if let Some(id) = id {
         let find = FindCoordinatorRequest::default()
             .with_key_type(1)

@@ -71,6 +71,7 @@ fn other_broker(case: &Case<'_>) -> Option<usize> {
             .iter()
             .position(|(name, _)| *name == crate::versus::KAFKA_FLUSHING),
         Path::Tiering => (case.sides[0].0 == crate::versus::KAFKA).then_some(0),
+        Path::Mirroring => (case.sides[0].0 == crate::mirroring::MIRROR_MAKER).then_some(0),
         _ => None,
     }
 }
