@@ -155,8 +155,9 @@ def settings_exist(context: Context) -> None:
     binary, file = binary_of(context), context.temp() / "server.properties"
     for page in PAGES:
         for block in blocks(page):
-            # Only clients have one protocol.
-            if block.language == "properties" and not any(line.startswith("security.protocol=") for line in block.lines):
+            # Only clients have one protocol, or bootstrap servers.
+            is_of_client = any(line.lstrip().startswith(("security.protocol=", "bootstrap.servers=")) for line in block.lines)
+            if block.language == "properties" and not is_of_client:
                 file.write_text("\n".join([*block.lines, ""]))
                 done = subprocess.run([binary, "config", "check", file], capture_output=True, text=True, check=False)
                 assert " applied" in done.stdout and "unknown" not in done.stdout, f"{page.relative_to(REPOSITORY)}:{block.line}: {done}"
