@@ -340,3 +340,53 @@ tests:
             exp_annotations:
               summary: Request threads on busy are idle only 10% of the time
               description: Latency will increase with more load. Add CPUs or move partitions.
+  - name: the mirrors of one source fall behind and stop, and another source is away for three minutes
+    interval: 1m
+    input_series:
+      - series: 'ottla_mirror_partitions{job="ottla", instance="a", source="old", state="stopped"}'
+        values: 0x5 2x5
+      - series: 'ottla_mirror_partitions{job="ottla", instance="a", source="brief", state="stopped"}'
+        values: 0x10
+      - series: 'ottla_mirror_partitions{job="ottla", instance="a", source="brief", state="waiting"}'
+        values: 0x7 4x2
+      - series: 'ottla_mirror_lag_seconds{job="ottla", instance="a", source="old", topic="t"}'
+        values: 0+60x10
+      - series: 'ottla_mirror_lag_seconds{job="ottla", instance="a", source="old", topic="u"}'
+        values: 0 0+60x9
+      - series: 'ottla_mirror_lag_seconds{job="ottla", instance="a", source="brief", topic="v"}'
+        values: 0x7 60+60x2
+      - series: 'ottla_mirror_sync_failing{job="ottla", instance="a", source="old"}'
+        values: 0 1x9
+      - series: 'ottla_mirror_sync_failing{job="ottla", instance="a", source="brief"}'
+        values: 0x7 1x2
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: OttlaMirrorStopped
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: OttlaMirrorStopped
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: a, source: old, state: stopped, severity: critical}
+            exp_annotations:
+              summary: 2 partitions on a have stopped mirroring old
+              description: They could no longer be exact copies, and keep their records. `ottla mirror status` has the reason.
+      - eval_time: 5m
+        alertname: OttlaMirrorBehind
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: OttlaMirrorBehind
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: a, source: old, severity: warning}
+            exp_annotations:
+              summary: A mirror of old on a is 10m 0s behind
+              description: The mirror waits, has stopped, or copies too slowly. `ottla mirror status` says which.
+      - eval_time: 5m
+        alertname: OttlaMirrorSyncFailing
+        exp_alerts: []
+      - eval_time: 10m
+        alertname: OttlaMirrorSyncFailing
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: a, source: old, severity: warning}
+            exp_annotations:
+              summary: a cannot copy topics, configs or group offsets from old
+              description: New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason.

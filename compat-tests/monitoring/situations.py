@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from cluster.mirror.side import node_for, one_node
 from harness import schema, session, wire
 from harness.batch import batch
 from harness.broker import free_port
@@ -32,6 +33,7 @@ HERE = Path(__file__).resolve().parent
 # The alerts that have only their unit tests, and why.
 NOT_LIVE = {
     "OttlaWorkersSaturated": "needs more load than a client on the same machine can make reliably",
+    "OttlaMirrorBehind": "needs a lag of five minutes",
 }
 MAX_CONNECTIONS = 200
 TOPIC, BROKER = 2, 4
@@ -267,6 +269,19 @@ def the_topic_of_the_schema_registry_is_not_compacted(context: Context) -> None:
     cluster.fires("OttlaSchemaRegistryBehind", 2)
     cluster.configure(TOPIC, "_schemas", "cleanup.policy", "compact")
     cluster.expect("ottla_schema_registry_current", [1])
+
+
+@SUITE.case
+def the_source_of_a_mirror_loses_its_topic_and_goes_away(context: Context) -> None:
+    source = one_node(context)
+    source.create("orders")
+    mirror = node_for(context, source)
+    mirror.ottla("mirror", "start", "old")
+    prometheus = start_prometheus(context, [mirror.broker])
+    source.ottla("topic", "delete", "orders")
+    wait_until(lambda: prometheus.is_firing("OttlaMirrorStopped", {"source": "old"}), "the alert for a stop", PATIENCE_S, pause_s=0.2)
+    source.broker.kill()
+    wait_until(lambda: prometheus.is_firing("OttlaMirrorSyncFailing", {"source": "old"}), "the alert for the source", PATIENCE_S, pause_s=0.2)
 
 
 @SUITE.case

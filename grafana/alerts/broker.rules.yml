@@ -165,6 +165,28 @@ groups:
         annotations:
           summary: "The schema registry on {{ $labels.instance }} cannot read the topic _schemas"
           description: "It serves only the schemas that it knows, and takes no new ones. /readyz?verbose has the reason."
+      - alert: OttlaMirrorStopped
+        expr: ottla_mirror_partitions{state="stopped"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions on {{ $labels.instance }} have stopped mirroring {{ $labels.source }}"
+          description: "They could no longer be exact copies, and keep their records. `ottla mirror status` has the reason."
+      - alert: OttlaMirrorBehind
+        # A source that is down raises one alert on each broker, and not one for each topic.
+        expr: max without (topic) (ottla_mirror_lag_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A mirror of {{ $labels.source }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+          description: "The mirror waits, has stopped, or copies too slowly. `ottla mirror status` says which."
+      - alert: OttlaMirrorSyncFailing
+        expr: ottla_mirror_sync_failing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy topics, configs or group offsets from {{ $labels.source }}"
+          description: "New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason."
       - alert: OttlaConsumerLagGrows
         expr: |
           deriv(kafka_consumergroup_lag_sum[15m]) > 0
