@@ -31,10 +31,15 @@ impl Path {
 }
 
 impl Baseline {
-    /// Adds the sides of `baseline`, which has the same cases, to `cases`.
+    /// Adds the sides of `baseline` to the same cases in `cases`.
     pub(crate) fn join<'a>(cases: &mut [Case<'a>], baseline: Vec<Case<'a>>) -> Self {
         let own_sides = cases.iter().map(|case| case.sides.len()).collect();
-        for (case, other) in cases.iter_mut().zip(baseline) {
+        for other in baseline {
+            let mut same = cases.iter_mut();
+            let Some(case) = same.find(|it| it.path == other.path && it.label == other.label)
+            else {
+                continue;
+            };
             let raw = usize::from(case.path.begins_with_raw_server());
             case.sides.extend(other.sides.into_iter().skip(raw));
         }
@@ -48,6 +53,9 @@ impl Baseline {
         let rows: Vec<_> = cases
             .flat_map(|(outcome, own)| rows(outcome, *own))
             .collect();
+        if rows.is_empty() {
+            return String::new();
+        }
         let head = ["case", "side", "CPU", "(min-max)", "time", "p50", "p99", ""];
         let title = "COMPARED WITH THE BASELINE (per request, x baseline: below 1 is less)";
         let slower = rows
@@ -70,7 +78,7 @@ fn is_more(ratios: &[f64]) -> bool {
 fn rows(outcome: &mut Outcome, own: usize) -> Vec<Vec<String>> {
     outcome.sides.truncate(own);
     let baseline = outcome.samples.split_off(own);
-    let raw = own - baseline.len();
+    let raw = usize::from(outcome.path.begins_with_raw_server());
     let pairs = outcome.samples.iter().zip(&outcome.sides).skip(raw);
     let row = |((samples, name), before): ((&Vec<Sample>, &&str), &Vec<Sample>)| {
         let cpu = ratios(before, samples, Metric::CpuPerRequest);

@@ -45,10 +45,14 @@ pub(crate) enum Path {
     Tiering,
     /// Mirrors beside a follower, with `--mirror-maker` also beside MirrorMaker 2; only if it is named.
     Mirroring,
+    /// 100 producers and 100 consumers on three brokers, with `--kafka` also on Apache Kafka; only if it is named.
+    Operators,
     /// An unmodified librdkafka producer.
     Librdkafka,
     /// Apache Kafka's own tools and librdkafka with their defaults; only with `--kafka`.
     VersusTools,
+    /// Apache Kafka's producer against the least that a durable broker can do; only with `--kafka`.
+    Floor,
     /// The same requests to another broker; only with `--kafka` or `--other`.
     Versus,
     /// Share groups and streams groups compared with Apache Kafka; only with `--kafka` and version 4.2 or later.
@@ -74,7 +78,7 @@ pub(crate) struct Case<'a> {
     pub(crate) label: String,
     /// Name and measurement of each side. The others are compared with the first one.
     pub(crate) sides: Vec<(&'static str, Measure<'a>)>,
-    /// Targets for the second side.
+    /// Targets for the second side, unless they name another.
     pub(crate) targets: Vec<Target>,
 }
 
@@ -131,12 +135,20 @@ impl Outcome {
         }
     }
 
+    /// The samples of the side `name`; none if the case does not have it.
+    pub(crate) fn side(&self, name: &str) -> &[Sample] {
+        let at = self.sides.iter().position(|it| *it == name);
+        at.map_or(&[], |at| &self.samples[at])
+    }
+
     /// Each target with the measured value.
     pub(crate) fn evaluated_targets(&self) -> impl Iterator<Item = (Target, f64)> + '_ {
         self.targets.iter().filter_map(|target| {
-            let side = self.samples.get(1).or(self.samples.first())?;
-            let reference = self.samples.get(target.reference())?;
-            Some((*target, target.measured(reference, side)))
+            let (side, reference) = target.sides(&self.sides)?;
+            Some((
+                *target,
+                target.measured(&self.samples[reference], &self.samples[side]),
+            ))
         })
     }
 }

@@ -31,9 +31,11 @@ pub(crate) struct Counts {
 impl Counts {
     /// Journal writes, thread switches and system calls for each request.
     pub(crate) fn cells(&self) -> [String; 3] {
-        [self.journal_writes, self.switches, self.calls].map(|count| match count.zip(self.requests) {
-            Some((count, requests)) => format!("{:.2}", count as f64 / requests as f64),
-            None => "-".to_owned(),
+        [self.journal_writes, self.switches, self.calls].map(|count| {
+            match count.zip(self.requests) {
+                Some((count, requests)) => format!("{:.2}", count as f64 / requests as f64),
+                None => "-".to_owned(),
+            }
         })
     }
 }
@@ -71,32 +73,65 @@ pub(crate) fn during(pid: Pid, work: &dyn Fn() -> Result<Sample>) -> Result<Samp
 /// Returns once perf counts, which it does until its input is closed.
 fn start_perf(pid: Pid) -> Option<Child> {
     let mut perf = Command::new("perf")
-        .args(["stat", "-x,", "-e", SWITCHES, "-e", CALLS, "-p", &pid.to_string()])
+        .args([
+            "stat",
+            "-x,",
+            "-e",
+            SWITCHES,
+            "-e",
+            CALLS,
+            "-p",
+            &pid.to_string(),
+        ])
         .args(["--", "sh", "-c", "echo; exec cat"])
-        .stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().ok()?;
-    if perf.stdout.as_mut().is_some_and(|output| output.read_exact(&mut [0]).is_ok()) {
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .ok()?;
+    if perf
+        .stdout
+        .as_mut()
+        .is_some_and(|output| output.read_exact(&mut [0]).is_ok())
+    {
         return Some(perf);
     }
     let output = perf.wait_with_output().ok()?;
-    eprintln!("perf cannot count system calls: {}", String::from_utf8_lossy(&output.stderr).trim());
+    eprintln!(
+        "perf cannot count system calls: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    );
     None
 }
 
 fn event(output: &str, name: &str) -> Option<u64> {
-    let line = output.lines().find(|line| line.split(',').nth(2) == Some(name))?;
+    let line = output
+        .lines()
+        .find(|line| line.split(',').nth(2) == Some(name))?;
     line.split(',').next()?.parse().ok()
 }
 
 fn switches_by_thread(pid: Pid) -> HashMap<std::ffi::OsString, u64> {
-    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    threads.filter_map(|thread| {
-        let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
-        Some((thread.file_name(), switches_in(&status)))
-    }).collect()
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    threads
+        .filter_map(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+            Some((thread.file_name(), switches_in(&status)))
+        })
+        .collect()
 }
 
 fn switches_in(status: &str) -> u64 {
-    let count = |line: &str| line.split_once("ctxt_switches:")?.1.trim().parse::<u64>().ok();
+    let count = |line: &str| {
+        line.split_once("ctxt_switches:")?
+            .1
+            .trim()
+            .parse::<u64>()
+            .ok()
+    };
     status.lines().filter_map(count).sum()
 }
 
@@ -106,10 +141,16 @@ mod tests {
 
     #[test]
     fn counts_are_read_and_divided() {
-        let output = "<not counted>,,context-switches,0,0,,\n29,,raw_syscalls:sys_enter,13,100.00,,";
+        let output =
+            "<not counted>,,context-switches,0,0,,\n29,,raw_syscalls:sys_enter,13,100.00,,";
         let status = "Pid:\t9\nvoluntary_ctxt_switches:\t3\nnonvoluntary_ctxt_switches:\t2\n";
         assert_eq!(event(output, SWITCHES), None);
-        let counts = Counts { requests: Some(10), journal_writes: None, switches: Some(switches_in(status)), calls: event(output, CALLS) };
+        let counts = Counts {
+            requests: Some(10),
+            journal_writes: None,
+            switches: Some(switches_in(status)),
+            calls: event(output, CALLS),
+        };
         assert_eq!(counts.cells(), ["-", "0.50", "2.90"]);
     }
 }

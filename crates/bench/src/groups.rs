@@ -15,7 +15,7 @@ use crate::sample::{Metric, Sample, Target};
 use crate::server::Server;
 
 pub(crate) mod classic;
-mod consumer;
+pub(crate) mod consumer;
 
 /// Number of groups in the memory case, and members per group.
 const MANY: (usize, usize) = (1000, 10);

@@ -71,7 +71,9 @@ pub(crate) fn cases<'a>(
         let bytes = batch.clone();
         let bare: Measure<'a> = Box::new(move || round.bare(testbed, &bytes));
         let mut sides = vec![("bare journal", bare), (broker_name, broker(testbed, &[]))];
-        let mut targets = vec![Target::ThroughputTimesRaw(0.8)];
+        // The bare loop syncs its files only once, which no broker can match with a thousand of them.
+        let is_comparable = round.partitions == round.batches;
+        let mut targets = Vec::from_iter(is_comparable.then_some(Target::ThroughputTimesRaw(0.8)));
         if let Some(kafka) = kafka {
             sides.push((KAFKA_FLUSHING, broker(kafka, FLUSHING)));
             targets.push(Target::ThroughputTimesThird(4.0));

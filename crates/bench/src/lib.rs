@@ -15,6 +15,7 @@ mod client;
 mod clock;
 mod cold;
 mod consume;
+mod counts;
 mod drive;
 mod durability;
 mod error;
@@ -28,6 +29,7 @@ mod librdkafka;
 mod machine;
 mod mirroring;
 mod network;
+mod operators;
 mod other;
 mod plan;
 mod produce;
@@ -71,6 +73,7 @@ use certificates::Certificates;
 use error::{BenchError, Context, Result};
 use kafka::Kafka;
 use plan::{Plan, Subject};
+use readme::Part;
 use server::{Server, find_broker};
 use stage::Stage;
 use stats::Shuffler;
@@ -107,7 +110,8 @@ struct RunArgs {
     /// Only run these groups of cases
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Path>,
-    /// Only run cases whose label contains this text, such as "64 KiB fetch, 1 part., 1 cons."
+    /// Only run cases whose label contains this text, such as "64 KiB fetch, 1 part., 1 cons."; a final $ stands for
+    /// the end of the label, and | separates alternatives
     #[arg(long)]
     case: Option<String>,
     /// Duration of each timed measurement in ms, 200 by default or 100 with --quick; use more for profiling
@@ -132,11 +136,14 @@ struct RunArgs {
     #[arg(long, requires = "pid")]
     bootstrap: Option<SocketAddr>,
     /// Path of another build of the broker, to measure both in the same repeats
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["bootstrap", "kafka"])]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["bootstrap", "readme"])]
     baseline: Option<PathBuf>,
     /// Directory with Apache Kafka's jars: run the comparison with Apache Kafka, and only that unless --only is set
     #[arg(long, value_name = "JARS", conflicts_with = "bootstrap")]
     kafka: Option<PathBuf>,
+    /// With `--only floor` or `versus-tools`: use Apache Kafka's tools, but leave out its broker and the warm-up of that
+    #[arg(long, requires_all = ["kafka", "only"])]
+    no_kafka_broker: bool,
     /// The program `weed` of SeaweedFS, for the cases of `--only tiering` that need S3
     #[arg(long, value_name = "PATH")]
     seaweed: Option<PathBuf>,
@@ -144,10 +151,13 @@ struct RunArgs {
     #[arg(long, value_name = "JARS", conflicts_with_all = ["bootstrap", "baseline"])]
     mirror_maker: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
-    /// main ones to the README.md above it; takes about 20 minutes
+    /// main ones to the README.md above it; takes about 25 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
     #[arg(conflicts_with_all = ["quick", "only", "case", "slice_ms", "pin"])]
     readme: Option<PathBuf>,
+    /// The part of the page that --readme measures and writes
+    #[arg(long, value_enum, default_value_t = Part::All, requires = "readme")]
+    part: Part,
     /// Name of another broker, which COMMAND starts: run the comparison with it, and print a table in Markdown
     #[arg(long, value_name = "NAME", requires = "words")]
     #[arg(conflicts_with_all = ["bootstrap", "kafka", "baseline", "only"])]
@@ -168,13 +178,21 @@ struct RunArgs {
     /// Exit with status 1 if a target is missed
     #[arg(long)]
     strict: bool,
+    #[command(flatten)]
+    operators: operators::Options,
 }
 
 impl RunArgs {
+    /// Whether `--case` chooses this label.
+    fn chooses(&self, label: &str) -> bool {
+        let mut parts = self.case.as_deref().unwrap_or_default().split('|');
+        parts.any(|part| format!("{label}$").contains(part))
+    }
+
     /// Whether the run has this group of cases.
     fn wants(&self, path: Path) -> bool {
         if self.readme.is_some() {
-            return readme::wants_path(path);
+            return self.part.has(path);
         }
         if self.other.is_some() {
             return path == Path::Versus;
@@ -184,6 +202,7 @@ impl RunArgs {
         }
         match path {
             Path::VersusTools
+            | Path::Floor
             | Path::Versus
             | Path::VersusGroups
             | Path::VersusReplicas
@@ -192,6 +211,7 @@ impl RunArgs {
             Path::Journal => true,
             Path::Scale
             | Path::Scrape
+            | Path::Operators
             | Path::Tiering
             | Path::Mirroring
             | Path::VersusControllers => false,
@@ -226,6 +246,11 @@ fn run(args: &RunArgs) -> Result<usize> {
     if let Some(jars) = &args.kafka {
         print_kafka_version(jars, args.readme.is_some())?;
     }
+    if args.wants(Path::Floor) && args.kafka.is_none() {
+        return Err(BenchError::Usage(
+            "the floor needs Apache Kafka's tools: --kafka JARS".into(),
+        ));
+    }
     let own_network = !args.host_network && args.bootstrap.is_none();
     if own_network {
         network::enter_namespace().map_err(|error| {
@@ -247,7 +272,9 @@ fn run(args: &RunArgs) -> Result<usize> {
     // Before a stage pins this thread.
     let mut stages = Vec::new();
     for stage in Stage::ALL {
-        let mut paths = Path::value_variants().iter();
+        let mut paths = Path::value_variants()
+            .iter()
+            .filter(|path| **path != Path::Operators);
         if paths.any(|path| args.wants(*path) && Stage::of(*path) == stage) {
             let pinning = args.pin.unwrap_or(stage.pinning());
             stages.push((stage, Placement::choose(pinning)?));
@@ -257,6 +284,23 @@ fn run(args: &RunArgs) -> Result<usize> {
     let tools = jars.map(|jars| ToolHost::new(jars, scratch.path()));
     let (mut outcomes, mut placements) = (Vec::new(), Vec::new());
     let caveats = Caveats::default();
+    if args.wants(Path::Operators) {
+        let site = operators::Site {
+            program: &find_broker(args.ottla.clone())?,
+            jars,
+            scratch: scratch.path(),
+            placement: Placement::choose(args.pin.unwrap_or(Pinning::None))?,
+        };
+        placements.push(site.placement.to_string());
+        let is_chosen = |name: &str| args.chooses(name);
+        outcomes.push(operators::run(
+            &args.operators,
+            &site,
+            args.quick,
+            is_chosen,
+            &caveats,
+        )?);
+    }
     for (stage, placement) in stages {
         println!("\n{placement}");
         placements.push(placement.to_string());
@@ -282,7 +326,12 @@ fn run(args: &RunArgs) -> Result<usize> {
         let machine = machine::description(scratch.path())?;
         let machine = format!("{machine}, Java {}", Kafka::java_version());
         readme::add_missing(&mut outcomes);
-        readme::write(path, &outcomes, &machine, &caveats.sentences())?;
+        readme::write(path, args.part, &outcomes, &machine, &caveats.sentences())?;
+    }
+    if cfg!(debug_assertions) && args.wants(Path::Floor) {
+        println!(
+            "NOT A RELEASE BUILD: the floor is slower than it should be, so its targets are too easy."
+        );
     }
     let missed = report::missed(&outcomes);
     println!("{missed} targets missed.{}", caveats.sentences());
@@ -336,7 +385,11 @@ fn run_stage(
         topics: RefCell::default(),
         replicas: Vec::new(),
     };
-    let kafka = match args.kafka.as_deref().filter(|_| stage == Stage::Single) {
+    let kafka = match args
+        .kafka
+        .as_deref()
+        .filter(|_| stage == Stage::Single && !args.no_kafka_broker)
+    {
         Some(jars) => {
             let kafka = Kafka::format(jars, &scratch.join("kafka"), keystore)?;
             Some(testbed.beside(kafka.start(&placement)?, kafka.data())?)
@@ -366,6 +419,7 @@ fn run_stage(
     };
     let subject = Subject {
         program: program.as_deref(),
+        baseline: args.baseline.as_deref(),
         kafka: kafka.as_ref(),
         jars: args.kafka.as_deref(),
         weed: args.seaweed.as_deref(),
@@ -402,8 +456,10 @@ fn print_kafka_version(jars: &std::path::Path, is_for_readme: bool) -> Result<()
 
 fn settings(args: &RunArgs) -> Settings {
     let mut settings = match (&args.readme, args.quick) {
+        (Some(_), _) if args.part == Part::Defaults => Settings::defaults(),
         (Some(_), _) => Settings::readme(),
         (None, true) => Settings::quick(),
+        (None, false) if args.only == [Path::Floor] => Settings::floor(!args.no_kafka_broker),
         (None, false) => Settings::full(),
     };
     if let Some(slice_ms) = args.slice_ms {
@@ -432,10 +488,7 @@ fn measure(
         Plan::prepare(testbed, subject, wanted)
     });
     let plan_of_baseline = plan_of_baseline.transpose()?;
-    let is_chosen = |case: &case::Case<'_>| {
-        let part = args.case.as_deref().unwrap_or_default();
-        case.label.contains(part)
-    };
+    let is_chosen = |case: &case::Case<'_>| args.chooses(&case.label);
     let mut cases = plan.cases()?;
     cases.retain(is_chosen);
     let joined = match &plan_of_baseline {
@@ -449,9 +502,11 @@ fn measure(
     let (mut warm_up_limit, mut limit) =
         (5 * testbed.settings.warm_up, Duration::from_secs(24 * 3600));
     if args.readme.is_some() {
-        readme::choose(&mut cases, stage)?;
+        readme::choose(&mut cases, stage, args.part)?;
         cases = cases.into_iter().map(|case| caveats.guard(case)).collect();
-        (warm_up_limit, limit) = stage.published_limits();
+        (warm_up_limit, limit) = stage.published_limits(args.part);
+    } else if args.only == [Path::Floor] {
+        warm_up_limit = testbed.settings.warm_up * 3 / 2;
     }
     caveats.not_warm(warm_up::warm_up(
         &mut cases,
@@ -461,9 +516,12 @@ fn measure(
     let end = clock::now() + limit;
     let mut shuffler = Shuffler::new(args.seed);
     let mut outcomes = case::run(cases, testbed.settings.repeats, end, &mut shuffler)?;
-    outcomes
-        .iter_mut()
-        .for_each(|outcome| caveats.clear(outcome));
+    for outcome in &mut outcomes {
+        if let Err(error) = plan.count(outcome) {
+            caveats.fail(&format!("the counts of {}", outcome.label), &error);
+        }
+        caveats.clear(outcome);
+    }
     if args.bootstrap.is_some() {
         testbed.delete_topics()?;
     }

@@ -51,7 +51,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=600))]
     minutes: u32,
     /// With `--only operators`: records a second
-    #[arg(long, default_value_t = 4000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     rate: u32,
     /// With `--only operators`: write the table to this page (docs/performance.md), and latency.svg beside it
     #[arg(long, value_name = "FILE", requires = "only")]
@@ -67,18 +67,30 @@ pub(crate) struct Site<'a> {
 }
 
 /// Measures the chosen sides and prints their figures. If a side fails, the others still run, but the page stays as it is.
-pub(crate) fn run(options: &Options, site: &Site<'_>, is_quick: bool, is_chosen: impl Fn(&str) -> bool, caveats: &Caveats) -> Result<Outcome> {
+pub(crate) fn run(
+    options: &Options,
+    site: &Site<'_>,
+    is_quick: bool,
+    is_chosen: impl Fn(&str) -> bool,
+    caveats: &Caveats,
+) -> Result<Outcome> {
     let mut names = vec![CACHED, KAFKA, ON_DISK];
     names.retain(|name| is_chosen(name) && (*name != KAFKA || site.jars.is_some()));
     if names.is_empty() {
-        return Err(BenchError::Usage(format!("the sides are {CACHED:?}, {ON_DISK:?}, and with --kafka {KAFKA:?}")));
+        return Err(BenchError::Usage(format!(
+            "the sides are {CACHED:?}, {ON_DISK:?}, and with --kafka {KAFKA:?}"
+        )));
     }
     if let Some(page) = &options.page {
         summary::writable(page)?;
     }
     let schedule = Schedule {
         rate: options.rate,
-        warm_up: if names.contains(&KAFKA) && !is_quick { WARM_UP } else { SHORT_WARM_UP },
+        warm_up: if names.contains(&KAFKA) && !is_quick {
+            WARM_UP
+        } else {
+            SHORT_WARM_UP
+        },
         measured: Duration::from_secs(60) * options.minutes,
     };
     let mut sides = Vec::new();
@@ -86,10 +98,12 @@ pub(crate) fn run(options: &Options, site: &Site<'_>, is_quick: bool, is_chosen:
         eprintln!("{name}: starting three brokers");
         let dir = tempfile::tempdir_in(site.scratch).context("creating a directory")?;
         let cluster = Cluster::start(name, site, dir.path(), schedule);
-        let checked = cluster.and_then(|cluster| measurement::measure(name, &cluster, schedule)).and_then(|side| {
-            println!("{}", summary::details(&side));
-            side.check().map(|()| side)
-        });
+        let checked = cluster
+            .and_then(|cluster| measurement::measure(name, &cluster, schedule))
+            .and_then(|side| {
+                println!("{}", summary::details(&side));
+                side.check().map(|()| side)
+            });
         match checked {
             Ok(side) => sides.push(side),
             Err(error) => caveats.fail(name, &error),

@@ -2,13 +2,13 @@
 
 use std::path::Path as FilePath;
 
-use crate::case::{Case, Path};
+use crate::case::{Case, Outcome, Path};
 use crate::consume::DataSet;
 use crate::error::Result;
 use crate::kafka::Kafka;
 use crate::testbed::Testbed;
 use crate::tiering::Tiers;
-use crate::tools::ToolHost;
+use crate::tools::{Side, ToolHost};
 use crate::versus::Versus;
 use crate::versus::controllers::Controllers;
 use crate::versus::replicas::Replicas;
@@ -30,6 +30,8 @@ pub(crate) struct Plan<'a> {
     tiers: Option<Tiers<'a>>,
     /// A broker that checks only the headers of batches.
     by_header: Option<Testbed>,
+    /// The servers for Apache Kafka's tools.
+    sides: Vec<Side>,
 }
 
 /// The brokers to measure.
@@ -37,6 +39,8 @@ pub(crate) struct Plan<'a> {
 pub(crate) struct Subject<'a> {
     /// The executable of the broker; `None` if the broker is already running.
     pub(crate) program: Option<&'a FilePath>,
+    /// Another build, for the loads of Apache Kafka's tools.
+    pub(crate) baseline: Option<&'a FilePath>,
     /// A single node of Apache Kafka for comparison.
     pub(crate) kafka: Option<&'a Testbed>,
     /// The directory with Apache Kafka's jars.
@@ -88,12 +92,21 @@ impl<'a> Plan<'a> {
         let tiers = program.map(|it| Tiers::start(testbed, it, subject.jars, subject.weed));
         let program = subject.program.filter(|_| wanted(Path::Validation));
         let by_header = program.map(|program| validation::start(testbed, program));
+        let has_tools =
+            subject.tools.is_some() && (wanted(Path::Floor) || wanted(Path::VersusTools));
+        let sides = match subject.program.filter(|_| has_tools) {
+            Some(program) => {
+                Side::start_all(testbed, program, subject.baseline, wanted(Path::Floor))?
+            }
+            None => Vec::new(),
+        };
         let all = <Path as clap::ValueEnum>::value_variants();
         Ok(Self {
             testbed,
             subject,
             wanted: all.iter().copied().filter(|path| wanted(*path)).collect(),
             sets,
+            sides,
             cold,
             versus,
             replicas,
@@ -112,6 +125,32 @@ impl<'a> Plan<'a> {
         Ok(cases)
     }
 
+    /// Adds the counts for each request to an outcome of the floor.
+    pub(crate) fn count(&self, outcome: &mut Outcome) -> Result<()> {
+        match self.subject.tools.filter(|_| outcome.path == Path::Floor) {
+            Some(host) => tools::count(outcome, host, &self.sides, self.subject.kafka),
+            None => Ok(()),
+        }
+    }
+
+    /// A load that is in both groups of a run is measured once, with the floor.
+    fn tool_cases(&self, path: Path) -> Vec<Case<'_>> {
+        let Some(host) = self.subject.tools else {
+            return Vec::new();
+        };
+        let kafka = |name| self.subject.kafka.map(|kafka| (name, kafka));
+        let mut sides = Vec::from_iter(kafka(versus::KAFKA));
+        sides.extend(self.sides.iter().map(|side| (side.name, &side.testbed)));
+        if self.wanted.contains(&Path::VersusTools) {
+            sides.extend(kafka(versus::KAFKA_FLUSHING));
+        }
+        let loads = tools::loads().filter(|load| match self.wanted.contains(&Path::Floor) {
+            true => load.path_with_floor() == path,
+            false => load.path == path,
+        });
+        tools::cases(path, loads, host, &sides)
+    }
+
     fn cases_of(&self, path: Path) -> Result<Vec<Case<'_>>> {
         let (testbed, program) = (self.testbed, self.subject.program);
         let name = if program.is_some() { "ottla" } else { "broker" };
@@ -126,10 +165,7 @@ impl<'a> Plan<'a> {
                 None => Vec::new(),
             },
             (Path::Scrape, Some(program)) => scrape::cases(program, testbed),
-            (Path::VersusTools, _) => match self.subject.tools.zip(self.subject.kafka) {
-                Some((host, kafka)) => tools::cases(path, host, testbed, kafka),
-                None => Vec::new(),
-            },
+            (Path::VersusTools | Path::Floor, _) => self.tool_cases(path),
             (Path::Transactions, _) => transactions::cases(testbed)?,
             (Path::Latency, _) => latency::cases(testbed, name)?,
             (Path::Sessions, _) => sessions::cases(testbed)?,
@@ -153,6 +189,8 @@ impl<'a> Plan<'a> {
                 self.subject.mirror_maker,
                 self.subject.chosen,
             )?,
+            // It runs before the stages, without repeats.
+            (Path::Operators, _) => Vec::new(),
             (Path::Librdkafka, _) => librdkafka::cases(testbed, name)?,
             (Path::Versus, _) => self.versus.as_ref().map(Versus::cases).unwrap_or_default(),
             (Path::VersusGroups, _) => match self.subject.kafka.zip(self.subject.jars) {

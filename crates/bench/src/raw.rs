@@ -11,8 +11,10 @@
 //! | handshakes | connections to another address | the port of that address, where the server only performs handshakes |
 //! | produce | frames of a known length with batches at known positions | checks the CRC, writes, sends a short response |
 //! | commit | frames with one batch | the same to one file after the other, each synced before the response |
+//! | floor | Apache Kafka's clients at another address | as a durable broker; see [`floor`] |
 //! | echo | `request_len` bytes | `response_len` bytes |
 
+mod floor;
 mod job;
 mod produce;
 mod serve;
@@ -125,6 +127,11 @@ fn serve(mut socket: TcpStream, shared: &Shared) -> Result<()> {
             ready(&mut socket)?;
             produce::commit_loop(&socket, &writing, &logs)
         }
+        Job::Floor {
+            address,
+            broker,
+            dir,
+        } => floor::serve(socket, address, broker, &dir),
         Job::Echo {
             request_len,
             response_len,

@@ -9,9 +9,9 @@ use std::path::Path as FilePath;
 use crate::case::{Case, Outcome, Path};
 use crate::error::{BenchError, Context, Result};
 use crate::kafka::{JAVA_OPTIONS, Kafka};
-use crate::sample::{Metric, Sample, ratios};
+use crate::sample::{Metric, Sample, middle, ratios};
 use crate::stage::Stage;
-use crate::stats::{median, spread};
+use crate::stats::spread;
 use crate::{consume, journal, latency, produce, tls, tools, validation, versus};
 
 mod defaults;
@@ -30,6 +30,28 @@ const VERSUS_COLUMNS: [(&str, Metric); 2] = [
     ("MB/s", Metric::Throughput),
 ];
 
+/// The heading of the first section after those of [`Part::Defaults`].
+const AFTER_DEFAULTS: &str = "## Many partitions on disk";
+
+/// What a run measures and writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Part {
+    /// All generated sections.
+    All,
+    /// The clients' defaults, the floor, and the table in the README; takes about 12 minutes.
+    Defaults,
+}
+
+impl Part {
+    /// Whether it has cases of this group.
+    pub(crate) fn has(self, path: Path) -> bool {
+        match self {
+            Self::All => wanted().iter().any(|(one, _)| *one == path),
+            Self::Defaults => defaults::PATHS.contains(&path),
+        }
+    }
+}
+
 /// A row of the comparison with raw loops.
 struct RawRow {
     text: &'static str,
@@ -39,9 +61,9 @@ struct RawRow {
 }
 
 /// Selects the cases and sides of a stage that the page shows. Fails if a case is missing.
-pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage) -> Result<()> {
+pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage, part: Part) -> Result<()> {
     let mut wanted = wanted();
-    wanted.retain(|(path, _)| Stage::of(*path) == stage);
+    wanted.retain(|(path, _)| Stage::of(*path) == stage && part.has(*path));
     let is_it = |case: &Case<'_>, (path, label): &(Path, String)| {
         case.path == *path && case.label == *label
     };
@@ -64,7 +86,7 @@ fn wanted() -> Vec<(Path, String)> {
     let loads = versus::labels().into_iter();
     let loads = loads.map(|label| (Path::Versus, label));
     let start = (Path::VersusStart, versus::START.to_owned());
-    let tools = tools::loads().map(|load| (load.path, load.label()));
+    let tools = tools::loads().map(|load| (load.path_with_floor(), load.label()));
     let rounds = journal::rounds().map(|round| (Path::Journal, round.label()));
     let codecs = validation::CODECS.map(|codec| (Path::Validation, codec.name().to_owned()));
     let all = raw.chain(loads).chain(tools).chain(rounds).chain(codecs);
@@ -75,11 +97,6 @@ fn missing(label: &str) -> BenchError {
     BenchError::Usage(format!(
         "the page needs a case {label:?} that does not exist"
     ))
-}
-
-/// Whether the page has cases of this group.
-pub(crate) fn wants_path(path: Path) -> bool {
-    wanted().iter().any(|(one, _)| *one == path)
 }
 
 /// Checks that the section can be written, before spending minutes on the measurements.
@@ -95,21 +112,50 @@ pub(crate) fn writable(file: &FilePath) -> Result<()> {
 /// section for them.
 pub(crate) fn write(
     file: &FilePath,
+    part: Part,
     outcomes: &[Outcome],
     machine: &str,
     caveats: &str,
 ) -> Result<()> {
-    let replace = |file: &FilePath, section: &str| {
-        let text = rewritten(&read(file)?, section)?;
+    let save = |file: &FilePath, text: String| {
         std::fs::write(file, text).context(format!("writing {}", file.display()))
     };
-    replace(file, &section(outcomes, machine, caveats)?)?;
+    save(
+        file,
+        page(&read(file)?, part, &section(outcomes, machine, caveats)?)?,
+    )?;
     let readme = file.with_file_name("../README.md");
-    if read(&readme).is_ok_and(|text| text.contains(BEGIN)) {
-        let (start, loads) = (start_and_memory(outcomes)?, defaults::headline(outcomes)?);
-        replace(&readme, &format!("{BEGIN}\n\n{start}\n\n{loads}\n\n{END}"))?;
+    let text = read(&readme).unwrap_or_default();
+    if let Some((_, old)) = text.split_once(BEGIN) {
+        let start = match part {
+            Part::All => start_and_memory(outcomes)?,
+            Part::Defaults => old
+                .trim_start()
+                .split("\n\n")
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+        };
+        let loads = defaults::headline(outcomes)?;
+        save(
+            &readme,
+            rewritten(&text, &format!("{BEGIN}\n\n{start}\n\n{loads}\n\n{END}"))?,
+        )?;
     }
     Ok(())
+}
+
+/// Returns the page `text` with a part of its section replaced by that part of `section`.
+fn page(text: &str, part: Part, section: &str) -> Result<String> {
+    let end = match part {
+        Part::All => END,
+        Part::Defaults => AFTER_DEFAULTS,
+    };
+    replaced(
+        text,
+        [BEGIN, end],
+        section.split_inclusive(end).next().unwrap_or_default(),
+    )
 }
 
 /// The README's sentences about the start and the idle memory.
@@ -125,18 +171,23 @@ fn start_and_memory(outcomes: &[Outcome]) -> Result<String> {
     ))
 }
 
-fn read(file: &FilePath) -> Result<String> {
+pub(crate) fn read(file: &FilePath) -> Result<String> {
     std::fs::read_to_string(file).context(format!("reading {}", file.display()))
 }
 
 /// Returns the page `text` with its section replaced by `section`.
 fn rewritten(text: &str, section: &str) -> Result<String> {
-    let parts = text.split_once(BEGIN).and_then(|(before, rest)| {
-        let after = rest.split_once(END)?.1;
+    replaced(text, [BEGIN, END], section)
+}
+
+/// Returns `text` with `section` in place of two markers and what is between them.
+pub(crate) fn replaced(text: &str, [begin, end]: [&str; 2], section: &str) -> Result<String> {
+    let parts = text.split_once(begin).and_then(|(before, rest)| {
+        let after = rest.split_once(end)?.1;
         Some((before, after))
     });
     let (before, after) = parts.ok_or_else(|| {
-        BenchError::Usage(format!("the page has no section between {BEGIN} and {END}"))
+        BenchError::Usage(format!("the page has no section between {begin} and {end}"))
     })?;
     Ok(format!("{before}{section}{after}"))
 }
@@ -172,32 +223,44 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
     for row in raw_rows() {
         raw.push(raw_row(&row, found(outcomes, row.path, &row.label)?));
     }
-    let measured = outcomes.iter().map(|outcome| &outcome.samples[0]);
-    let measured = measured.filter(|samples| samples.iter().any(|sample| sample.requests > 0));
-    let repeats = measured.map(Vec::len).min();
+    // Each section has this line, because a run may write only some of them.
+    let measured_on = |paths: &[Path]| {
+        let measured = outcomes
+            .iter()
+            .filter(|it| paths.contains(&it.path))
+            .map(|it| &it.samples[0]);
+        let measured = measured.filter(|samples| samples.iter().any(|sample| sample.requests > 0));
+        let repeats = measured.map(Vec::len).min().unwrap_or(0);
+        wrapped(&format!(
+            "{MACHINE}{machine}; at least {repeats} repeats.{caveats}"
+        ))
+    };
     let paragraphs = [
         BEGIN.to_owned(),
         "## The clients' defaults".to_owned(),
         wrapped(&format!(
-            "Ottla {} and Apache Kafka {} share all CPUs with the client. With acks=all, Ottla has each record on disk \
-             before it answers, on every replica. Apache Kafka has it in the page cache, unless it is flushing: with \
-             `flush.messages=1`.",
+            "Ottla {} and Apache Kafka {} share all CPUs with the client. Latency is taken at a rate that both sustain, \
+             after the producer's warm-up. The tools round p99 down to whole ms.",
             env!("CARGO_PKG_VERSION"),
             Kafka::pinned_version(),
         )),
-        defaults::tables(outcomes)?,
         wrapped(&format!(
             "Apache Kafka has its default configuration and the options of its start script: `{}`. Before the \
              measurements it gets all loads in turn, for a minute at least, until its CPU time per GiB no longer falls.",
             JAVA_OPTIONS[..5].join(" "),
         )),
-        "## Many partitions on disk".to_owned(),
+        defaults::tables(outcomes)?,
+        measured_on(&defaults::PATHS),
+        defaults::floor(outcomes)?,
+        measured_on(&[Path::Floor]),
+        AFTER_DEFAULTS.to_owned(),
         wrapped(
             "One client sends requests with acks=all and a batch for each of many partitions. The bare loop has no \
              socket and no broker: it writes the batches to their files, and once more to a journal, directly and \
              synchronously. Each side ends with a sync of the file system, which counts.",
         ),
         journal_table(outcomes)?,
+        measured_on(&[Path::Journal]),
         "## Compression and TLS".to_owned(),
         wrapped(&versus::conditions()),
         versus_table(versus::KAFKA, outcomes),
@@ -206,11 +269,13 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
              uncompressed one of the same stored size. Each request has one batch with 64 KiB of records.",
         ),
         validation_table(outcomes)?,
+        measured_on(&[Path::Versus, Path::Validation]),
         "## Start and memory".to_owned(),
         table(
             &["", "Ottla", "Apache Kafka"],
             &process_rows(start, outcomes),
         ),
+        measured_on(&[Path::VersusStart]),
         "## Raw loops".to_owned(),
         wrapped(
             "These loops of system calls only move the same bytes: `sendfile` for a fetch; receive, CRC check and write \
@@ -218,11 +283,7 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
              share one CPU.",
         ),
         table(&["", "raw loop", "Ottla", "ratio (range)"], &raw),
-        // Its length varies, so it has a paragraph of its own.
-        wrapped(&format!(
-            "{MACHINE}{machine}; at least {} repeats.{caveats}",
-            repeats.unwrap_or(0)
-        )),
+        measured_on(&[Path::Consume, Path::Produce, Path::Latency, Path::Tls]),
         format!("Written by `{COMMAND}`."),
         END.to_owned(),
     ];
@@ -287,7 +348,7 @@ fn validation_table(outcomes: &[Outcome]) -> Result<String> {
 }
 
 /// Breaks prose into lines.
-fn wrapped(text: &str) -> String {
+pub(crate) fn wrapped(text: &str) -> String {
     let (mut lines, mut width) = (String::new(), 0);
     for word in text.split_whitespace() {
         if width + 1 + word.len() > WIDTH {
@@ -430,7 +491,9 @@ fn process_rows(start: &Outcome, outcomes: &[Outcome]) -> Vec<Vec<String>> {
     };
     let started = |metric| move |side: usize| middle(&start.samples[side], metric);
     let largest = |side: usize| {
-        let loads = outcomes.iter().filter(|one| one.path == Path::VersusTools);
+        let loads = outcomes
+            .iter()
+            .filter(|one| matches!(one.path, Path::VersusTools | Path::Floor));
         let samples = loads.flat_map(|one| &one.samples[side]);
         samples
             .map(|sample| sample.get(Metric::Rss))
@@ -464,31 +527,55 @@ fn raw_row(row: &RawRow, outcome: &Outcome) -> Vec<String> {
     ]
 }
 
+/// The quotient of the two medians as they are printed, and the range of the ratios within the repeats.
 fn ratio(first: &[Sample], second: &[Sample], metric: Metric) -> String {
-    let all = ratios(first, second, metric);
-    let (low, high) = spread(&all);
-    let middle = median(all);
-    if !middle.is_finite() {
-        return short(middle);
+    let (low, high) = spread(&ratios(first, second, metric));
+    match quotient(&figure(second, metric), &figure(first, metric)) {
+        times if times.is_finite() => {
+            format!("{} ({} to {})", short(times), short(low), short(high))
+        }
+        times => short(times),
     }
-    format!("{} ({} to {})", short(middle), short(low), short(high))
 }
 
-fn middle(samples: &[Sample], metric: Metric) -> f64 {
-    median(samples.iter().map(|sample| sample.get(metric)))
+/// The quotient of two printed figures, so that a reader gets the same.
+pub(crate) fn quotient(dividend: &str, divisor: &str) -> f64 {
+    let value = |text: &str| text.replace(',', "").parse().unwrap_or(f64::NAN);
+    value(dividend) / value(divisor)
 }
 
-/// Formats a figure with three significant digits, or two decimals if it is small.
-fn short(value: f64) -> String {
+/// The median as it is printed.
+fn figure(samples: &[Sample], metric: Metric) -> String {
+    match middle(samples, metric) {
+        value if metric == Metric::RequestRate && value.is_normal() => count(value),
+        value => short(value),
+    }
+}
+
+/// Three significant digits, in groups.
+pub(crate) fn count(value: f64) -> String {
+    let step = 10_f64.powf((value.log10().floor() - 2.0).max(0.0));
+    let digits = format!("{:.0}", (value / step).round() * step);
+    let groups = digits
+        .as_bytes()
+        .rchunks(3)
+        .rev()
+        .map(String::from_utf8_lossy);
+    groups.collect::<Vec<_>>().join(",")
+}
+
+/// Formats a figure with three significant digits, or two or three decimals if it is small.
+pub(crate) fn short(value: f64) -> String {
     match value {
         value if !value.is_normal() => "-".to_owned(),
         value if value >= 99.95 => format!("{value:.0}"),
         value if value >= 9.995 => format!("{value:.1}"),
-        value => format!("{value:.2}"),
+        value if value >= 0.1995 => format!("{value:.2}"),
+        value => format!("{value:.3}"),
     }
 }
 
-fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let line = |cells: &mut dyn Iterator<Item = &str>| {
         format!("| {} |", cells.collect::<Vec<_>>().join(" | "))
     };
@@ -600,8 +687,29 @@ mod tests {
     }
 
     #[test]
+    fn a_part_leaves_the_other_sections() {
+        let text = |first, second| format!("{BEGIN} {first} {AFTER_DEFAULTS} {second} {END}");
+        let (old, new) = (text("a", "b"), text("c", "d"));
+        assert_eq!(page(&old, Part::Defaults, &new).unwrap(), text("c", "b"));
+        assert_eq!(page(&old, Part::All, &new).unwrap(), new);
+    }
+
+    #[test]
+    fn a_ratio_is_the_quotient_of_the_printed_figures() {
+        let samples = |all: [u32; 3]| {
+            all.map(|p50| Sample {
+                p50,
+                ..Sample::default()
+            })
+        };
+        let (first, second) = (samples([204, 100, 400]), samples([204, 296, 400]));
+        assert_eq!(ratio(&first, &second, Metric::P50), "1.50 (1.00 to 2.96)");
+        assert_eq!(short(quotient("109,000", "63,900")), "1.71");
+    }
+
+    #[test]
     fn figures_are_rounded() {
         let texts = [0.004, 1.234, 9.999, 43.21, 99.96, 1234.5].map(short);
-        assert_eq!(texts, ["0.00", "1.23", "10.0", "43.2", "100", "1234"]);
+        assert_eq!(texts, ["0.004", "1.23", "10.0", "43.2", "100", "1234"]);
     }
 }

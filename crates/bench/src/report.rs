@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use crate::case::{Outcome, Path};
-use crate::sample::{Metric, Sample, Target, ratios};
+use crate::sample::{Metric, Sample, Target, middle, ratios};
 use crate::stats::{median, spread};
 
 /// All tables, one per group of cases.
@@ -33,13 +33,15 @@ pub(crate) fn marks(outcomes: &[Outcome]) -> String {
         let group = outcome.path.to_possible_value();
         let group = group.as_ref().map_or("", |value| value.get_name());
         for (target, measured) in outcome.evaluated_targets() {
+            let (side, reference) = target.sides(&outcome.sides).unwrap_or_default();
             let reference = match target {
                 Target::AtMost(..) => "",
-                _ => outcome.sides[target.reference()],
+                _ => outcome.sides[reference],
             };
             rows.push(vec![
                 group.to_owned(),
                 outcome.label.clone(),
+                outcome.sides[side].to_owned(),
                 target_text(&target),
                 reference.to_owned(),
                 format!("{measured:.2}"),
@@ -52,7 +54,7 @@ pub(crate) fn marks(outcomes: &[Outcome]) -> String {
             ]);
         }
     }
-    let head = ["group", "case", "target", "against", "measured", ""];
+    let head = ["group", "case", "side", "target", "against", "measured", ""];
     format!("\nTARGETS\n\n{}", aligned(&head, &rows))
 }
 
@@ -160,6 +162,25 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "MB/s",
                 "evicted %",
                 "cached %",
+                "target",
+                "",
+            ],
+        ),
+        Path::Floor => (
+            "THE FLOOR (journal writes, thread switches and system calls for each Produce request, from one more run)",
+            vec![
+                "case",
+                "side",
+                "records/s",
+                "(min-max)",
+                "CPU s/GiB",
+                "(min-max)",
+                "mean ms",
+                "p99 ms",
+                "requests",
+                "writes",
+                "switches",
+                "calls",
                 "target",
                 "",
             ],
@@ -314,6 +335,8 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
+        // It prints a table of its own.
+        Path::Operators => ("", Vec::new()),
         Path::Librdkafka => (
             "LIBRDKAFKA PRODUCER",
             vec![
@@ -330,7 +353,6 @@ fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
 }
 
 fn rows(outcome: &Outcome) -> Vec<Vec<String>> {
-    let target_side = outcome.samples.len().min(2) - 1;
     outcome
         .samples
         .iter()
@@ -343,11 +365,7 @@ fn rows(outcome: &Outcome) -> Vec<Vec<String>> {
             }];
             row.push(outcome.sides[side].to_owned());
             row.extend(figures(outcome, side, samples));
-            row.extend(if side == target_side {
-                target_result(outcome)
-            } else {
-                [String::new(), String::new()]
-            });
+            row.extend(target_result(outcome, side));
             row
         })
         .collect()
@@ -385,9 +403,25 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
                 format!("{:.0}", figure(Metric::RequestRate)),
             ]
         }
+        Path::Floor => {
+            let each = |metric| Vec::from_iter(samples.iter().map(|sample| sample.get(metric)));
+            let (slowest, fastest) = spread(&each(Metric::RequestRate));
+            let counts = samples.first().map(|it| it.counts).unwrap_or_default();
+            let mut cells = vec![
+                format!("{:.0}", figure(Metric::RequestRate)),
+                format!("({slowest:.0}-{fastest:.0})"),
+                format!("{:.2}", figure(Metric::CpuPerGib)),
+                range(&each(Metric::CpuPerGib)),
+                format!("{:.2}", figure(Metric::Mean) / 1e3),
+                format!("{:.0}", figure(Metric::P99) / 1e3),
+                counts.requests.unwrap_or_default().to_string(),
+            ];
+            cells.extend(counts.cells());
+            cells
+        }
         Path::VersusTools | Path::VersusReplicas => {
             let compared = |text: String| if side == 0 { String::new() } else { text };
-            let times = |metric| compared(format!("{:.2}", median(ratios(first, samples, metric))));
+            let times = |metric| compared(format!("{:.2}", figure(metric) / middle(first, metric)));
             vec![
                 format!("{:.0}", figure(Metric::RequestRate)),
                 times(Metric::RequestRate),
@@ -511,6 +545,7 @@ fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec<String> {
         .into(),
         Path::Mirroring => mirroring_figures(first, side, samples),
         Path::VersusFailOver => vec![format!("{:.0}", figure(Metric::Millis))],
+        Path::Operators => Vec::new(),
         Path::Librdkafka => {
             let each: Vec<f64> = samples
                 .iter()
@@ -558,8 +593,10 @@ fn mirroring_figures(first: &[Sample], side: usize, samples: &[Sample]) -> Vec<S
     .into()
 }
 
-fn target_result(outcome: &Outcome) -> [String; 2] {
-    let evaluated_targets: Vec<(Target, f64)> = outcome.evaluated_targets().collect();
+fn target_result(outcome: &Outcome, side: usize) -> [String; 2] {
+    let mut evaluated_targets: Vec<(Target, f64)> = outcome.evaluated_targets().collect();
+    evaluated_targets
+        .retain(|(target, _)| target.sides(&outcome.sides).is_some_and(|it| it.0 == side));
     let targets: Vec<String> = evaluated_targets
         .iter()
         .map(|(target, _)| target_text(target))
@@ -578,7 +615,10 @@ fn target_result(outcome: &Outcome) -> [String; 2] {
 fn target_text(target: &Target) -> String {
     match target {
         Target::TimesRaw(limit) | Target::RequestTimesRaw(limit) => format!("CPU <= {limit}x"),
-        Target::P99NotAboveRaw => "p99 <= +0 ms".to_owned(),
+        Target::AtLeastTimes(.., limit) => format!("rate >= {limit}x"),
+        Target::AtMostTimes(_, Metric::P999, limit) => format!("p99.9 <= {limit}x"),
+        Target::AtMostTimes(.., limit) => format!("CPU <= {limit}x"),
+        Target::P99NotAbove(_) => "p99 <= +0 ms".to_owned(),
         Target::ThroughputTimesRaw(limit) | Target::ThroughputTimesThird(limit) => {
             format!("MB/s >= {limit}x")
         }
@@ -594,6 +634,7 @@ fn target_text(target: &Target) -> String {
                 Metric::Mean => "us mean",
                 Metric::P50 => "us p50",
                 Metric::P99 => "us p99",
+                Metric::P999 => "us p99.9",
                 Metric::Millis => "ms",
                 Metric::Rss => "MiB RSS",
                 Metric::RssAnonymous => "MiB anonymous",
@@ -661,6 +702,11 @@ fn sample_json(sample: &Sample) -> Value {
         "mean_ns": sample.mean,
         "p50_ns": sample.p50,
         "p99_ns": sample.p99,
+        "p999_ns": sample.p999.as_nanos() as u64,
+        "produce_requests": sample.counts.requests,
+        "journal_writes": sample.counts.journal_writes,
+        "thread_switches": sample.counts.switches,
+        "system_calls": sample.counts.calls,
         "open_files": sample.open_files,
         "rss_bytes": sample.rss,
         "rss_anonymous_bytes": sample.rss_anonymous,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::counts::Counts;
 use crate::stats::median;
 
 const GIB: f64 = (1u64 << 30) as f64;
@@ -25,6 +26,10 @@ pub(crate) struct Sample {
     pub(crate) p50: u32,
     /// 99th percentile of latency, ns.
     pub(crate) p99: u32,
+    /// 99.9th percentile of latency; 0 if not measured.
+    pub(crate) p999: Duration,
+    /// What the server did for the requests.
+    pub(crate) counts: Counts,
     /// Resident memory of the server afterwards, bytes; 0 if not measured.
     pub(crate) rss: u64,
     /// The anonymous part of the resident memory, bytes.
@@ -54,6 +59,8 @@ pub(crate) enum Metric {
     P50,
     /// 99th percentile of latency, microseconds.
     P99,
+    /// 99.9th percentile of latency, microseconds.
+    P999,
     /// Wall-clock time, milliseconds.
     Millis,
     /// Resident memory, MiB.
@@ -78,6 +85,7 @@ impl Sample {
             Metric::Mean => f64::from(self.mean) / 1e3,
             Metric::P50 => f64::from(self.p50) / 1e3,
             Metric::P99 => f64::from(self.p99) / 1e3,
+            Metric::P999 => self.p999.as_secs_f64() * 1e6,
             Metric::Millis => self.wall.as_secs_f64() * 1e3,
             Metric::Rss => self.rss as f64 / f64::from(1 << 20),
             Metric::RssAnonymous => self.rss_anonymous as f64 / f64::from(1 << 20),
@@ -96,8 +104,12 @@ pub(crate) enum Target {
     RequestTimesRaw(f64),
     /// Maximum additional CPU time per request compared with the raw side, microseconds.
     MicrosAboveRaw(f64),
-    /// The 99th percentile of latency is not above that of the first side; the measure is the difference in ms.
-    P99NotAboveRaw,
+    /// The 99th percentile of latency of one named side is not above that of another; the measure is the difference in ms.
+    P99NotAbove([&'static str; 2]),
+    /// Minimum quotient of the medians of two named sides.
+    AtLeastTimes([&'static str; 2], Metric, f64),
+    /// Maximum quotient of the medians of two named sides.
+    AtMostTimes([&'static str; 2], Metric, f64),
     /// Minimum ratio of throughput to that of the third side.
     ThroughputTimesThird(f64),
     /// Minimum ratio of throughput to that of the first side.
@@ -117,28 +129,36 @@ impl Target {
             | Self::ThroughputTimesRaw(limit)
             | Self::ThroughputTimesThird(limit)
             | Self::AtMostTimesFirst(_, limit)
+            | Self::AtLeastTimes(.., limit)
+            | Self::AtMostTimes(.., limit)
             | Self::AtMost(_, limit) => *limit,
-            Self::P99NotAboveRaw => 0.0,
+            Self::P99NotAbove(_) => 0.0,
         }
     }
 
-    /// The side that the second one is compared with.
-    pub(crate) fn reference(&self) -> usize {
+    /// Which of the sides with these `names` it is for, and which that is compared with. `None` if one is missing.
+    pub(crate) fn sides(&self, names: &[&str]) -> Option<(usize, usize)> {
+        let find = |name| names.iter().position(|it| it == name);
         match self {
-            Self::ThroughputTimesThird(_) => 2,
-            _ => 0,
+            Self::P99NotAbove([side, other])
+            | Self::AtLeastTimes([side, other], ..)
+            | Self::AtMostTimes([side, other], ..) => find(side).zip(find(other)),
+            Self::ThroughputTimesThird(_) => (names.len() > 2).then_some((1, 2)),
+            _ => Some((names.len().min(2).checked_sub(1)?, 0)),
         }
     }
 
     /// Whether `measured` is within the limit. False if there is no value.
     pub(crate) fn is_met_by(&self, measured: f64) -> bool {
         match self {
-            Self::ThroughputTimesRaw(_) | Self::ThroughputTimesThird(_) => measured >= self.limit(),
+            Self::ThroughputTimesRaw(_)
+            | Self::ThroughputTimesThird(_)
+            | Self::AtLeastTimes(..) => measured >= self.limit(),
             _ => measured <= self.limit(),
         }
     }
 
-    /// The measured value: the median over all repeats. Ratios and differences are computed within each repeat.
+    /// The measured value: the median over all repeats. Sides without names are compared within each repeat.
     pub(crate) fn measured(&self, raw: &[Sample], side: &[Sample]) -> f64 {
         match self {
             Self::TimesRaw(_) => median(ratios(raw, side, Metric::CpuPerGib)),
@@ -146,8 +166,9 @@ impl Target {
             Self::MicrosAboveRaw(_) => {
                 median(pairs(raw, side, Metric::CpuPerRequest).map(|(raw, side)| side - raw))
             }
-            Self::P99NotAboveRaw => {
-                median(pairs(raw, side, Metric::P99).map(|(raw, side)| (side - raw) / 1e3))
+            Self::P99NotAbove(_) => (middle(side, Metric::P99) - middle(raw, Metric::P99)) / 1e3,
+            Self::AtLeastTimes(_, metric, _) | Self::AtMostTimes(_, metric, _) => {
+                middle(side, *metric) / middle(raw, *metric)
             }
             Self::ThroughputTimesRaw(_) | Self::ThroughputTimesThird(_) => {
                 median(ratios(raw, side, Metric::Throughput))
@@ -156,6 +177,11 @@ impl Target {
             Self::AtMost(metric, _) => median(side.iter().map(|sample| sample.get(*metric))),
         }
     }
+}
+
+/// The median of a metric.
+pub(crate) fn middle(samples: &[Sample], metric: Metric) -> f64 {
+    median(samples.iter().map(|sample| sample.get(metric)))
 }
 
 /// The ratios of `side` to `raw`, per repeat.
@@ -193,6 +219,18 @@ mod tests {
         assert_eq!(sample.get(Metric::CpuPerRequest), 500.0);
         assert_eq!(sample.get(Metric::RequestRate), 500.0);
         assert!((sample.get(Metric::Throughput) - 536.870912).abs() < 1e-9);
+    }
+
+    #[test]
+    fn named_sides_are_compared_by_their_medians() {
+        let target = Target::AtMostTimes(["c", "a"], Metric::CpuPerGib, 1.4);
+        assert_eq!(target.sides(&["a", "b", "c"]), Some((2, 0)));
+        assert_eq!(target.sides(&["b", "c"]), None);
+        let samples = |cpu: [u64; 3]| cpu.map(|ms| sample(ms, 1));
+        assert_eq!(
+            target.measured(&samples([100, 900, 250]), &samples([120, 900, 500])),
+            2.0
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A scrape of `/metrics` on a broker with many partitions.
 
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path as FilePath;
 
 use crate::case::{Case, Measure, Path};
@@ -67,19 +67,38 @@ fn start(program: &FilePath, testbed: &Testbed) -> Result<(Server, SocketAddr)> 
     Ok((broker, http))
 }
 
+/// The sum of all series of the counter `name`.
+pub(crate) fn counter(http: SocketAddr, name: &str) -> Result<u64> {
+    let text = std::io::read_to_string(ask(http, "1.0")?).context("reading /metrics")?;
+    let value = |line: &str| {
+        line.strip_prefix(name)?
+            .rsplit(' ')
+            .next()?
+            .parse::<f64>()
+            .ok()
+    };
+    Ok(text.lines().filter_map(value).sum::<f64>() as u64)
+}
+
 /// Returns the size of the response.
 fn scrape(http: SocketAddr) -> Result<u64> {
+    std::io::copy(&mut ask(http, "1.1")?, &mut std::io::sink()).context("reading /metrics")
+}
+
+/// Returns the response after its status. With version 1.0 of HTTP, it is not divided into chunks.
+fn ask(http: SocketAddr, version: &str) -> Result<TcpStream> {
     let mut socket = connect(http)?;
-    let request = format!("GET /metrics HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n");
+    let request =
+        format!("GET /metrics HTTP/{version}\r\nHost: {http}\r\nConnection: close\r\n\r\n");
     socket
         .write_all(request.as_bytes())
         .context("asking for /metrics")?;
     let mut status = [0; 12];
     socket.read_exact(&mut status).context("reading /metrics")?;
-    if status != *b"HTTP/1.1 200" {
+    if !status.ends_with(b" 200") {
         return Err(BenchError::Malformed(
             String::from_utf8_lossy(&status).into_owned(),
         ));
     }
-    std::io::copy(&mut socket, &mut std::io::sink()).context("reading /metrics")
+    Ok(socket)
 }

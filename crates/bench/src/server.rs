@@ -32,7 +32,8 @@ pub(crate) struct Server {
     pub(crate) tls_address: Option<SocketAddr>,
     /// Its CPU clock.
     pub(crate) clock: CpuClock,
-    pid: Pid,
+    /// Its process id.
+    pub(crate) pid: Pid,
     /// The process; `None` if this program did not start it.
     child: Option<Child>,
 }
@@ -159,7 +160,7 @@ impl Server {
     }
 
     /// Resident memory and its anonymous part, bytes.
-    fn resident(&self) -> Result<(u64, u64)> {
+    pub(crate) fn resident(&self) -> Result<(u64, u64)> {
         let path = format!("/proc/{}/status", self.pid);
         let status = std::fs::read_to_string(&path).context(format!("reading {path}"))?;
         let field = |name: &str| {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::affinity::Pinning;
 use crate::case::Path;
+use crate::readme::Part;
 
 /// A stage, in the order of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +24,7 @@ impl Stage {
     pub(crate) fn of(path: Path) -> Self {
         match path {
             Path::VersusTools
+            | Path::Floor
             | Path::Journal
             | Path::Versus
             | Path::VersusGroups
@@ -46,11 +48,13 @@ impl Stage {
     }
 
     /// Time limits of its warm-up and of its repeats in a run for the published figures.
-    pub(crate) fn published_limits(self) -> (Duration, Duration) {
-        let (warm_up, repeats) = match self {
-            Self::Single => (420, 400),
-            Self::Cluster => (110, 90),
-            Self::Raw => (0, 80),
+    pub(crate) fn published_limits(self, part: Part) -> (Duration, Duration) {
+        let (warm_up, repeats) = match (self, part) {
+            (Self::Single, Part::Defaults) => (130, 300),
+            (Self::Cluster, Part::Defaults) => (60, 80),
+            (Self::Single, Part::All) => (420, 480),
+            (Self::Cluster, Part::All) => (110, 110),
+            (Self::Raw, _) => (0, 80),
         };
         (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }

@@ -21,9 +21,6 @@ use crate::stream::{Security, Stream};
 /// Topics with more partitions take so long to create that they are kept for the next measurement.
 const FEW_PARTITIONS: usize = 100;
 
-/// More than any measurement with one topic writes, its replicas included.
-const WARM_BYTES: usize = 640 << 20;
-
 /// The configs of a topic.
 pub(crate) type Configs = &'static [(&'static str, &'static str)];
 
@@ -71,6 +68,8 @@ pub(crate) struct Settings {
     pub(crate) records: usize,
     /// Minimum duration of the warm-up of Apache Kafka.
     pub(crate) warm_up: Duration,
+    /// More than any measurement with one topic writes, its replicas included.
+    pub(crate) warm_bytes: usize,
 }
 
 impl Settings {
@@ -86,6 +85,7 @@ impl Settings {
             members: 1000,
             records: 200_000,
             warm_up: Duration::from_secs(60),
+            warm_bytes: 640 << 20,
         }
     }
 
@@ -96,6 +96,25 @@ impl Settings {
             produced: 64 << 20,
             records: 150_000,
             ..Self::full()
+        }
+    }
+
+    /// A run of only the floor: six minutes with Apache Kafka, and less than one for each load without it.
+    pub(crate) fn floor(has_kafka: bool) -> Self {
+        Self {
+            repeats: 5,
+            records: if has_kafka { 120_000 } else { 80_000 },
+            warm_bytes: 160 << 20,
+            ..Self::full()
+        }
+    }
+
+    /// The run for the published figures of the clients' defaults alone.
+    pub(crate) fn defaults() -> Self {
+        Self {
+            records: 120_000,
+            warm_bytes: 400 << 20,
+            ..Self::readme()
         }
     }
 
@@ -111,6 +130,7 @@ impl Settings {
             members: 100,
             records: 100_000,
             warm_up: Duration::from_secs(15),
+            warm_bytes: 640 << 20,
         }
     }
 }
@@ -158,7 +178,7 @@ impl Testbed {
                 .extend((!is_new).then(|| topic.clone()));
         }
         self.sync()?;
-        self.warm_memory(WARM_BYTES)?;
+        self.warm_memory(self.settings.warm_bytes)?;
         let sample = work(&topic)?;
         if is_new {
             client.delete_topic(&topic)?;

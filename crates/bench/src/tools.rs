@@ -1,5 +1,5 @@
-//! The loads that people try first: Apache Kafka's own tools and librdkafka with their defaults, on Ottla with its
-//! default durability and on Apache Kafka, which by default acknowledges from the page cache.
+//! The loads that people try first: Apache Kafka's own tools and librdkafka with their defaults, on Ottla and on
+//! Apache Kafka, each acknowledging from the page cache and from the disk. Four of them also run on the floor.
 //!
 //! Under full load, latency is only the length of the client's queue. So each producer has a second case at a fixed
 //! rate, which is measured after the tool's own warm-up. A request of these samples is a record.
@@ -9,25 +9,25 @@ use std::path::PathBuf;
 use uuid::Uuid;
 
 use crate::batch;
-use crate::case::{Case, Measure, Path};
+use crate::case::{Case, Measure, Outcome, Path};
 use crate::error::{BenchError, Result};
 use crate::request::Template;
-use crate::sample::{Sample, Target};
+use crate::sample::{Metric, Sample, Target};
 use crate::testbed::{Configs, Testbed, timestamp_ms};
 use crate::versus::{FLUSHING, KAFKA, KAFKA_FLUSHING};
-use crate::{librdkafka, produce};
+use crate::{counts, librdkafka, produce};
 
 mod host;
 mod output;
+mod sides;
 
 pub(crate) use host::ToolHost;
+pub(crate) use sides::{BASELINE, CACHED, DURABLE, FLOOR, NO_FLUSH, Side};
 
 /// Size of a record's value.
 pub(crate) const RECORD_LEN: usize = 1000;
 /// Records a second in the cases with a fixed rate.
 const RATE: usize = 10_000;
-/// Maximum CPU time as a multiple of Apache Kafka's.
-const CPU_LIMIT: f64 = 0.5;
 /// A broker sustains the fixed rate if it reaches this part of what the other one does.
 const SUSTAINED: f64 = 0.95;
 /// With a flush for each batch, Apache Kafka gets this fraction of a full load.
@@ -110,36 +110,76 @@ pub(crate) fn loads() -> impl Iterator<Item = Load> {
     PRODUCERS.into_iter().chain(OTHERS).chain(fixed)
 }
 
-/// The cases of the loads in `path`.
+/// The cases of `loads` in the group `path`. Each has those of `sides` that make a difference to it.
 pub(crate) fn cases<'a>(
     path: Path,
+    loads: impl Iterator<Item = Load>,
     host: &'a ToolHost,
-    ottla: &'a Testbed,
-    kafka: &'a Testbed,
+    sides: &[(&'static str, &'a Testbed)],
 ) -> Vec<Case<'a>> {
     let case = |load: Load| {
-        let configs = if load.path == Path::VersusReplicas {
-            ALL_THREE
-        } else {
-            &[]
+        let side = |&(name, testbed): &(&'static str, &'a Testbed)| {
+            let configs = match (name, path) {
+                (KAFKA_FLUSHING, _) => FLUSHING,
+                (_, Path::VersusReplicas) => ALL_THREE,
+                _ => &[],
+            };
+            (
+                name,
+                load.measure(
+                    Run {
+                        host,
+                        testbed,
+                        is_counted: false,
+                    },
+                    configs,
+                ),
+            )
         };
-        let mut sides = vec![
-            (KAFKA, load.measure(host, kafka, configs)),
-            ("ottla", load.measure(host, ottla, configs)),
-        ];
-        if load.has_flushing_side() {
-            sides.push((KAFKA_FLUSHING, load.measure(host, kafka, FLUSHING)));
-        }
+        let sides = sides.iter().filter(|(name, _)| load.has_side(name));
         Case {
             path,
             label: load.label(),
-            sides,
+            sides: sides.map(side).collect(),
             targets: load.targets(),
         }
     };
     let can_run = |load: &Load| load.tool != Tool::Librdkafka || librdkafka::is_installed();
-    let loads = loads().filter(|load| load.path == path);
     loads.filter(can_run).map(case).collect()
+}
+
+/// Runs the load of `outcome` once more on each side, and puts the counts of that run into the side's first sample.
+pub(crate) fn count(
+    outcome: &mut Outcome,
+    host: &ToolHost,
+    sides: &[Side],
+    kafka: Option<&Testbed>,
+) -> Result<()> {
+    let Some(load) = loads().find(|load| load.label() == outcome.label) else {
+        return Ok(());
+    };
+    for (name, samples) in outcome.sides.iter().zip(&mut outcome.samples) {
+        let side = sides.iter().find(|side| side.name == *name);
+        let testbed = side
+            .map(|side| &side.testbed)
+            .or(kafka.filter(|_| *name == KAFKA));
+        let Some((testbed, first)) = testbed.zip(samples.first_mut()) else {
+            continue;
+        };
+        let writes = || side.map(Side::journal_writes).transpose();
+        let before = writes()?;
+        first.counts = load.measure(
+            Run {
+                host,
+                testbed,
+                is_counted: true,
+            },
+            &[],
+        )()?
+        .counts;
+        first.counts.journal_writes = writes()?.zip(before).map(|(after, before)| after - before);
+    }
+    Ok(())
 }
 
 impl Load {
@@ -156,35 +196,73 @@ impl Load {
         self.has_fixed_rate || self.tool == Tool::RoundTrips
     }
 
-    /// Whether Apache Kafka is also measured with a flush for each batch. With that it may not sustain the fixed rate.
-    fn has_flushing_side(&self) -> bool {
+    /// Whether it is measured on the side `name`.
+    pub(crate) fn has_side(&self, name: &str) -> bool {
         let waits_for_all = matches!(self.tool, DEFAULTS | Tool::Librdkafka | Tool::RoundTrips);
-        waits_for_all && !self.has_fixed_rate
+        match name {
+            CACHED => waits_for_all,
+            // It may not sustain the fixed rate.
+            KAFKA_FLUSHING => waits_for_all && !self.has_fixed_rate,
+            FLOOR => {
+                self.path == Path::VersusTools
+                    && matches!(
+                        (self.tool, self.partitions, self.has_fixed_rate),
+                        (DEFAULTS, 24, _) | (DEFAULTS | Tool::RoundTrips, 1, false)
+                    )
+            }
+            _ => true,
+        }
     }
 
+    /// The side on which Ottla answers from the page cache. Without acks=all, it does that by default.
+    pub(crate) fn cached_side(&self) -> &'static str {
+        if self.has_side(CACHED) {
+            CACHED
+        } else {
+            DURABLE
+        }
+    }
+
+    /// Its group in a run that has the floor.
+    pub(crate) fn path_with_floor(&self) -> Path {
+        if self.has_side(FLOOR) {
+            Path::Floor
+        } else {
+            self.path
+        }
+    }
+
+    /// A target counts only if the run has both of its sides.
     fn targets(&self) -> Vec<Target> {
-        let rate = if self.has_fixed_rate { SUSTAINED } else { 1.0 };
-        let mut targets = vec![
-            Target::ThroughputTimesRaw(rate),
-            Target::TimesRaw(CPU_LIMIT),
-        ];
-        targets.extend(self.has_latency().then_some(Target::P99NotAboveRaw));
+        let both = |sides, rate, cpu| {
+            [
+                Target::AtLeastTimes(sides, Metric::RequestRate, rate),
+                Target::AtMostTimes(sides, Metric::CpuPerGib, cpu),
+            ]
+        };
+        let mut targets = both([DURABLE, FLOOR], 0.95, 1.4).to_vec();
+        if self.has_side(FLOOR) || !self.has_side(CACHED) {
+            let sides = [self.cached_side(), KAFKA];
+            targets.extend(both(
+                sides,
+                if self.has_fixed_rate { SUSTAINED } else { 1.0 },
+                0.5,
+            ));
+            targets.extend(self.has_latency().then_some(Target::P99NotAbove(sides)));
+        }
+        // A twentieth is noise.
+        targets.extend(both([DURABLE, BASELINE], 0.95, 1.05));
         targets
     }
 
-    fn measure<'a>(
-        self,
-        host: &'a ToolHost,
-        testbed: &'a Testbed,
-        configs: Configs,
-    ) -> Measure<'a> {
+    fn measure(self, run: Run<'_>, configs: Configs) -> Measure<'_> {
+        let testbed = run.testbed;
         let full = testbed.settings.records;
         let records = if configs == FLUSHING {
             full / FLUSHED_FRACTION
         } else {
             full
         };
-        let run = Run { host, testbed };
         let (mut filled, mut lines) = (None, None);
         Box::new(move || {
             let in_topic = |work: &dyn Fn(&str) -> Result<Sample>| {
@@ -240,6 +318,8 @@ impl Load {
 struct Run<'a> {
     host: &'a ToolHost,
     testbed: &'a Testbed,
+    /// Whether thread switches and system calls are counted.
+    is_counted: bool,
 }
 
 impl Run<'_> {
@@ -247,7 +327,11 @@ impl Run<'_> {
     fn with_cpu(self, work: &dyn Fn() -> Result<Sample>) -> Result<Sample> {
         let broker = &self.testbed.broker;
         let before = broker.clock.read()?;
-        let sample = work()?;
+        let sample = if self.is_counted {
+            counts::during(broker.pid, work)?
+        } else {
+            work()?
+        };
         let cpu = broker.clock.read()?.saturating_sub(before);
         broker.with_usage(Sample { cpu, ..sample })
     }
@@ -287,7 +371,7 @@ impl Run<'_> {
     ) -> Result<Sample> {
         let property = property.map(|property| format!("--command-property {property}"));
         let arguments = format!(
-            "--record-size {RECORD_LEN} {arguments} {}",
+            "--record-size {RECORD_LEN} --print-metrics {arguments} {}",
             property.unwrap_or_default()
         );
         let read = |lines: &[String]| output::of_producer(lines, records);
@@ -300,7 +384,8 @@ impl Run<'_> {
     }
 
     fn produce_at_rate(self, topic: &str, property: Option<&str>) -> Result<Sample> {
-        let (warm_up, records) = (RATE / 2, RATE * 3 / 2);
+        let records = (self.testbed.settings.records / 10).min(RATE * 3 / 2);
+        let warm_up = records / 3;
         let all = warm_up + records;
         let arguments =
             format!("--num-records {all} --warmup-records {warm_up} --throughput {RATE}");

@@ -13,6 +13,8 @@ use crate::sample::{Metric, Sample};
 const IMPROVEMENT: f64 = 0.95;
 /// The broker is warm after this number of samples without an improvement.
 const STEADY: usize = 2;
+/// The warm-up of a tool that has not had one together with Apache Kafka.
+const CLIENT_ALONE: Duration = Duration::from_secs(6);
 
 /// Warms up the other broker in each case that has one, for a time between `least` and `most`. Returns the labels of those
 /// in which it was still getting faster.
@@ -50,8 +52,21 @@ pub(crate) fn warm_up(
         }
     }
     // Ottla makes its journal once it has flushed for a while.
+    let mut has_run = Vec::new();
     for case in cases {
-        if matches!(case.path, Path::Journal | Path::VersusReplicas) {
+        let has_tool = matches!(
+            case.path,
+            Path::Floor | Path::VersusTools | Path::VersusReplicas
+        );
+        if has_tool && other_broker(case).is_none() {
+            let start = now();
+            while now() - start < CLIENT_ALONE {
+                case.sides
+                    .iter_mut()
+                    .try_for_each(|(_, measure)| measure().map(drop))?;
+            }
+        } else if case.path == Path::Journal || (has_tool && !has_run.contains(&case.path)) {
+            has_run.push(case.path);
             for (name, measure) in &mut case.sides[1..] {
                 if *name != crate::versus::KAFKA_FLUSHING {
                     measure()?;
@@ -65,12 +80,14 @@ pub(crate) fn warm_up(
 /// The side that needs the warm-up.
 fn other_broker(case: &Case<'_>) -> Option<usize> {
     match case.path {
-        Path::VersusTools | Path::Versus | Path::VersusGroups | Path::VersusReplicas => Some(0),
+        Path::Versus | Path::VersusGroups | Path::VersusReplicas => Some(0),
         Path::Journal => case
             .sides
             .iter()
             .position(|(name, _)| *name == crate::versus::KAFKA_FLUSHING),
-        Path::Tiering => (case.sides[0].0 == crate::versus::KAFKA).then_some(0),
+        Path::Tiering | Path::Floor | Path::VersusTools => {
+            (case.sides[0].0 == crate::versus::KAFKA).then_some(0)
+        }
         Path::Mirroring => (case.sides[0].0 == crate::mirroring::MIRROR_MAKER).then_some(0),
         _ => None,
     }

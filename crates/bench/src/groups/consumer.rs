@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use ottla_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId};
+use ottla_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ottla_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, GroupId, OffsetCommitRequest, TopicName,
+};
 use uuid::Uuid;
 
 use super::{LARGE, PARTITIONS, TOPIC, await_coordinator, is_starting};
@@ -15,6 +20,7 @@ use crate::request::topic_name;
 use crate::server::Server;
 
 const VERSION: i16 = 1;
+const COMMIT_VERSION: i16 = 9;
 const GROUP: &str = "bench-large";
 /// Timeout for a rebalance.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -54,7 +60,10 @@ fn complete_rebalance(members: &mut [Member]) -> Result<()> {
     }
 }
 
-struct Member {
+/// A member with its connection to the coordinator.
+pub(crate) struct Member {
+    group: GroupId,
+    topic: TopicName,
     client: Client,
     id: StrBytes,
     epoch: i32,
@@ -67,7 +76,19 @@ impl Member {
     fn join(server: &Server, number: usize) -> Result<Self> {
         let mut client = Client::connect(server.address)?;
         await_coordinator(&mut client, GROUP)?;
+        Self::join_group(client, GROUP, TOPIC, number)
+    }
+
+    /// Joins `group`, whose coordinator `client` is connected to, and subscribes to `topic`.
+    pub(crate) fn join_group(
+        client: Client,
+        group: &str,
+        topic: &str,
+        number: usize,
+    ) -> Result<Self> {
         let mut member = Self {
+            group: GroupId(StrBytes::from_string(group.into())),
+            topic: topic_name(topic),
             client,
             id: StrBytes::from_string(Uuid::from_u128(number as u128 + 1).to_string()),
             epoch: 0,
@@ -80,21 +101,48 @@ impl Member {
         Ok(member)
     }
 
+    /// Its partitions, in their order.
+    pub(crate) fn partitions(&self) -> Vec<i32> {
+        let mut all = Vec::from_iter(self.assigned.iter().flat_map(|(_, list)| list).copied());
+        all.sort_unstable();
+        all
+    }
+
+    /// Commits an offset for each of its partitions.
+    pub(crate) fn commit(&mut self, offset_of: impl Fn(i32) -> i64) -> Result<()> {
+        let offsets = self.partitions().into_iter().map(|index| {
+            OffsetCommitRequestPartition::default()
+                .with_partition_index(index)
+                .with_committed_offset(offset_of(index))
+        });
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(self.topic.clone())
+            .with_partitions(offsets.collect());
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.group.clone())
+            .with_generation_id_or_member_epoch(self.epoch)
+            .with_member_id(self.id.clone())
+            .with_topics(vec![topic]);
+        let response = self.client.call(COMMIT_VERSION, &request)?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|partition| check_error_code("OffsetCommit", partition.error_code))
+    }
+
     fn owned(&self) -> usize {
         self.assigned.iter().map(|(_, list)| list.len()).sum()
     }
 
     /// Reports the owned partitions if they have changed, and applies the new assignment.
-    fn heartbeat(&mut self) -> Result<()> {
+    pub(crate) fn heartbeat(&mut self) -> Result<()> {
         let mut request = ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(GroupId(StrBytes::from_static_str(GROUP)))
+            .with_group_id(self.group.clone())
             .with_member_id(self.id.clone())
             .with_member_epoch(self.epoch)
             .with_rebalance_timeout_ms(-1);
         if self.epoch == 0 {
             request = request
                 .with_rebalance_timeout_ms(60_000)
-                .with_subscribed_topic_names(Some(vec![topic_name(TOPIC)]))
+                .with_subscribed_topic_names(Some(vec![self.topic.clone()]))
                 .with_topic_partitions(Some(Vec::new()));
         } else if self.reported.as_ref() != Some(&self.assigned) {
             let owned = self.assigned.iter().map(|(topic, list)| {

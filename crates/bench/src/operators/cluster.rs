@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::Site;
 use super::schedule::Schedule;
@@ -33,7 +33,12 @@ pub(super) struct Topic {
 
 impl Cluster {
     /// Starts the nodes of the side `name` in `dir`.
-    pub(super) fn start(name: &str, site: &Site<'_>, dir: &Path, schedule: Schedule) -> Result<Self> {
+    pub(super) fn start(
+        name: &str,
+        site: &Site<'_>,
+        dir: &Path,
+        schedule: Schedule,
+    ) -> Result<Self> {
         let (voters, brokers) = (addresses()?, addresses()?);
         let start = &|index: usize| {
             let home = dir.join(index.to_string());
@@ -41,21 +46,38 @@ impl Cluster {
             let interval = (schedule.measured / 10).as_millis();
             properties.push(format!("log.retention.check.interval.ms={interval}"));
             if let Some(jars) = site.jars.filter(|_| name == KAFKA) {
-                return Kafka::broker(jars, &home, brokers[index], &properties)?.start(&site.placement);
+                return Kafka::broker(jars, &home, brokers[index], &properties)?
+                    .start(&site.placement);
             }
             std::fs::create_dir_all(&home).context("creating a directory")?;
             properties.push(format!("ottla.cluster.id={CLUSTER_ID}"));
             properties.extend((name == CACHED).then(|| NO_FLUSH.into()));
-            Server::broker_with(properties, brokers[index], site.program, &home.join("data"), &site.placement)
+            Server::broker_with(
+                properties,
+                brokers[index],
+                site.program,
+                &home.join("data"),
+                &site.placement,
+            )
         };
         // None of them responds before there is a majority.
         let started = std::thread::scope(|scope| {
-            let threads: [_; NODES] = std::array::from_fn(|index| scope.spawn(move || start(index)));
-            threads.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            let threads: [_; NODES] =
+                std::array::from_fn(|index| scope.spawn(move || start(index)));
+            threads.map(|thread| {
+                thread
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            })
         });
-        let cluster = Self { nodes: started.into_iter().collect::<Result<_>>()?, dir: dir.into() };
+        let cluster = Self {
+            nodes: started.into_iter().collect::<Result<_>>()?,
+            dir: dir.into(),
+        };
         let mut client = cluster.client(0)?;
-        eventually("three brokers", || Ok((client.count_brokers()? == NODES).then_some(())))?;
+        eventually("three brokers", || {
+            Ok((client.count_brokers()? == NODES).then_some(()))
+        })?;
         Ok(cluster)
     }
 
@@ -66,7 +88,8 @@ impl Cluster {
     /// The address of the broker `id`.
     pub(super) fn address_of(&self, id: i32) -> Result<SocketAddr> {
         let node = self.nodes.get((id as usize).wrapping_sub(FIRST_ID));
-        node.map(|node| node.address).ok_or_else(|| BenchError::Malformed(format!("broker {id}")))
+        node.map(|node| node.address)
+            .ok_or_else(|| BenchError::Malformed(format!("broker {id}")))
     }
 
     pub(super) fn data(&self, node: usize) -> PathBuf {
@@ -74,28 +97,57 @@ impl Cluster {
     }
 
     /// Creates a topic with a replica on each node, and waits until its leaders serve it.
-    pub(super) fn create_topic(&self, name: &str, partitions: usize, configs: &[(&'static str, String)]) -> Result<Topic> {
+    pub(super) fn create_topic(
+        &self,
+        name: &str,
+        partitions: usize,
+        configs: &[(&'static str, String)],
+    ) -> Result<Topic> {
         // So that no record is acknowledged with fewer replicas.
-        let all = configs.iter().cloned().chain([("min.insync.replicas", NODES.to_string())]);
-        let configs = all.map(|(key, value)| CreatableTopicConfig::default().with_name(key.into()).with_value(Some(StrBytes::from_string(value))));
-        let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions as i32)
-            .with_replication_factor(NODES as i16).with_configs(configs.collect());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
-        let mut clients = (0..NODES).map(|node| self.client(node)).collect::<Result<Vec<_>>>()?;
+        let all = configs
+            .iter()
+            .cloned()
+            .chain([("min.insync.replicas", NODES.to_string())]);
+        let configs = all.map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(key.into())
+                .with_value(Some(StrBytes::from_string(value)))
+        });
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(partitions as i32)
+            .with_replication_factor(NODES as i16)
+            .with_configs(configs.collect());
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(60_000);
+        let mut clients = (0..NODES)
+            .map(|node| self.client(node))
+            .collect::<Result<Vec<_>>>()?;
         for created in clients[0].call(5, &request)?.topics {
             check_error_code("CreateTopics", created.error_code)?;
         }
         let leaders = eventually("leaders", || {
-            let served = clients.iter_mut().map(|client| Ok(client.offsets(name, partitions, -1)?.len()));
+            let served = clients
+                .iter_mut()
+                .map(|client| Ok(client.offsets(name, partitions, -1)?.len()));
             let served = served.sum::<Result<usize>>()?;
             let topics = clients[0].look_up(name)?.topics;
-            let mut listed: Vec<_> = topics.into_iter().flat_map(|topic| topic.partitions).collect();
+            let mut listed: Vec<_> = topics
+                .into_iter()
+                .flat_map(|topic| topic.partitions)
+                .collect();
             listed.sort_by_key(|it| it.partition_index);
-            let nodes = listed.iter().map(|it| (it.leader_id.0 as usize).wrapping_sub(FIRST_ID));
+            let nodes = listed
+                .iter()
+                .map(|it| (it.leader_id.0 as usize).wrapping_sub(FIRST_ID));
             let leaders: Vec<_> = nodes.filter(|node| *node < NODES).collect();
             Ok((served == partitions && leaders.len() == partitions).then_some(leaders))
         })?;
-        Ok(Topic { name: name.into(), leaders })
+        Ok(Topic {
+            name: name.into(),
+            leaders,
+        })
     }
 }
 

@@ -13,6 +13,7 @@ use super::{CLIENTS, PARTITIONS, TOPICS};
 use crate::client::Client;
 use crate::error::{BenchError, Result};
 use crate::groups::consumer::Member;
+use crate::groups::is_starting;
 use crate::versus::eventually;
 
 /// The default interval of both heartbeats and automatic commits.
@@ -26,20 +27,36 @@ pub(super) struct Consumer<'a> {
 
 impl<'a> Consumer<'a> {
     /// Forms a group for each topic, and waits until every member has its share.
-    pub(super) fn join_all(cluster: &Cluster, topics: &'a [Topic], positions: &'a [AtomicI64]) -> Result<Vec<Self>> {
+    pub(super) fn join_all(
+        cluster: &Cluster,
+        topics: &'a [Topic],
+        positions: &'a [AtomicI64],
+    ) -> Result<Vec<Self>> {
         let (mut client, mut all) = (cluster.client(0)?, Vec::new());
         for (topic, positions) in topics.iter().zip(positions.chunks(PARTITIONS)) {
-            let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(topic.name.clone()));
-            let found = eventually("a coordinator", || Ok(Some(client.call(3, &request)?).filter(|it| it.error_code == 0)))?;
+            let request = FindCoordinatorRequest::default()
+                .with_key(StrBytes::from_string(topic.name.clone()));
+            let found = eventually("a coordinator", || {
+                Ok(Some(client.call(3, &request)?).filter(|it| it.error_code == 0))
+            })?;
             for number in 0..CLIENTS {
                 let client = Client::connect(cluster.address_of(found.node_id.0)?)?;
                 let member = Member::join_group(client, &topic.name, &topic.name, number)?;
-                all.push(Self { member, topic, positions });
+                all.push(Self {
+                    member,
+                    topic,
+                    positions,
+                });
             }
+            // So that no session expires while the other groups form.
+            all.iter_mut().try_for_each(|it| it.member.heartbeat())?;
         }
         eventually("balanced groups", || {
             all.iter_mut().try_for_each(|it| it.member.heartbeat())?;
-            Ok(all.iter().all(|it| it.member.partitions().len() == PARTITIONS / CLIENTS).then_some(()))
+            Ok(all
+                .iter()
+                .all(|it| it.member.partitions().len() == PARTITIONS / CLIENTS)
+                .then_some(()))
         })?;
         Ok(all)
     }
@@ -50,24 +67,39 @@ impl<'a> Consumer<'a> {
             let mut led = self.member.partitions();
             led.retain(|index| self.topic.leaders[*index as usize] == node);
             if !led.is_empty() {
-                fetchers.push(Fetcher::new(cluster.client(node)?, &self.topic.name, self.positions, &led));
+                fetchers.push(Fetcher::new(
+                    cluster.client(node)?,
+                    &self.topic.name,
+                    self.positions,
+                    &led,
+                ));
             }
         }
         Ok(fetchers)
     }
 
     /// Sends heartbeats and commits until the load ends, at times that depend on its `index` among all consumers.
-    /// Returns the number of commits.
-    pub(super) fn stay(mut self, index: usize, timeline: &Timeline) -> Result<u32> {
+    /// Returns whether each commit succeeded.
+    pub(super) fn stay(mut self, index: usize, timeline: &Timeline) -> Result<Vec<bool>> {
         let partitions = self.member.partitions();
-        let (first, mut commits) = (INTERVAL * index as u32 / (TOPICS * CLIENTS) as u32, 0);
-        while timeline.reach(first + INTERVAL * commits) {
+        let (first, mut commits) = (
+            INTERVAL * index as u32 / (TOPICS * CLIENTS) as u32,
+            Vec::new(),
+        );
+        while timeline.reach(first + INTERVAL * commits.len() as u32) {
             self.member.heartbeat()?;
             if self.member.partitions() != partitions {
-                return Err(BenchError::Server(format!("the group {} has rebalanced", self.topic.name)));
+                return Err(BenchError::Server(format!(
+                    "the group {} has rebalanced",
+                    self.topic.name
+                )));
             }
-            self.member.commit(|index| self.positions[index as usize].load(Relaxed))?;
-            commits += 1;
+            let position = |index| self.positions[index as usize].load(Relaxed);
+            commits.push(match self.member.commit(position) {
+                // A commit that times out also has such a code. A consumer then goes on, and commits later.
+                Err(BenchError::ErrorCode { code, .. }) if is_starting(code) => false,
+                other => other.map(|()| true)?,
+            });
         }
         Ok(commits)
     }

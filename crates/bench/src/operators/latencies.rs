@@ -21,13 +21,23 @@ impl Latencies {
     pub(super) fn of(mut arrivals: Vec<Arrival>, schedule: Schedule) -> Result<Self> {
         arrivals.sort_unstable();
         if !arrivals.iter().map(|it| it.0).eq(0..schedule.batches()) {
-            return Err(BenchError::Server(format!("not each of {} batches arrived once; there were {} arrivals", schedule.batches(), arrivals.len())));
+            return Err(BenchError::Server(format!(
+                "not each of {} batches arrived once; there were {} arrivals",
+                schedule.batches(),
+                arrivals.len()
+            )));
         }
-        let (mut sorted, mut by_second) = (Vec::new(), vec![Duration::ZERO; schedule.measured.as_secs() as usize]);
+        let (mut sorted, mut by_second) = (
+            Vec::new(),
+            vec![Duration::ZERO; schedule.measured.as_secs() as usize],
+        );
         for (number, arrived) in arrivals {
             let due = schedule.due(number);
             if let Some(since) = due.checked_sub(schedule.warm_up) {
-                let (latency, worst) = (arrived.saturating_sub(due), &mut by_second[since.as_secs() as usize]);
+                let (latency, worst) = (
+                    arrived.saturating_sub(due),
+                    &mut by_second[since.as_secs() as usize],
+                );
                 *worst = latency.max(*worst);
                 sorted.push(latency);
             }
@@ -39,7 +49,12 @@ impl Latencies {
     /// The latency that at most one in `count` exceeds: p99 for 100, and the maximum for infinity.
     pub(super) fn one_in(&self, count: f64) -> Duration {
         let above = (self.sorted.len() as f64 / count) as usize;
-        self.sorted.iter().nth_back(above).or(self.sorted.first()).copied().unwrap_or_default()
+        self.sorted
+            .iter()
+            .nth_back(above)
+            .or(self.sorted.first())
+            .copied()
+            .unwrap_or_default()
     }
 
     /// The seconds with the highest latencies, the worst first.
@@ -52,7 +67,13 @@ impl Latencies {
 
     /// Whether the consumers were less than a second behind for most of the last half minute.
     pub(super) fn kept_up(&self) -> bool {
-        median(self.by_second.iter().rev().take(30).map(Duration::as_secs_f64)) < 1.0
+        median(
+            self.by_second
+                .iter()
+                .rev()
+                .take(30)
+                .map(Duration::as_secs_f64),
+        ) < 1.0
     }
 }
 
@@ -61,16 +82,23 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
-    const SCHEDULE: Schedule = Schedule { rate: 1000, warm_up: Duration::from_secs(1), measured: Duration::from_secs(10) };
+    const SCHEDULE: Schedule = Schedule {
+        rate: 1000,
+        warm_up: Duration::from_secs(1),
+        measured: Duration::from_secs(10),
+    };
 
     fn arrivals(step: Duration) -> Vec<Arrival> {
-        (0..1100).map(|number| (number, SCHEDULE.due(number) + step * (1100 - number))).collect()
+        (0..1100)
+            .map(|number| (number, SCHEDULE.due(number) + step * (1100 - number)))
+            .collect()
     }
 
     #[test]
     fn latency_counts_from_the_due_time_after_the_warm_up() {
         let latencies = Latencies::of(arrivals(MS), SCHEDULE).unwrap();
-        let figures = [1.0, 2.0, 1000.0, f64::INFINITY].map(|count| latencies.one_in(count).as_millis());
+        let figures =
+            [1.0, 2.0, 1000.0, f64::INFINITY].map(|count| latencies.one_in(count).as_millis());
         assert_eq!(figures, [1, 500, 999, 1000]);
         assert_eq!(latencies.worst_seconds(2), [(0, 1000 * MS), (1, 900 * MS)]);
         assert!(latencies.kept_up());

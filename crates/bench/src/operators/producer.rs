@@ -1,10 +1,10 @@
 //! An idempotent producer with acks=all that sends each batch when it is due, to the partitions of its topic in turn.
 
 use bytes::Bytes;
+use ottla_protocol::ids::Timestamp;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use ottla_protocol::record::builder::BatchBuilder;
-use ottla_protocol::ids::Timestamp;
 
 use super::cluster::{Cluster, NODES, Topic};
 use super::schedule::Timeline;
@@ -30,13 +30,23 @@ pub(super) struct Producer<'a> {
 
 impl<'a> Producer<'a> {
     pub(super) fn connect(cluster: &Cluster, topic: &'a Topic, index: usize) -> Result<Self> {
-        let mut connections = (0..NODES).map(|node| Ok((cluster.client(node)?, 0))).collect::<Result<Vec<_>>>()?;
+        let mut connections = (0..NODES)
+            .map(|node| Ok((cluster.client(node)?, 0)))
+            .collect::<Result<Vec<_>>>()?;
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let id = eventually("a producer id", || match connections[0].0.call(4, &request)? {
-            response if is_starting(response.error_code) => Ok(None),
-            response => check_error_code("InitProducerId", response.error_code).map(|()| Some(response.producer_id.0)),
+        let id = eventually("a producer id", || {
+            match connections[0].0.call(4, &request)? {
+                response if is_starting(response.error_code) => Ok(None),
+                response => check_error_code("InitProducerId", response.error_code)
+                    .map(|()| Some(response.producer_id.0)),
+            }
         })?;
-        Ok(Self { topic, index, id, connections })
+        Ok(Self {
+            topic,
+            index,
+            id,
+            connections,
+        })
     }
 
     pub(super) fn run(mut self, timeline: &Timeline) -> Result<()> {
@@ -54,10 +64,18 @@ impl<'a> Producer<'a> {
                 _ => *unread += 1,
             }
             let mut batch = batch(number)?;
-            set_producer_of(&mut batch, false, self.id, 0, (turn / PARTITIONS * RECORDS) as i32);
+            set_producer_of(
+                &mut batch,
+                false,
+                self.id,
+                0,
+                (turn / PARTITIONS * RECORDS) as i32,
+            );
             send(client, self.topic, partition, batch.into())?;
         }
-        self.connections.iter_mut().try_for_each(|(client, unread)| (0..*unread).try_for_each(|_| receive(client)))
+        self.connections
+            .iter_mut()
+            .try_for_each(|(client, unread)| (0..*unread).try_for_each(|_| receive(client)))
     }
 }
 
@@ -78,16 +96,31 @@ pub(super) fn number_of(batch: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(number))
 }
 
-pub(super) fn send(client: &mut Client, topic: &Topic, partition: usize, batch: Bytes) -> Result<()> {
-    let data = PartitionProduceData::default().with_index(partition as i32).with_records(Some(batch));
-    let topic = TopicProduceData::default().with_name(topic_name(&topic.name)).with_partition_data(vec![data]);
-    let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![topic]);
+pub(super) fn send(
+    client: &mut Client,
+    topic: &Topic,
+    partition: usize,
+    batch: Bytes,
+) -> Result<()> {
+    let data = PartitionProduceData::default()
+        .with_index(partition as i32)
+        .with_records(Some(batch));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(&topic.name))
+        .with_partition_data(vec![data]);
+    let request = ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(60_000)
+        .with_topic_data(vec![topic]);
     client.send(PRODUCE_VERSION, &request)
 }
 
 pub(super) fn receive(client: &mut Client) -> Result<()> {
     let response = client.receive::<ProduceRequest>(PRODUCE_VERSION)?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let mut partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partition_responses);
     partitions.try_for_each(|partition| check_error_code("Produce", partition.error_code))
 }
 

@@ -43,7 +43,11 @@ pub(super) struct Timeline {
 
 impl Timeline {
     pub(super) fn start(schedule: Schedule) -> Self {
-        Self { schedule, start: now(), is_over: AtomicBool::new(false) }
+        Self {
+            schedule,
+            start: now(),
+            is_over: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn elapsed(&self) -> Duration {
@@ -52,7 +56,10 @@ impl Timeline {
 
     /// Sleeps until `time`. Returns false if the load has ended.
     pub(super) fn reach(&self, time: Duration) -> bool {
-        while let Some(left) = time.checked_sub(self.elapsed()).filter(|_| self.is_running()) {
+        while let Some(left) = time
+            .checked_sub(self.elapsed())
+            .filter(|_| self.is_running())
+        {
             std::thread::sleep(left.min(Duration::from_secs(2)));
         }
         self.is_running()

@@ -18,7 +18,15 @@ use crate::versus::KAFKA;
 
 const MARKERS: [&str; 2] = ["<!-- operators: begin -->", "<!-- operators: end -->"];
 const CHART: &str = "latency.svg";
-const HEAD: [&str; 7] = ["", "p50 ms", "p99 ms", "p99.9 ms", "maximum ms", "% of a CPU", "resident MiB"];
+const HEAD: [&str; 7] = [
+    "",
+    "p50 ms",
+    "p99 ms",
+    "p99.9 ms",
+    "maximum ms",
+    "% of a CPU",
+    "resident MiB",
+];
 
 fn millis(latency: Duration) -> f64 {
     latency.as_secs_f64() * 1e3
@@ -30,16 +38,33 @@ fn percent(cpu: Duration, wall: Duration) -> String {
 
 fn row(side: &Measured) -> Vec<String> {
     let mut cells = vec![side.name.replace("ottla", "Ottla")];
-    cells.extend([2.0, 100.0, 1000.0, f64::INFINITY].map(|count| short(millis(side.latencies.one_in(count)))));
-    cells.extend([percent(side.sample.cpu, side.sample.wall), short(side.sample.get(Metric::Rss))]);
+    cells.extend(
+        [2.0, 100.0, 1000.0, f64::INFINITY]
+            .map(|count| short(millis(side.latencies.one_in(count)))),
+    );
+    cells.extend([
+        percent(side.sample.cpu, side.sample.wall),
+        short(side.sample.get(Metric::Rss)),
+    ]);
     cells
 }
 
 fn rows(sides: &[Measured]) -> Vec<Vec<String>> {
     let mut rows: Vec<_> = sides.iter().map(row).collect();
-    if let [Measured { name: CACHED, .. }, Measured { name: KAFKA, .. }, ..] = sides {
+    if let [
+        Measured { name: CACHED, .. },
+        Measured { name: KAFKA, .. },
+        ..,
+    ] = sides
+    {
         let mut ratios = vec!["ratio of these two".to_owned()];
-        ratios.extend(rows[0].iter().zip(&rows[1]).skip(1).map(|(ours, theirs)| short(quotient(ours, theirs))));
+        ratios.extend(
+            rows[0]
+                .iter()
+                .zip(&rows[1])
+                .skip(1)
+                .map(|(ours, theirs)| short(quotient(ours, theirs))),
+        );
         rows.insert(2, ratios);
     }
     rows
@@ -49,19 +74,30 @@ fn rows(sides: &[Measured]) -> Vec<Vec<String>> {
 pub(super) fn details(side: &Measured) -> String {
     let (observed, upkeep, wall) = (&side.observed, &side.observed.upkeep, side.sample.wall);
     let worst = side.latencies.worst_seconds(12).into_iter();
-    let worst = Vec::from_iter(worst.map(|(second, latency)| format!("{second} ({} ms)", short(millis(latency)))));
-    let cpu = Vec::from_iter(observed.cpu.iter().map(|cpu| percent(*cpu, wall / observed.cpu.len() as u32)));
+    let worst = Vec::from_iter(
+        worst.map(|(second, latency)| format!("{second} ({} ms)", short(millis(latency)))),
+    );
+    let cpu = Vec::from_iter(
+        observed
+            .cpu
+            .iter()
+            .map(|cpu| percent(*cpu, wall / observed.cpu.len() as u32)),
+    );
     [
         format!("\n{}", aligned(&HEAD, &[row(side)])),
         format!("worst seconds, from Unix time {:.1}: {}", observed.start_ms as f64 / 1e3, worst.join(", ")),
         format!("% of a CPU over time: {}; the clients: {}", cpu.join(", "), percent(observed.cpu_of_clients, wall)),
         format!("partitions of one broker: {} rolled, {} expired, {} compacted", upkeep.rolled, upkeep.expired, upkeep.compacted),
-        format!("with the warm-up: every record arrived once, {} commits, {} MiB of old records, {} MiB read from the disk", side.commits, side.old.0 >> 20, side.old.1 >> 20),
+        format!("with the warm-up: every record arrived once, {} of {} commits, {} MiB of old records, {} MiB read from the disk", side.commits.0, side.commits.1, side.old.0 >> 20, side.old.1 >> 20),
     ].join("\n")
 }
 
 pub(super) fn for_terminal(sides: &[Measured], schedule: Schedule) -> String {
-    format!("\nTHE LOAD THAT OPERATORS HAVE ({} records a second; CPU and memory of all three brokers)\n\n{}", schedule.rate, aligned(&HEAD, &rows(sides)))
+    format!(
+        "\nTHE LOAD THAT OPERATORS HAVE ({} records a second; CPU and memory of all three brokers)\n\n{}",
+        schedule.rate,
+        aligned(&HEAD, &rows(sides))
+    )
 }
 
 /// Checks that the page has the markers, before spending minutes on the measurements.
@@ -70,30 +106,55 @@ pub(super) fn writable(page: &Path) -> Result<()> {
 }
 
 /// Writes the table to `page`, and the chart beside it.
-pub(super) fn write(page: &Path, sides: &[Measured], schedule: Schedule, site: &Site<'_>) -> Result<()> {
+pub(super) fn write(
+    page: &Path,
+    sides: &[Measured],
+    schedule: Schedule,
+    site: &Site<'_>,
+) -> Result<()> {
     let mut machine = machine::description(site.scratch)?;
     if let Some(jars) = site.jars {
-        machine += &format!(", Java {}, Apache Kafka {}", Kafka::java_version(), Kafka::version(jars)?);
+        machine += &format!(
+            ", Java {}, Apache Kafka {}",
+            Kafka::java_version(),
+            Kafka::version(jars)?
+        );
     }
-    let build = if cfg!(debug_assertions) { " The clients were a debug build." } else { "" };
+    let build = if cfg!(debug_assertions) {
+        " The clients were a debug build."
+    } else {
+        ""
+    };
     let section = [
         MARKERS[0].to_owned(),
         wrapped(&conditions(schedule)),
         table(&HEAD, &rows(sides)),
         format!("![Latency from producer to consumer by percentile]({CHART})"),
-        wrapped(&format!("Measured on {machine}; each side once for {} s, after a warm-up of {} s.{build}", schedule.measured.as_secs(), schedule.warm_up.as_secs())),
+        wrapped(&format!(
+            "Measured on {machine}; each side once for {} s, after a warm-up of {} s.{build}",
+            schedule.measured.as_secs(),
+            schedule.warm_up.as_secs()
+        )),
         MARKERS[1].to_owned(),
     ];
     let text = replaced(&read(page)?, MARKERS, &section.join("\n\n"))?;
     std::fs::write(page, text).context(format!("writing {}", page.display()))?;
     let names = Vec::from_iter(sides.iter().map(|side| row(side).swap_remove(0)));
-    let lines = names.iter().zip(sides).map(|(name, side)| (name.as_str(), |count| millis(side.latencies.one_in(count))));
-    std::fs::write(page.with_file_name(CHART), chart::draw(&Vec::from_iter(lines))).context(format!("writing {CHART}"))
+    let lines = names
+        .iter()
+        .zip(sides)
+        .map(|(name, side)| (name.as_str(), |count| millis(side.latencies.one_in(count))));
+    std::fs::write(
+        page.with_file_name(CHART),
+        chart::draw(&Vec::from_iter(lines)),
+    )
+    .context(format!("writing {CHART}"))
 }
 
 fn conditions(schedule: Schedule) -> String {
     let (clients, age) = (TOPICS * CLIENTS, schedule.segment_age().as_secs());
-    let [rate, len, partitions] = [schedule.rate as usize, RECORD_LEN, TOPICS * PARTITIONS].map(|it| count(it as f64));
+    let [rate, len, partitions] =
+        [schedule.rate as usize, RECORD_LEN, TOPICS * PARTITIONS].map(|it| count(it as f64));
     format!(
         "{clients} idempotent producers send {rate} records of {len} bytes a second in all, with acks=all and in \
          batches of {RECORDS}, to {partitions} partitions with three replicas. {clients} consumers in {TOPICS} groups \

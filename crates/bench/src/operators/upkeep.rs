@@ -21,10 +21,17 @@ pub(super) struct Upkeep {
 /// The configs of the topic `index`.
 pub(super) fn configs(index: usize, schedule: Schedule) -> Vec<(&'static str, String)> {
     let age = schedule.segment_age().as_millis();
-    let mut configs = vec![("segment.ms", age.to_string()), ("segment.jitter.ms", (age / 2).to_string()), ("file.delete.delay.ms", "5000".into())];
+    let mut configs = vec![
+        ("segment.ms", age.to_string()),
+        ("segment.jitter.ms", (age / 2).to_string()),
+        ("file.delete.delay.ms", "5000".into()),
+    ];
     match index {
         // The lag lets the consumers see every record.
-        0 => configs.extend([("cleanup.policy", "compact".into()), ("min.compaction.lag.ms", age.to_string())]),
+        0 => configs.extend([
+            ("cleanup.policy", "compact".into()),
+            ("min.compaction.lag.ms", age.to_string()),
+        ]),
         _ => configs.push(("retention.ms", age.to_string())),
     }
     configs
@@ -32,16 +39,24 @@ pub(super) fn configs(index: usize, schedule: Schedule) -> Vec<(&'static str, St
 
 /// The segments of all partitions in the data directory `data`.
 pub(super) fn list(data: &Path, topics: &[Topic]) -> Result<Vec<Segments>> {
-    let dirs = topics.iter().flat_map(|topic| (0..PARTITIONS).map(|index| data.join(format!("{}-{index}", topic.name))));
+    let dirs = topics.iter().flat_map(|topic| {
+        (0..PARTITIONS).map(|index| data.join(format!("{}-{index}", topic.name)))
+    });
     dirs.map(|dir| {
         let files = std::fs::read_dir(&dir).context(format!("listing {}", dir.display()))?;
         let mut segments = Segments::from_iter(files.flatten().filter_map(|file| {
-            let base = file.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?;
+            let base = file
+                .file_name()
+                .to_str()?
+                .strip_suffix(".log")?
+                .parse()
+                .ok()?;
             Some((base, file.metadata().ok()?.len()))
         }));
         segments.sort_unstable();
         Ok(segments)
-    }).collect()
+    })
+    .collect()
 }
 
 impl Upkeep {
@@ -55,7 +70,11 @@ impl Upkeep {
         let mut upkeep = Self::default();
         for (index, (before, after)) in before.iter().zip(after).enumerate() {
             upkeep.rolled += usize::from(active(after) > active(before));
-            let shrunk = if index < PARTITIONS { &mut upkeep.compacted } else { &mut upkeep.expired };
+            let shrunk = if index < PARTITIONS {
+                &mut upkeep.compacted
+            } else {
+                &mut upkeep.expired
+            };
             *shrunk += usize::from(removed(after) > removed(before));
         }
         upkeep
@@ -73,6 +92,13 @@ mod tests {
         after[0] = vec![(0, 100), (30, 100)];
         after[1] = vec![(0, 300), (30, 100)];
         after[PARTITIONS] = vec![(30, 100)];
-        assert_eq!(Upkeep::between(&before, &after, 100), Upkeep { rolled: 3, expired: 1, compacted: 1 });
+        assert_eq!(
+            Upkeep::between(&before, &after, 100),
+            Upkeep {
+                rolled: 3,
+                expired: 1,
+                compacted: 1
+            }
+        );
     }
 }

@@ -26,7 +26,10 @@ const BUFFER_LEN: usize = 8 << 20;
 /// The number of requests that a producer has in flight.
 const WINDOW: usize = 5;
 /// How long to wait for the next request of a window.
-const GATHER: Timespec = Timespec { tv_sec: 0, tv_nsec: 300_000 };
+const GATHER: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 300_000,
+};
 /// The consumer's default of `fetch.max.wait.ms`.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
@@ -37,7 +40,12 @@ struct Floor {
 }
 
 /// Serves clients at `address`, with its files in `dir`. Answers each byte on `control` with the number of journal writes.
-pub(super) fn serve(mut control: TcpStream, address: SocketAddr, broker: SocketAddr, dir: &Path) -> Result<()> {
+pub(super) fn serve(
+    mut control: TcpStream,
+    address: SocketAddr,
+    broker: SocketAddr,
+    dir: &Path,
+) -> Result<()> {
     let listener = TcpListener::bind(address).context("listening")?;
     let (sync_is_due, syncs) = mpsc::channel();
     let floor = Arc::new(Floor {
@@ -49,7 +57,12 @@ pub(super) fn serve(mut control: TcpStream, address: SocketAddr, broker: SocketA
     std::thread::spawn(move || {
         for () in syncs {
             let files = lock(&synced.logs).take_dirty();
-            report(files.iter().try_for_each(|file| file.sync_data()).context("syncing a log"));
+            report(
+                files
+                    .iter()
+                    .try_for_each(|file| file.sync_data())
+                    .context("syncing a log"),
+            );
         }
     });
     std::thread::spawn(move || {
@@ -61,7 +74,9 @@ pub(super) fn serve(mut control: TcpStream, address: SocketAddr, broker: SocketA
     super::ready(&mut control)?;
     while control.read_exact(&mut [0]).is_ok() {
         let writes = lock(&floor.ring).writes();
-        control.write_all(&writes.to_be_bytes()).context("sending a count")?;
+        control
+            .write_all(&writes.to_be_bytes())
+            .context("sending a count")?;
     }
     Ok(())
 }
@@ -94,15 +109,19 @@ impl Floor {
                 match api {
                     wire::PRODUCE => {
                         let mut logs = lock(&self.logs);
-                        wire::produce(frame, &mut responses, &mut |index, batch| logs.append(index, batch))?;
+                        wire::produce(frame, &mut responses, &mut |index, batch| {
+                            logs.append(index, batch)
+                        })?;
                         produced += 1;
                     }
-                    wire::FETCH => {
+                    wire::FETCH if let Some(fetch) = wire::Fetch::read(frame)? => {
                         if !std::mem::replace(&mut is_consumer, true) {
-                            socket.set_read_timeout(Some(FETCH_WAIT)).context("setting a timeout")?;
+                            socket
+                                .set_read_timeout(Some(FETCH_WAIT))
+                                .context("setting a timeout")?;
                         }
                         send(socket, &mut responses)?;
-                        lock(&self.logs).fetch(wire::Fetch::read(frame)?, client)?;
+                        lock(&self.logs).fetch(fetch, client)?;
                     }
                     _ => {
                         if is_consumer {
@@ -146,7 +165,10 @@ fn pass_on(mut broker: &TcpStream, frame: &[u8], responses: &mut Vec<u8>) -> std
     let mut prefix = [0; 4];
     broker.read_exact(&mut prefix)?;
     responses.extend_from_slice(&prefix);
-    broker.take(u32::from_be_bytes(prefix).into()).read_to_end(responses).map(drop)
+    broker
+        .take(u32::from_be_bytes(prefix).into())
+        .read_to_end(responses)
+        .map(drop)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,6 +1,7 @@
 //! The line that selects the job of a raw server on a connection.
 
 use super::HEADER_LEN;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// The job on a connection. Sent as tab-separated fields, followed by a line feed.
@@ -26,6 +27,15 @@ pub(crate) enum Job {
     Produce(Writing),
     /// Checks one batch per frame, writes it to the next of the files, and syncs that.
     Commit(Writing),
+    /// Serves Apache Kafka's clients as the least that a durable broker can do.
+    Floor {
+        /// Where the clients connect.
+        address: SocketAddr,
+        /// The broker that serves the metadata.
+        broker: SocketAddr,
+        /// The directory for the logs and the journal.
+        dir: PathBuf,
+    },
     /// Responds to each `request_len` bytes with `response_len` bytes.
     Echo {
         /// Size of a request.
@@ -75,6 +85,16 @@ impl Job {
                 fields
             }
             Self::Handshakes { keystore } => vec!["handshakes".into(), path(keystore)],
+            Self::Floor {
+                address,
+                broker,
+                dir,
+            } => vec![
+                "floor".into(),
+                address.to_string(),
+                broker.to_string(),
+                path(dir),
+            ],
             Self::Produce(writing) => writing.fields("produce"),
             Self::Commit(writing) => writing.fields("commit"),
             Self::Echo {
@@ -106,6 +126,11 @@ impl Job {
             }),
             "produce" => Writing::parse(fields).map(Self::Produce),
             "commit" => Writing::parse(fields).map(Self::Commit),
+            "floor" => Some(Self::Floor {
+                address: fields.next()?.parse().ok()?,
+                broker: fields.next()?.parse().ok()?,
+                dir: fields.next()?.into(),
+            }),
             "echo" => Some(Self::Echo {
                 request_len: number(&mut fields)?,
                 response_len: number(&mut fields)?.max(4),

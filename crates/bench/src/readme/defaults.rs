@@ -1,128 +1,200 @@
 //! The tables of the loads with the clients' defaults, and the rows of them that the README has.
 
-use super::{found, middle, ratio, short, table};
-use crate::case::Outcome;
+use super::{figure, found, quotient, ratio, short, table, wrapped};
+use crate::case::{Outcome, Path};
 use crate::error::Result;
-use crate::sample::{Metric, ratios};
-use crate::stats::median;
-use crate::tools::{self, Load};
+use crate::sample::{Metric, Sample, middle};
+use crate::tools::{self, CACHED, DURABLE, FLOOR, Load};
+use crate::versus::{KAFKA, KAFKA_FLUSHING};
 
-/// The sides of a case in the order of a cell: Ottla, Apache Kafka, and that when it flushes.
-const SIDES: [usize; 3] = [1, 0, 2];
+/// The groups of these loads.
+pub(super) const PATHS: [Path; 3] = [Path::VersusTools, Path::Floor, Path::VersusReplicas];
+const CORNER: &str = "Ottla / Apache Kafka";
 
-fn measured(outcomes: &[Outcome]) -> Result<Vec<(Load, &Outcome)>> {
-    let with_outcome = |load: Load| Ok((load, found(outcomes, load.path, &load.label())?));
-    tools::loads().map(with_outcome).collect()
+/// Two sides that a table compares.
+struct Comparison {
+    title: &'static str,
+    conditions: &'static str,
+    /// Ottla's side and the other one, if the table has the load.
+    sides: fn(&Load) -> Option<[&'static str; 2]>,
+    /// The loads that the README always has.
+    main: &'static [Load],
 }
 
-/// The figures of the first `sides` that the case has.
-fn cell(outcome: &Outcome, sides: usize, metric: Metric, text: fn(f64) -> String) -> String {
-    let samples = SIDES[..sides]
-        .iter()
-        .filter_map(|side| outcome.samples.get(*side));
-    let figures = samples.map(
-        |samples| match samples.iter().all(|sample| sample.requests > 0) {
-            true => text(middle(samples, metric)),
-            false => "-".to_owned(),
+const WITH_KAFKA: [Comparison; 3] = [
+    Comparison {
+        title: "Both in the page cache",
+        conditions: "Neither broker waits for the disk. That is Apache Kafka's default. For acks=all, Ottla has \
+                     `ottla.flush.on.acks.all=false`.",
+        sides: |load| Some([load.cached_side(), KAFKA]),
+        main: &[tools::SEVERAL, tools::REPLICATED, tools::CONSUMER],
+    },
+    Comparison {
+        title: "Both on disk",
+        conditions: "Each record is on disk before the broker answers, on every replica. That is Ottla's default. \
+                     Apache Kafka has `flush.messages=1`.",
+        sides: |load| {
+            load.has_side(KAFKA_FLUSHING)
+                .then_some([DURABLE, KAFKA_FLUSHING])
         },
-    );
-    figures.collect::<Vec<_>>().join(" / ")
+        main: &[tools::SEVERAL],
+    },
+    Comparison {
+        title: "The defaults: Ottla on disk, Apache Kafka in the page cache",
+        conditions: "Only Ottla waits for the disk here.",
+        sides: |load| load.has_side(CACHED).then_some([DURABLE, KAFKA]),
+        main: &[tools::SEVERAL],
+    },
+];
+
+const WITH_FLOOR: Comparison = Comparison {
+    title: "The floor",
+    conditions: "The floor is the least that a durable broker can do under these clients. One thread checks the CRCs, \
+                 appends the batches, writes its receive buffer to a journal, and answers. Unless there is a consumer, \
+                 it first waits up to 0.3 ms for each further request of the producer's five. Ottla has its defaults.",
+    sides: |load| load.has_side(FLOOR).then_some([DURABLE, FLOOR]),
+    main: &[],
+};
+
+/// A load with the samples of Ottla and of the other side.
+struct Row<'a> {
+    load: Load,
+    sides: [&'a [Sample]; 2],
 }
 
-/// Three significant digits, in groups.
-fn count(value: f64) -> String {
-    let step = 10_f64.powf((value.log10().floor() - 2.0).max(0.0));
-    let digits = format!("{:.0}", (value / step).round() * step);
-    let groups = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(",")
-}
-
-/// One table for full load, and one for latency.
-pub(super) fn tables(outcomes: &[Outcome]) -> Result<String> {
-    let (mut full, mut latency) = (Vec::new(), Vec::new());
-    for (load, outcome) in measured(outcomes)? {
-        let times = |metric| ratio(&outcome.samples[0], &outcome.samples[1], metric);
-        let cpu = cell(outcome, 3, Metric::CpuPerGib, short);
-        if load.has_latency() {
-            latency.push(vec![
-                load.label(),
-                cell(outcome, 3, Metric::P99, |micros| {
-                    format!("{:.0}", micros / 1e3)
-                }),
-                cell(outcome, 3, Metric::Mean, |micros| short(micros / 1e3)),
-                cpu.clone(),
-                times(Metric::CpuPerGib),
-            ]);
-        }
-        if !load.has_fixed_rate {
-            full.push(vec![
-                load.label(),
-                cell(outcome, 3, Metric::RequestRate, count),
-                times(Metric::RequestRate),
-                cpu,
-                times(Metric::CpuPerGib),
-            ]);
-        }
+impl Comparison {
+    fn rows<'a>(&self, outcomes: &'a [Outcome]) -> Result<Vec<Row<'a>>> {
+        let loads = tools::loads().filter_map(|load| Some((load, (self.sides)(&load)?)));
+        let row = |(load, names): (Load, [&str; 2])| {
+            let outcome = found(outcomes, load.path_with_floor(), &load.label())?;
+            Ok(Row {
+                load,
+                sides: names.map(|name| outcome.side(name)),
+            })
+        };
+        loads.map(row).collect()
     }
-    let (corner, ratio) = ("Ottla / Kafka / Kafka, flushing", "Ottla to Kafka (range)");
-    Ok(format!(
-        "{}\n\nLatency is taken at a rate that both sustain, after the producer's warm-up. The tools round p99 down to whole ms.\n\n{}",
-        table(
-            &[corner, "records a second", ratio, "CPU s/GiB", ratio],
-            &full
-        ),
-        table(&[corner, "p99 ms", "mean ms", "CPU s/GiB", ratio], &latency),
-    ))
-}
 
-/// The main loads, and those in which Ottla does worst.
-pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
-    let mut all = measured(outcomes)?;
-    all.retain(|(_, outcome)| outcome.samples[1].iter().all(|sample| sample.requests > 0));
-    let times = |outcome: &Outcome, metric| {
-        median(ratios(&outcome.samples[0], &outcome.samples[1], metric))
-    };
-    let slowest = all
-        .iter()
-        .filter(|(load, _)| !load.has_fixed_rate)
-        .min_by(|one, other| {
-            times(one.1, Metric::RequestRate).total_cmp(&times(other.1, Metric::RequestRate))
-        });
-    let dearest = all.iter().max_by(|one, other| {
-        times(one.1, Metric::CpuPerGib).total_cmp(&times(other.1, Metric::CpuPerGib))
-    });
-    let mut rows = Vec::new();
-    for (load, outcome) in &all {
-        let mut label = load.label();
-        let mut is_shown = [tools::SEVERAL, tools::REPLICATED, tools::CONSUMER].contains(load);
-        for (worst, note) in [(slowest, " (worst rate)"), (dearest, " (worst CPU)")] {
-            if worst.is_some_and(|(worst, _)| worst == load) {
-                label += note;
-                is_shown = true;
-            }
-        }
-        if is_shown {
-            rows.push(vec![
-                label,
-                cell(outcome, 2, Metric::RequestRate, count),
-                short(times(outcome, Metric::RequestRate)),
-                short(times(outcome, Metric::CpuPerGib)),
-            ]);
-        }
-    }
-    Ok(table(
-        &[
-            "Ottla / Apache Kafka",
+    fn text(&self, level: &str, corner: &str, outcomes: &[Outcome]) -> Result<String> {
+        let rows: Vec<_> = self.rows(outcomes)?.iter().map(Row::cells).collect();
+        let ratio = "ratio (range)";
+        let head = [
+            corner,
             "records a second",
-            "ratio",
-            "ratio of CPU time",
-        ],
-        &rows,
-    ))
+            ratio,
+            "CPU s/GiB",
+            ratio,
+            "p99 ms",
+            "mean ms",
+        ];
+        Ok(format!(
+            "{level} {}\n\n{}\n\n{}",
+            self.title,
+            wrapped(self.conditions),
+            table(&head, &rows)
+        ))
+    }
+}
+
+impl Row<'_> {
+    fn is_measured(&self) -> bool {
+        self.sides
+            .iter()
+            .all(|side| side.iter().any(|sample| sample.requests > 0))
+    }
+
+    fn figures(&self, metric: Metric) -> [String; 2] {
+        self.sides.map(|side| figure(side, metric))
+    }
+
+    fn times(&self, metric: Metric) -> f64 {
+        let [ours, theirs] = self.figures(metric);
+        quotient(&ours, &theirs)
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let mut cells = vec![self.load.label()];
+        for metric in [Metric::RequestRate, Metric::CpuPerGib] {
+            cells.extend([
+                self.figures(metric).join(" / "),
+                ratio(self.sides[1], self.sides[0], metric),
+            ]);
+        }
+        for (metric, decimals) in [(Metric::P99, 0), (Metric::Mean, 2)] {
+            let millis = |side| format!("{:.decimals$}", middle(side, metric) / 1e3);
+            cells.push(match self.load.has_latency() && self.is_measured() {
+                true => self.sides.map(millis).join(" / "),
+                false => String::new(),
+            });
+        }
+        cells
+    }
+}
+
+/// The comparisons with Apache Kafka, those with equal durability first.
+pub(super) fn tables(outcomes: &[Outcome]) -> Result<String> {
+    let texts = WITH_KAFKA.iter().map(|it| it.text("###", CORNER, outcomes));
+    Ok(texts.collect::<Result<Vec<_>>>()?.join("\n\n"))
+}
+
+/// The comparison with the floor, and the counts of both.
+pub(super) fn floor(outcomes: &[Outcome]) -> Result<String> {
+    let counts = |row: &Row<'_>| {
+        let [ours, theirs] = row
+            .sides
+            .map(|side| side.first().map(|it| it.counts).unwrap_or_default().cells());
+        let cells = ours
+            .iter()
+            .zip(theirs)
+            .map(|(ours, theirs)| format!("{ours} / {theirs}"));
+        [row.load.label()].into_iter().chain(cells).collect()
+    };
+    let rows: Vec<_> = WITH_FLOOR.rows(outcomes)?.iter().map(counts).collect();
+    let corner = "Ottla / floor";
+    Ok([
+        WITH_FLOOR.text("##", corner, outcomes)?,
+        "These counts are for each Produce request. They come from one more run, because counting takes time.".into(),
+        table(&[corner, "journal writes", "thread switches", "system calls"], &rows),
+    ].join("\n\n"))
+}
+
+/// The main loads of each comparison, and those in which Ottla does worst.
+pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
+    let head = [CORNER, "records a second", "ratio", "CPU s/GiB", "ratio"];
+    let mut lines = Vec::new();
+    for comparison in &WITH_KAFKA {
+        let mut title = vec![format!("**{}**", comparison.title)];
+        title.resize(head.len(), String::new());
+        lines.push(title);
+        let mut rows = comparison.rows(outcomes)?;
+        rows.retain(Row::is_measured);
+        let by = |metric| {
+            move |one: &&Row<'_>, other: &&Row<'_>| {
+                one.times(metric).total_cmp(&other.times(metric))
+            }
+        };
+        let slowest = rows
+            .iter()
+            .filter(|row| !row.load.has_fixed_rate)
+            .min_by(by(Metric::RequestRate));
+        let dearest = rows.iter().max_by(by(Metric::CpuPerGib));
+        for row in &rows {
+            let note =
+                match [slowest, dearest].map(|worst| worst.is_some_and(|it| it.load == row.load)) {
+                    [true, true] => " (worst rate and CPU)",
+                    [true, false] => " (worst rate)",
+                    [false, true] => " (worst CPU)",
+                    _ if comparison.main.contains(&row.load) => "",
+                    _ => continue,
+                };
+            let mut cells = vec![row.load.label() + note];
+            for metric in [Metric::RequestRate, Metric::CpuPerGib] {
+                cells.extend([row.figures(metric).join(" / "), short(row.times(metric))]);
+            }
+            lines.push(cells);
+        }
+    }
+    Ok(table(&head, &lines))
 }
 
 #[cfg(test)]
@@ -130,7 +202,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::sample::Sample;
 
     #[test]
     fn the_headline_has_the_worst_loads() {
@@ -148,11 +219,29 @@ mod tests {
                 "producer, 1,000 partitions" => sample(900, 800),
                 _ => sample(500, 300),
             };
-            outcome.samples = vec![vec![sample(1000, 1000)], vec![ottla]];
+            outcome.sides = vec![KAFKA, CACHED, DURABLE, KAFKA_FLUSHING];
+            outcome.samples = [
+                sample(1000, 1000),
+                ottla,
+                sample(800, 400),
+                sample(8000, 4000),
+            ]
+            .map(|it| vec![it])
+            .into();
         }
         let text = headline(&outcomes).unwrap();
-        assert_eq!(text.lines().count(), 2 + 5, "{text}");
-        let slowest = "| producer, 1 partition (worst rate) | 61,700 / 123,000 | 0.50 | 0.30 |";
+        let several = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("| producer, 24 partitions | "));
+        let rates: Vec<_> = several
+            .filter_map(|rest| rest.split(" | ").next())
+            .collect();
+        assert_eq!(
+            rates,
+            ["247,000 / 123,000", "154,000 / 15,400", "154,000 / 123,000"]
+        );
+        let slowest =
+            "| producer, 1 partition (worst rate) | 61,700 / 123,000 | 0.50 | 0.30 / 1.00 | 0.30 |";
         assert!(text.contains(slowest), "{text}");
         assert!(text.contains("1,000 partitions (worst CPU)"), "{text}");
     }

@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
+use crate::counts::Counts;
 use crate::sample::Sample;
 
 /// The last summary of `kafka-producer-perf-test`, if it has sent `records`.
 pub(super) fn of_producer(lines: &[String], records: usize) -> Option<Sample> {
-    let parts: Vec<_> = lines.last()?.split(", ").collect();
+    let parts: Vec<_> = lines
+        .iter()
+        .rfind(|line| line.contains("records sent"))?
+        .split(", ")
+        .collect();
     let figure = |name: &str| {
         let part = parts.iter().find(|part| part.contains(name))?;
         part.split(' ').next()?.parse::<f64>().ok()
@@ -14,7 +19,16 @@ pub(super) fn of_producer(lines: &[String], records: usize) -> Option<Sample> {
     if figure("records sent")? != records as f64 {
         return None;
     }
+    // This includes the three or four requests with which a producer starts.
+    let total = lines
+        .iter()
+        .find(|line| line.starts_with("producer-metrics:request-total:"));
+    let total = total.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
     Some(Sample {
+        counts: Counts {
+            requests: total.map(|total| total as u64),
+            ..Counts::default()
+        },
         mean: nanos(figure("avg latency")?),
         p50: nanos(figure("50th")?),
         p99: nanos(figure("99th")?),
@@ -37,6 +51,10 @@ pub(super) fn of_round_trips(lines: &[String], records: usize) -> Option<Sample>
     };
     let mean = figure("Avg latency: ")?;
     Some(Sample {
+        counts: Counts {
+            requests: Some(records as u64),
+            ..Counts::default()
+        },
         mean: nanos(mean),
         p50: nanos(figure("50th = ")?),
         p99: nanos(figure("99th = ")?),

@@ -36,10 +36,19 @@ enum Kind {
 
 impl Side {
     /// Starts Ottla with both durabilities, and if wanted the baseline and the floor.
-    pub(crate) fn start_all(like: &Testbed, program: &FilePath, baseline: Option<&FilePath>, has_floor: bool) -> Result<Vec<Self>> {
-        let builds = [(DURABLE, program), (CACHED, program)].into_iter().chain(baseline.map(|it| (BASELINE, it)));
+    pub(crate) fn start_all(
+        like: &Testbed,
+        program: &FilePath,
+        baseline: Option<&FilePath>,
+        has_floor: bool,
+    ) -> Result<Vec<Self>> {
+        let builds = [(DURABLE, program), (CACHED, program)]
+            .into_iter()
+            .chain(baseline.map(|it| (BASELINE, it)));
         let brokers = builds.map(|(name, program)| Self::ottla(like, name, program));
-        brokers.chain(has_floor.then(|| Self::floor(like, program))).collect()
+        brokers
+            .chain(has_floor.then(|| Self::floor(like, program)))
+            .collect()
     }
 
     fn ottla(like: &Testbed, name: &'static str, program: &FilePath) -> Result<Self> {
@@ -52,7 +61,11 @@ impl Side {
         properties.extend((name == CACHED).then(|| NO_FLUSH.into()));
         let data = like.scratch.join(format!("tools-{}", address.port()));
         let broker = Server::broker_with(properties, address, program, &data, &like.placement)?;
-        Ok(Self { name, testbed: like.beside(broker, data)?, kind: Kind::Ottla { http } })
+        Ok(Self {
+            name,
+            testbed: like.beside(broker, data)?,
+            kind: Kind::Ottla { http },
+        })
     }
 
     /// The broker behind the floor only serves metadata, and its CPU time does not count.
@@ -69,9 +82,23 @@ impl Side {
         let broker = Server::broker_with(properties, behind, program, &data, &like.placement)?;
         let mut floor = Server::raw(&like.placement)?;
         let control = connect(floor.address)?;
-        raw::request(&control, &Job::Floor { address, broker: behind, dir })?;
+        raw::request(
+            &control,
+            &Job::Floor {
+                address,
+                broker: behind,
+                dir,
+            },
+        )?;
         floor.address = address;
-        Ok(Self { name: FLOOR, testbed: like.beside(floor, data)?, kind: Kind::Floor { control, _broker: broker } })
+        Ok(Self {
+            name: FLOOR,
+            testbed: like.beside(floor, data)?,
+            kind: Kind::Floor {
+                control,
+                _broker: broker,
+            },
+        })
     }
 
     /// The number of writes to its journal so far.
@@ -80,7 +107,10 @@ impl Side {
             Kind::Ottla { http } => scrape::counter(*http, "ottla_journal_writes_total"),
             Kind::Floor { control, .. } => {
                 let (mut control, mut count) = (control, [0; 8]);
-                control.write_all(b"?").and_then(|()| control.read_exact(&mut count)).context("asking the floor")?;
+                control
+                    .write_all(b"?")
+                    .and_then(|()| control.read_exact(&mut count))
+                    .context("asking the floor")?;
                 Ok(u64::from_be_bytes(count))
             }
         }

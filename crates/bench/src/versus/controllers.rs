@@ -28,7 +28,8 @@ use crate::testbed::Testbed;
 
 mod combined;
 
-const FIRST_ID: usize = 100;
+/// The id of the first node.
+pub(crate) const FIRST_ID: usize = 100;
 const BROKERS: i32 = 3;
 /// Number of topics that are created one after the other.
 const TOPICS: usize = 100;
@@ -177,7 +178,8 @@ fn case<'a, T>(
     }
 }
 
-fn addresses() -> Result<Addresses> {
+/// Three unused addresses.
+pub(crate) fn addresses() -> Result<Addresses> {
     Ok([free_address()?, free_address()?, free_address()?])
 }
 
@@ -224,7 +226,12 @@ fn ottla(
     }))
 }
 
-fn properties(index: usize, voters: Addresses, brokers: Option<Addresses>) -> Vec<String> {
+/// The properties of a node of either kind.
+pub(crate) fn properties(
+    index: usize,
+    voters: Addresses,
+    brokers: Option<Addresses>,
+) -> Vec<String> {
     let listed = (FIRST_ID..)
         .zip(voters)
         .map(|(id, at)| format!("{id}@{at}"));

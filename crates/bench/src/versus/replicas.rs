@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::Path as FilePath;
 
-use super::{BATCH_LEN, KAFKA, eventually};
+use super::{BATCH_LEN, KAFKA, KAFKA_FLUSHING, eventually};
 use crate::batch;
 use crate::case::{Case, Measure, Path};
 use crate::client::Client;
@@ -17,17 +17,19 @@ use crate::request::Template;
 use crate::sample::Sample;
 use crate::server::{Server, free_address};
 use crate::testbed::{Testbed, timestamp_ms};
-use crate::tools::{self, ToolHost};
+use crate::tools::{self, CACHED, DURABLE, NO_FLUSH, ToolHost};
 
 /// The controller takes a broker for dead after this time without a heartbeat. Shorter than the default of 9 s, so that a
 /// run with fail-overs does not mainly wait.
 const SESSION_MS: u32 = 2000;
 const CONTROLLER_ID: i32 = 100;
 
-/// The brokers of both sides.
+/// The brokers of all sides.
 pub(crate) struct Replicas {
     kafka: Side,
     ottla: Side,
+    /// Ottla with Apache Kafka's durability.
+    cached: Side,
     // Dropped last, so that the brokers can shut down.
     _controller: Server,
 }
@@ -65,36 +67,46 @@ impl Replicas {
             let (own, dir) = (free_address()?, dir.join(id.to_string()));
             Kafka::broker(jars, &dir, own, &broker(id, own, address, session_ms))?.start(placement)
         };
-        let ottla = |id: i32| {
+        let ottla = |id: i32, property: Option<&str>| {
             let (own, data) = (free_address()?, dir.join(id.to_string()).join("data"));
-            Server::broker_with(
-                broker(id, own, address, session_ms),
-                own,
-                program,
-                &data,
-                placement,
-            )
+            let mut properties = broker(id, own, address, session_ms);
+            properties.extend(property.map(str::to_owned));
+            Server::broker_with(properties, own, program, &data, placement)
         };
         let kafka = [kafka(1)?, kafka(2)?, kafka(3)?];
-        for id in 4..7 {
+        for id in 4..10 {
             std::fs::create_dir_all(dir.join(id.to_string())).context("creating a directory")?;
         }
-        let ottla = [ottla(4)?, ottla(5)?, ottla(6)?];
+        let three = |id, property| -> Result<_> {
+            Ok([
+                ottla(id, property)?,
+                ottla(id + 1, property)?,
+                ottla(id + 2, property)?,
+            ])
+        };
+        let (ottla, cached) = (three(4, None)?, three(7, Some(NO_FLUSH))?);
         let mut client = Client::connect(kafka[0].address)?;
-        eventually("six brokers in the cluster", || {
-            Ok((client.count_brokers()? == kafka.len() + ottla.len()).then_some(()))
+        eventually("all brokers in the cluster", || {
+            Ok((client.count_brokers()? == kafka.len() + ottla.len() + cached.len()).then_some(()))
         })?;
         Ok(Self {
             kafka: Side::new(like, kafka, 1, &dir)?,
             ottla: Side::new(like, ottla, 4, &dir)?,
+            cached: Side::new(like, cached, 7, &dir)?,
             _controller: controller,
         })
     }
 
     /// The loads of Apache Kafka's producer.
     pub(crate) fn cases<'a>(&'a self, host: &'a ToolHost) -> Vec<Case<'a>> {
-        let (ottla, kafka) = (&self.ottla.testbed, &self.kafka.testbed);
-        tools::cases(Path::VersusReplicas, host, ottla, kafka)
+        let sides = [
+            (KAFKA, &self.kafka.testbed),
+            (DURABLE, &self.ottla.testbed),
+            (CACHED, &self.cached.testbed),
+            (KAFKA_FLUSHING, &self.kafka.testbed),
+        ];
+        let loads = tools::loads().filter(|load| load.path == Path::VersusReplicas);
+        tools::cases(Path::VersusReplicas, loads, host, &sides)
     }
 
     /// The time without a leader after one hangs.

@@ -40,7 +40,13 @@ struct Stored {
 
 impl Logs {
     pub(super) fn new(dir: &Path) -> Self {
-        Self { dir: dir.into(), logs: Vec::new(), round: 0, waiting: None, has_consumer: false }
+        Self {
+            dir: dir.into(),
+            logs: Vec::new(),
+            round: 0,
+            waiting: None,
+            has_consumer: false,
+        }
     }
 
     /// Checks and appends a batch. Returns its offset.
@@ -52,7 +58,11 @@ impl Logs {
         }
         while self.logs.len() <= partition {
             let file = tempfile::tempfile_in(&self.dir).context("creating a log")?;
-            self.logs.push(Log { file: Arc::new(file), is_dirty: false, batches: Vec::new() });
+            self.logs.push(Log {
+                file: Arc::new(file),
+                is_dirty: false,
+                batches: Vec::new(),
+            });
         }
         let log = &mut self.logs[partition];
         let last = log.batches.last().copied().unwrap_or_default();
@@ -82,7 +92,9 @@ impl Logs {
         self.has_consumer = true;
         self.end_wait_of(client)?;
         match self.durable(fetch.partition, fetch.offset)? {
-            Some((end, batch)) => (&**client).write_all(&fetch.response(end, &batch)).context("sending a batch")?,
+            Some((end, batch)) => (&**client)
+                .write_all(&fetch.response(end, &batch))
+                .context("sending a batch")?,
             None => self.waiting = Some((fetch, client.clone())),
         }
         Ok(())
@@ -90,19 +102,30 @@ impl Logs {
 
     /// Answers the waiting fetch of `client` without records.
     pub(super) fn end_wait_of(&mut self, client: &Arc<TcpStream>) -> Result<()> {
-        match self.waiting.take_if(|(_, waiting)| Arc::ptr_eq(waiting, client)) {
-            Some((fetch, _)) => (&**client).write_all(&fetch.response(fetch.offset, &[])).context("ending a fetch"),
+        match self
+            .waiting
+            .take_if(|(_, waiting)| Arc::ptr_eq(waiting, client))
+        {
+            Some((fetch, _)) => (&**client)
+                .write_all(&fetch.response(fetch.offset, &[]))
+                .context("ending a fetch"),
             None => Ok(()),
         }
     }
 
     /// The offset after the batch that has `offset`, and that batch, if it is in the journal.
     fn durable(&self, partition: usize, offset: i64) -> Result<Option<(i64, Vec<u8>)>> {
-        let Some(log) = self.logs.get(partition) else { return Ok(None) };
+        let Some(log) = self.logs.get(partition) else {
+            return Ok(None);
+        };
         let at = log.batches.partition_point(|it| it.next_offset <= offset);
-        let Some(stored) = log.batches.get(at).filter(|it| it.round < self.round) else { return Ok(None) };
+        let Some(stored) = log.batches.get(at).filter(|it| it.round < self.round) else {
+            return Ok(None);
+        };
         let mut batch = vec![0; stored.len];
-        log.file.read_exact_at(&mut batch, stored.position).context("reading a batch")?;
+        log.file
+            .read_exact_at(&mut batch, stored.position)
+            .context("reading a batch")?;
         Ok(Some((stored.next_offset, batch)))
     }
 

@@ -28,14 +28,25 @@ impl Ring {
     pub(super) fn create(path: &Path, sync_is_due: Sender<()>) -> Result<Self> {
         const PIECE: usize = 1 << 20;
         let flags = (OFlag::O_DSYNC | OFlag::O_DIRECT).bits();
-        let file = File::options().write(true).create_new(true).custom_flags(flags).open(path);
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .custom_flags(flags)
+            .open(path);
         let file = file.context("opening the journal for direct I/O")?;
         let memory = vec![0; PIECE + BLOCK];
         let zeros = &memory[memory.as_ptr().align_offset(BLOCK)..][..PIECE];
         for at in (0..LEN as u64).step_by(PIECE) {
-            file.write_all_at(zeros, at).context("filling the journal")?;
+            file.write_all_at(zeros, at)
+                .context("filling the journal")?;
         }
-        Ok(Self { file, head: 0, unsynced: 0, writes: 0, sync_is_due })
+        Ok(Self {
+            file,
+            head: 0,
+            unsynced: 0,
+            writes: 0,
+            sync_is_due,
+        })
     }
 
     /// Returns when the aligned `blocks` are on disk.
@@ -43,7 +54,9 @@ impl Ring {
         if self.head + blocks.len() > LEN {
             self.head = 0;
         }
-        self.file.write_all_at(blocks, self.head as u64).context("writing the journal")?;
+        self.file
+            .write_all_at(blocks, self.head as u64)
+            .context("writing the journal")?;
         self.head += blocks.len();
         self.unsynced += blocks.len();
         self.writes += 1;

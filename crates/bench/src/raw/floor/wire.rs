@@ -15,7 +15,9 @@ type Append<'a> = dyn FnMut(usize, &mut [u8]) -> Result<i64> + 'a;
 
 /// The length, with its prefix, and the API of the first request, if all of it is there.
 pub(super) fn whole_frame(bytes: &[u8]) -> Option<(usize, u16)> {
-    let [a, b, c, d, high, low, ..] = *bytes else { return None };
+    let [a, b, c, d, high, low, ..] = *bytes else {
+        return None;
+    };
     let len = 4 + u32::from_be_bytes([a, b, c, d]) as usize;
     (len <= bytes.len()).then_some((len, u16::from_be_bytes([high, low])))
 }
@@ -25,7 +27,9 @@ pub(super) fn produce(frame: &mut [u8], out: &mut Vec<u8>, append: &mut Append<'
     let (mut request, correlation_id) = Reader::after_header(frame, 13..=13)?;
     // No transactional id, acks=all, any timeout, one topic.
     if !matches!(request.take(8)?, [0, 0xff, 0xff, .., 2]) {
-        return Err(unsupported("a Produce request other than with acks=all to one topic"));
+        return Err(unsupported(
+            "a Produce request other than with acks=all to one topic",
+        ));
     }
     let start = begin(out, correlation_id);
     out.push(2);
@@ -56,17 +60,26 @@ pub(super) struct Fetch {
 }
 
 impl Fetch {
-    pub(super) fn read(frame: &mut [u8]) -> Result<Self> {
+    /// `None` for the fetch of nothing with which a consumer closes.
+    pub(super) fn read(frame: &mut [u8]) -> Result<Option<Self>> {
         let (mut request, correlation_id) = Reader::after_header(frame, 15..=18)?;
         // Wait, sizes, isolation level and session.
         request.take(21)?;
         let (topics, mut topic_id) = (request.count()?, [0; TOPIC_ID_LEN]);
+        if topics == 0 {
+            return Ok(None);
+        }
         topic_id.copy_from_slice(request.take(TOPIC_ID_LEN)?);
         if (topics, request.count()?) != (1, 1) {
             return Err(unsupported("a fetch of several partitions"));
         }
         let (partition, _leader_epoch) = (request.number(4)? as usize, request.take(4)?);
-        Ok(Self { correlation_id, topic_id, partition, offset: request.number(8)? as i64 })
+        Ok(Some(Self {
+            correlation_id,
+            topic_id,
+            partition,
+            offset: request.number(8)? as i64,
+        }))
     }
 
     /// The response for a log that ends at the offset `end`.
@@ -103,7 +116,9 @@ impl<'a> Reader<'a> {
         reader.take(6)?;
         let version = reader.number(2)?;
         if !versions.contains(&version) {
-            return Err(unsupported(&format!("version {version}, only {versions:?}")));
+            return Err(unsupported(&format!(
+                "version {version}, only {versions:?}"
+            )));
         }
         let (correlation_id, client_id_len) = (reader.number(4)?, reader.number(2)?);
         reader.take(client_id_len as usize + 1)?;
@@ -119,7 +134,10 @@ impl<'a> Reader<'a> {
     }
 
     fn number(&mut self, len: usize) -> Result<u64> {
-        Ok(self.take(len)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
+        Ok(self
+            .take(len)?
+            .iter()
+            .fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     /// The length of a compact array.
@@ -170,28 +188,44 @@ mod tests {
 
     #[test]
     fn a_client_can_read_the_response_to_produce() {
-        let data = PartitionProduceData::default().with_index(7).with_records(Some(vec![1; 300].into()));
+        let data = PartitionProduceData::default()
+            .with_index(7)
+            .with_records(Some(vec![1; 300].into()));
         let topic = TopicProduceData::default().with_partition_data(vec![data; 2]);
-        let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![topic]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_topic_data(vec![topic]);
         let mut frame = encode_request(13, 9, "test", &request).unwrap().to_vec();
         assert_eq!(whole_frame(&frame), Some((frame.len(), PRODUCE)));
         assert_eq!(whole_frame(&frame[..99]), None);
         let mut out = Vec::new();
-        produce(&mut frame, &mut out, &mut |index, batch| Ok((index + batch.len()) as i64)).unwrap();
-        let (id, response) = decode_response::<ProduceRequest>(&mut Bytes::from(out).slice(4..), 13).unwrap();
+        produce(&mut frame, &mut out, &mut |index, batch| {
+            Ok((index + batch.len()) as i64)
+        })
+        .unwrap();
+        let (id, response) =
+            decode_response::<ProduceRequest>(&mut Bytes::from(out).slice(4..), 13).unwrap();
         let second = &response.responses[0].partition_responses[1];
         assert_eq!((id, second.index, second.base_offset), (9, 7, 307));
     }
 
     #[test]
     fn a_client_can_read_the_response_to_fetch() {
-        let partition = FetchPartition::default().with_partition(3).with_fetch_offset(5);
-        let request = FetchRequest::default().with_topics(vec![FetchTopic::default().with_partitions(vec![partition])]);
-        let fetch = Fetch::read(&mut encode_request(17, 9, "test", &request).unwrap().to_vec()).unwrap();
+        let partition = FetchPartition::default()
+            .with_partition(3)
+            .with_fetch_offset(5);
+        let request = FetchRequest::default()
+            .with_topics(vec![FetchTopic::default().with_partitions(vec![partition])]);
+        let fetch =
+            Fetch::read(&mut encode_request(17, 9, "test", &request).unwrap().to_vec()).unwrap();
+        let fetch = fetch.unwrap();
         assert_eq!((fetch.partition, fetch.offset), (3, 5));
         let out = Bytes::from(fetch.response(6, &[1; 200]));
         let (_, response) = decode_response::<FetchRequest>(&mut out.slice(4..), 17).unwrap();
         let only = &response.responses[0].partitions[0];
-        assert_eq!((only.high_watermark, only.records.as_deref()), (6, Some(&[1; 200][..])));
+        assert_eq!(
+            (only.high_watermark, only.records.as_deref()),
+            (6, Some(&[1; 200][..]))
+        );
     }
 }
