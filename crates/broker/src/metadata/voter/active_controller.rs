@@ -218,6 +218,10 @@ impl ActiveController {
         (control, records): (&[ControlRecord], &[MetadataRecord]),
         now: Timestamp,
     ) -> Result<(), Failure> {
+        // Another leader has claimed a later epoch, and no voter could apply this entry.
+        if applied.end.epoch > tenure.epoch {
+            return Err(Failure::NotLeader);
+        }
         let mut batches = Vec::new();
         if !control.is_empty() {
             batches.push(raft_batch::encode_control(control, now).map_err(refused)?);
