@@ -68,7 +68,13 @@ pub async fn initialize(
     // The group was deleted in the meantime, or has been deleted before and left this state behind. It would fence a new
     // group with the same id, whose epochs start again.
     for (key, state_epoch) in stored {
-        if group_epoch.is_none_or(|epoch| epoch < state_epoch)
+        let is_left_behind = |epoch: Option<i32>| epoch.is_none_or(|epoch| epoch < state_epoch);
+        // It may have replaced the state of the new group, which has to create that again.
+        let replaced = StateChange::Initialized(vec![(key.topic_id, key.partition)], state_epoch);
+        if is_left_behind(group_epoch)
+            && report(groups, &request.group, replaced)
+                .await
+                .is_some_and(is_left_behind)
             && let Err(error) = shares.delete(key.clone(), state_epoch).await
         {
             tracing::warn!(partition = %key, %error, "cannot delete the state of a deleted share group");

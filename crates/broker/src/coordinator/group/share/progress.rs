@@ -178,7 +178,9 @@ impl Progress {
                 self.forget(topics)
             }
             StateChange::Deleted(topics, _) => {
-                self.deleting.retain(|topic, _| !topics.contains(topic));
+                // A late initialization can have succeeded just before its state was deleted.
+                let not_begun_again = topics.iter().filter(|it| self.deleting.contains_key(it));
+                self.forget(&not_begun_again.copied().collect::<Vec<_>>());
             }
         }
     }

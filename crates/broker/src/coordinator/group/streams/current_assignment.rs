@@ -49,7 +49,11 @@ impl CurrentAssignmentBuilder<'_> {
     pub(super) fn build(&self, member: &Member) -> Option<Member> {
         Some(match member.state {
             MemberState::Stable if member.epoch == self.target_epoch => member.clone(),
-            MemberState::Unrevoked if self.owns_any(&member.pending_revocation) => member.clone(),
+            MemberState::Unrevoked
+                if self.owns_any(&member.pending_revocation, &member.assigned.standby) =>
+            {
+                member.clone()
+            }
             MemberState::Unrevoked => self.next(member, member.epoch.saturating_add(1)),
             MemberState::Unknown if self.owned.is_some_and(|owned| *owned == Tasks::default()) => {
                 self.next(member, self.target_epoch)
@@ -60,8 +64,17 @@ impl CurrentAssignmentBuilder<'_> {
     }
 
     /// Whether the member still owns any of the tasks. If it does not report what it owns, it may own all of them.
-    fn owns_any(&self, tasks: &CurrentTasks) -> bool {
-        self.owned.is_none_or(|owned| tasks.overlaps(owned))
+    ///
+    /// A member that is slow to make a copy its active task still reports the copy. That counts, unless it is to keep the
+    /// task as one of `standby`.
+    fn owns_any(&self, tasks: &CurrentTasks, standby: &TaskSet) -> bool {
+        self.owned.is_none_or(|owned| {
+            let is_copy =
+                |sub: &str, at| has(&owned.standby, sub, at) || has(&owned.warmup, sub, at);
+            tasks.overlaps(owned)
+                || tasks::each_active(&tasks.active)
+                    .any(|(sub, at, _)| is_copy(sub, at) && !has(standby, sub, at))
+        })
     }
 
     fn next(&self, member: &Member, epoch: i32) -> Member {
@@ -115,7 +128,7 @@ impl CurrentAssignmentBuilder<'_> {
             standby: std::mem::take(&mut standby.revoked),
             warmup: std::mem::take(&mut warmup.revoked),
         };
-        let must_revoke = !revoked.is_empty() && self.owns_any(&revoked);
+        let must_revoke = !revoked.is_empty() && self.owns_any(&revoked, &standby.kept);
         // It keeps the copy until it becomes the active task.
         for (of, role) in [
             (&current.standby, &mut standby),

@@ -140,6 +140,29 @@ fn standby_tasks_are_on_other_processes_and_take_over() {
 }
 
 #[test]
+fn a_copy_that_is_becoming_active_is_not_given_to_another_thread() {
+    let mut h = harness();
+    h.configs
+        .change_streams(|settings| settings.num_standby_replicas = 1);
+    let (mut a, mut b) = (Thread::new("p", "a"), Thread::new("q", "b"));
+    heartbeat_until_stable(&mut h, &mut [&mut a, &mut b]);
+    a.leave(&mut h, -1);
+    b.is_slow = true;
+    let mut threads = vec![b];
+    for id in ["c", "d", "e", "f", "g", "h"] {
+        h.sleep(1_500);
+        threads
+            .iter_mut()
+            .for_each(|thread| drop(thread.heartbeat(&mut h)));
+        check_holders(threads.iter());
+        // It has closed the active tasks that it was told to, but has not yet changed the role of any copy.
+        let told = threads[0].closing.clone().unwrap();
+        threads[0].owned[0].retain(|task| told[0].contains(task));
+        threads.push(Thread::new("q", id));
+    }
+}
+
+#[test]
 fn changed_configs_and_topics_lead_to_a_new_assignment() {
     let mut h = harness();
     let (mut a, mut b) = (Thread::new("p", "a"), Thread::new("q", "b"));
