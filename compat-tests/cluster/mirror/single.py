@@ -102,6 +102,8 @@ def offsets_of_groups(context: Context) -> None:
     expected = {"other": -1, "app-active": -1, "app-ahead": len(FIRST), "app-rewound": 7}
     found = {group: mirror.committed(group, "orders")[0] for group in expected}
     assert found == expected, found
+    eventually(lambda: "would skip records" in mirror.refused("mirror", "promote", "old", "--timeout", "5"), True, "the refusal")
+    mirror.commit("app-rewound", "orders", 2)
 
 
 @SUITE.case
@@ -372,16 +374,18 @@ def an_open_transaction_needs_force(context: Context) -> None:
 @SUITE.case
 def the_way_back_is_refused(context: Context) -> None:
     """For a topic that is still mirrored the other way, has records that were never copied, or has an open transaction."""
-    topics = ("circle", "ahead", "forked", "open")
+    topics = ("circle", "ahead", "forked", "trimmed", "open")
     old, new = mirrored(context, *topics)
     old.broker.properties |= source_named(context, "new", new.bootstrap) | source_named(context, "itself", old.bootstrap)
     old.broker.restart()
     Transaction(old, "open", "open").write()
     new.catches_up(old, "open")
-    new.ottla("mirror", "promote", "old", "ahead", "forked", "open", "--force", "--yes")
-    for topic in ("ahead", "forked"):
+    new.ottla("mirror", "promote", "old", "ahead", "forked", "trimmed", "open", "--force", "--yes")
+    for topic in ("ahead", "forked", "trimmed"):
         old.write(topic, numbered("never copied", 3))
     new.write("forked", numbered("other", 5))
+    new.write("trimmed", numbered("other", 5))
+    new.trim("trimmed", 13)
     before = [old.batches(topic) for topic in topics]
     said = {topic: old.refused("mirror", "start", "new", topic, "--existing") for topic in topics}
     assert all(re.search(r"\b10\b.*\b1[23]\b", said[topic]) for topic in ("ahead", "forked")), f"the offsets are not named: {said}"
@@ -389,6 +393,22 @@ def the_way_back_is_refused(context: Context) -> None:
     old.refused("mirror", "start", "itself", "ahead", "--existing")
     assert not old.status(), old.status()
     assert [old.batches(topic) for topic in topics] == before
+
+
+@SUITE.case
+def promote_leaves_no_records_behind_unnoticed(context: Context) -> None:
+    """Neither those of a topic that a client has created here too early, nor those that a chain of mirrors still lacks."""
+    source, mirror = mirrored(context, "orders")
+    third = one_node(context, source_named(context, "middle", mirror.bootstrap) | {"ottla.mirror.middle.topics": ".*"})
+    third.create("early")
+    mirror.create("early")
+    mirror.write("early", FIRST)
+    eventually(lambda: "topic early" in third.run("mirror", "status").stderr, True, "the report")
+    third.catches_up(source, "orders")
+    assert "mirror at the source too" in third.refused("mirror", "promote", "middle")
+    mirror.ottla("mirror", "promote", "old")
+    eventually(lambda: "topic early" in third.refused("mirror", "promote", "middle", "--timeout", "5"), True, "the refusal")
+    third.ottla("mirror", "promote", "middle", "orders")
 
 
 SUITE.case(secured.only_who_may_alter_the_cluster_mirrors)

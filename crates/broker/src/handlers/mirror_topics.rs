@@ -16,6 +16,10 @@ use crate::security::{Operation, Resource};
 
 const NEEDS_ALTER: &str = "The configs ottla.mirror.* need the permission Alter on the cluster.";
 
+pub(super) fn needs_alter() -> ApiError {
+    ApiError::new(ResponseError::ClusterAuthorizationFailed, NEEDS_ALTER)
+}
+
 /// The error if the client may not change the topic configs with these names.
 pub(super) fn refuse_configs<'a>(
     broker: &Broker,
@@ -24,7 +28,7 @@ pub(super) fn refuse_configs<'a>(
 ) -> Option<ApiError> {
     let is_denied =
         names.any(is_key) && !broker.authorize(context, Operation::Alter, Resource::Cluster);
-    is_denied.then(|| ApiError::new(ResponseError::ClusterAuthorizationFailed, NEEDS_ALTER))
+    is_denied.then(needs_alter)
 }
 
 /// Takes the mirrors that the client may not create out of a request, and returns their results.

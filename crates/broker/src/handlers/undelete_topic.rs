@@ -157,6 +157,7 @@ async fn undelete(
     };
     let partitions = Arc::clone(broker.partitions());
     let (groups, busy) = (Arc::clone(&broker.parts().groups), broker.shutdown().busy());
+    let may_mirror = broker.authorize_quietly(context, Operation::Alter, Resource::Cluster);
     // A task of its own, because the client may disconnect in the middle.
     let work = async move {
         let (id, reader) = (trashed.id, Arc::clone(&partitions));
@@ -166,6 +167,9 @@ async fn undelete(
                 error: ResponseError::KafkaStorageError,
                 message: Some(format!("The deleted topic cannot be read: {error}")),
             }),
+            Ok(deleted) if deleted.is_mirror() && !may_mirror => {
+                Err(super::mirror_topics::needs_alter())
+            }
             Ok(deleted) => {
                 let deleted = Arc::new(deleted);
                 let result = controller.undelete_topic(deleted, validate_only);

@@ -43,6 +43,16 @@ pub enum ReadDeletedTopicError {
 }
 
 impl DeletedTopic {
+    /// Whether it would copy from another cluster again.
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.image.topics.iter().any(|topic| {
+            self.image
+                .configs
+                .topic(topic.name())
+                .contains_key(crate::config::mirror_topic::SOURCE)
+        })
+    }
+
     /// The topic as it is in `image`.
     ///
     /// # Errors

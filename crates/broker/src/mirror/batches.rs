@@ -72,7 +72,16 @@ pub(crate) fn split(mut records: &[u8], from: Offset) -> Result<Vec<Batch<'_>>, 
         let lowest = batches
             .last()
             .map_or(Offset(0), |last| last.header.next_offset());
-        match next(&mut records, lowest) {
+        match next(&mut records) {
+            // The CRC does not cover the base offset, so either of the two can be the damaged one.
+            Ok(Some(batch)) if batch.header.base_offset() < lowest => {
+                batches.pop();
+                return if batches.is_empty() {
+                    Err(Unusable::Damaged)
+                } else {
+                    Ok(batches)
+                };
+            }
             Ok(Some(batch)) if batch.header.last_offset() < from => {}
             Ok(Some(batch)) => batches.push(batch),
             Err(unusable) if batches.is_empty() => return Err(unusable),
@@ -82,7 +91,7 @@ pub(crate) fn split(mut records: &[u8], from: Offset) -> Result<Vec<Batch<'_>>, 
 }
 
 /// `None` at the end, where a response can be cut within a batch.
-fn next<'a>(records: &mut &'a [u8], lowest: Offset) -> Result<Option<Batch<'a>>, Unusable> {
+fn next<'a>(records: &mut &'a [u8]) -> Result<Option<Batch<'a>>, Unusable> {
     match Prefix::read(records).map(|prefix| prefix.size()) {
         None => return Ok(None),
         Some(Some(size)) if size > records.len() => return Ok(None),
@@ -94,9 +103,7 @@ fn next<'a>(records: &mut &'a [u8], lowest: Offset) -> Result<Option<Batch<'a>>,
     if header.is_legacy() {
         return Err(Unusable::OldFormat);
     }
-    // The CRC does not cover the base offset.
-    if !(lowest.0..i64::MAX / 2).contains(&header.base_offset().0) || header.last_offset_delta() < 0
-    {
+    if !(0..i64::MAX / 2).contains(&header.base_offset().0) || header.last_offset_delta() < 0 {
         return Err(Unusable::Damaged);
     }
     *records = rest;

@@ -78,6 +78,8 @@ pub(super) struct Cursor {
     is_at_end: bool,
     /// Since when the source's high watermark is below `end`.
     shorter_since: Option<Duration>,
+    /// The base offsets in the last response, if it had an unexpected gap.
+    doubted: Vec<Offset>,
 }
 
 impl Cursor {
@@ -90,6 +92,7 @@ impl Cursor {
             goal: None,
             is_at_end: false,
             shorter_since: None,
+            doubted: Vec::new(),
         };
         cursor.begin();
         cursor
@@ -125,8 +128,10 @@ impl Cursor {
 
     /// The source has answered a request of this time. In a fetch session, it leaves out partitions without news.
     pub(super) fn confirm(&self, asked_at: Timestamp) {
+        let mut progress = self.led.progress();
+        progress.answered_at = asked_at;
         if self.is_at_end {
-            self.led.progress().complete_at = asked_at;
+            progress.complete_at = asked_at;
         }
     }
 
@@ -257,10 +262,12 @@ impl Cursor {
             _ => {}
         }
         self.check_continuation(new, intake.now)?;
+        let new = self.confirmed(new);
         self.phase = Phase::Copying;
-        if intake.follows_log_start {
+        // No checksum covers the log start. One above the fetch offset contradicts the answer that it came with.
+        if intake.follows_log_start && data.log_start_offset <= from.0 {
             let mut progress = self.led.progress();
-            progress.start = progress.start.max(Offset(data.log_start_offset).min(from));
+            progress.start = progress.start.max(Offset(data.log_start_offset));
         }
         self.append(new, intake)?;
         self.note_progress(source_end, intake);
@@ -312,6 +319,24 @@ impl Cursor {
         Ok(())
     }
 
+    /// No checksum covers the offsets of batches. So in a topic that is not compacted, a gap counts only if a second
+    /// response has it too.
+    fn confirmed<'a, 'b>(&mut self, new: &'a [Batch<'b>]) -> &'a [Batch<'b>] {
+        let seen = std::mem::take(&mut self.doubted);
+        if matches!(self.phase, Phase::Skipping(_))
+            || self.led.partition.rules().compact
+            || !batches::have_gaps(new, self.end)
+        {
+            return new;
+        }
+        let offsets = new.iter().map(|batch| batch.header.base_offset());
+        self.doubted = offsets.clone().collect();
+        &new[..offsets
+            .zip(seen)
+            .take_while(|(now, before)| now == before)
+            .count()]
+    }
+
     /// Prepares to go on at `to`. The source's first batch can begin below that.
     fn skip(&self, to: Offset, first: Option<&Batch<'_>>, intake: &mut Intake<'_>) {
         let is_new = self.end == Offset(0);
@@ -342,7 +367,11 @@ impl Cursor {
         }
         let (rules, progress) = (self.led.partition.rules(), self.led.progress());
         let has_records = self.led.partition.reader().log_start_offset() < self.end;
-        let is_late = now.0.saturating_sub(progress.complete_at.0) > rules.log.delete_retention_ms;
+        let kept_ms = rules
+            .log
+            .delete_retention_ms
+            .min(progress.delete_retention_ms.unwrap_or(i64::MAX));
+        let is_late = now.0.saturating_sub(progress.complete_at.0) > kept_ms;
         match rules.compact
             && has_records
             && is_late
@@ -388,9 +417,11 @@ impl Cursor {
     fn note_progress(&mut self, source_end: Offset, intake: &Intake<'_>) {
         let mut progress = self.led.progress();
         (progress.condition, progress.has_diverged) = (Condition::Copying, false);
+        progress.answered_at = intake.asked_at;
         self.is_at_end = self.end >= source_end;
         if self.is_at_end {
             (progress.is_live, progress.accepts_loss) = (true, false);
+            progress.delete_retention_ms = None;
             (progress.complete_at, self.goal) = (intake.asked_at, None);
             return;
         }

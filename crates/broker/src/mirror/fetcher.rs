@@ -143,6 +143,14 @@ impl Fetcher {
             .for_each(|cursor| cursor.led.wait(reason));
     }
 
+    pub(super) fn compacted(&self) -> Vec<Arc<LedPartition>> {
+        self.cursors
+            .values()
+            .filter(|it| it.led.partition.rules().compact)
+            .map(|it| Arc::clone(&it.led))
+            .collect()
+    }
+
     /// The newest version of Fetch to use. With topic ids, the source itself refuses a topic that was created anew.
     pub(super) fn version(&self) -> i16 {
         BY_NAME + i16::from(!self.topics.by_source_id.contains_key(&Uuid::nil()))

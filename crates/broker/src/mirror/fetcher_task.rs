@@ -1,6 +1,7 @@
 //! Runs a [`Fetcher`] over a connection to a broker of the source. The next request is under way while the records of the
 //! last one are committed.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,10 @@ use tokio::time::sleep;
 
 use super::dependencies::Dependencies;
 use super::fetcher::{Assigned, Fetcher, Handled, PERIOD};
+use super::progress::LedPartition;
 use super::source::Source;
-use crate::client::{ClientError, Connection};
+use crate::client::{ClientError, Connection, configs};
+use crate::computation::in_order::InOrder;
 use crate::computation::spawn;
 use crate::partition::pending_commits::PendingCommits;
 
@@ -41,6 +44,8 @@ struct FetcherTask {
     /// The wait that the source has asked for, or the backoff after an error.
     pause: Duration,
     asked_at: Duration,
+    /// Whether the connection or the partitions have changed since the last request.
+    is_renewed: bool,
 }
 
 /// Starts a fetcher, which runs until the returned sender of its partitions is dropped.
@@ -60,6 +65,7 @@ pub(super) fn start(
         uncommitted: PendingCommits::default(),
         pause: Duration::ZERO,
         asked_at: Duration::ZERO,
+        is_renewed: true,
     };
     let busy = broker.shutdown.busy();
     spawn::task(async move {
@@ -78,6 +84,7 @@ impl FetcherTask {
         let mut until_dropped = assigned.clone();
         while let Ok(has_changed) = assigned.has_changed() {
             if has_changed {
+                self.is_renewed = true;
                 fetcher.assign(&assigned.borrow_and_update());
             }
             let fetched = tokio::select! {
@@ -112,7 +119,9 @@ impl FetcherTask {
     }
 
     fn account(&mut self, handled: Handled) {
-        self.source.rate_limit.record(handled.bytes, self.asked_at);
+        self.source
+            .rate_limit
+            .record(handled.bytes, self.id.is_live, self.asked_at);
         if handled.has_errors {
             self.source.doubt_metadata();
         }
@@ -133,10 +142,14 @@ impl FetcherTask {
                 let connection =
                     Box::pin(self.source.open(&self.id.cluster_id, self.id.leader)).await?;
                 fetcher.reconnect();
+                self.is_renewed = true;
                 connection
             }
         };
         let connection = self.connection.insert(connection);
+        if std::mem::take(&mut self.is_renewed) {
+            read_delete_retention(connection, fetcher.compacted()).await?;
+        }
         if let Some([starts, ends]) = fetcher.range_requests() {
             let starts = connection.call(&starts, LIST_OFFSETS).await?;
             fetcher.handle_ranges([starts, connection.call(&ends, LIST_OFFSETS).await?]);
@@ -153,6 +166,34 @@ impl FetcherTask {
         self.uncommitted.wait().done().await;
         Ok(Some(response))
     }
+}
+
+async fn read_delete_retention(
+    connection: &Connection,
+    partitions: Vec<Arc<LedPartition>>,
+) -> Result<(), ClientError> {
+    const KEY: &str = "delete.retention.ms";
+    let topics = partitions
+        .iter()
+        .map(|led| led.partition.id.topic.clone())
+        .distinct();
+    let described = configs::describe(connection, configs::TOPIC, &topics, &[KEY]).await?;
+    let told: HashMap<_, i64> = described
+        .iter()
+        .filter_map(|it| {
+            Some((
+                &*it.resource_name,
+                configs::value(&it.configs, KEY)?.parse().ok()?,
+            ))
+        })
+        .collect();
+    for led in partitions {
+        led.progress().delete_retention_ms = told
+            .get(&*led.partition.id.topic)
+            .copied()
+            .filter(|ms| *ms >= 0);
+    }
+    Ok(())
 }
 
 fn handle(fetcher: &mut Fetcher, response: &FetchResponse) -> Result<Handled, ClientError> {

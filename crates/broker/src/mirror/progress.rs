@@ -34,6 +34,8 @@ pub(super) enum Stop {
     OtherCluster { found: String, expected: String },
     #[error("the source has another topic of this name: it was deleted and created again")]
     OtherTopic,
+    #[error("the source no longer tells topic ids, so it may have another topic of this name")]
+    NoTopicId,
     #[error("the source does not have this partition: its topic was deleted")]
     Deleted,
 }
@@ -73,6 +75,10 @@ pub(super) struct Progress {
     pub(super) complete_at: Timestamp,
     /// Whether it is at the end of the source or close to it.
     pub(super) is_live: bool,
+    /// The source's `delete.retention.ms` while the partition catches up. The copied config may be out of date then.
+    pub(super) delete_retention_ms: Option<i64>,
+    /// When its fetcher sent the last request that the source has answered.
+    pub(super) answered_at: Timestamp,
 }
 
 impl Progress {
@@ -111,6 +117,8 @@ impl LedPartition {
             start: Offset(0),
             complete_at: mirror.origin.started.min(now),
             is_live: false,
+            delete_retention_ms: None,
+            answered_at: now,
         };
         progress.has_batch_of(partition.last_timestamp().unwrap_or(Timestamp::NONE), now);
         Self {

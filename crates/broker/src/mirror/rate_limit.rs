@@ -7,14 +7,13 @@ use crate::lock::lock;
 
 /// Bytes in a response, unless a single batch is larger.
 const MAX_RESPONSE: u64 = 8 << 20;
-/// Live partitions may run this far ahead of the limit, so the others only get what they leave.
-const HEAD_START: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct RateLimit {
     bytes_per_second: Option<u64>,
-    /// When the bytes so far would have arrived at that rate.
-    due: Mutex<Duration>,
+    /// When all bytes so far would have arrived at that rate, and when those of live partitions. Live partitions wait only
+    /// for the latter, so the others get what they leave.
+    due: Mutex<[Duration; 2]>,
 }
 
 impl RateLimit {
@@ -31,16 +30,17 @@ impl RateLimit {
     }
 
     /// Counts the response to a request that was sent at `asked_at`.
-    pub(super) fn record(&self, bytes: usize, asked_at: Duration) {
+    pub(super) fn record(&self, bytes: usize, is_live: bool, asked_at: Duration) {
         if let Some(rate) = self.bytes_per_second {
-            let mut due = lock(&self.due);
-            *due = asked_at.max(*due) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            for due in &mut lock(&self.due)[..=usize::from(is_live)] {
+                *due = asked_at.max(*due) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            }
         }
     }
 
     /// How long a fetcher waits before its next request.
     pub(super) fn pause(&self, is_live: bool, now: Duration) -> Duration {
-        lock(&self.due).saturating_sub(if is_live { now + HEAD_START } else { now })
+        lock(&self.due)[usize::from(is_live)].saturating_sub(now)
     }
 }
 
@@ -51,15 +51,15 @@ mod tests {
     #[test]
     fn idle_time_is_not_saved_up_and_live_partitions_go_first() {
         let (limit, now) = (RateLimit::new(Some(1000)), Duration::from_secs(60));
-        limit.record(500, now);
+        limit.record(500, false, now);
         assert_eq!(
             [true, false].map(|is_live| limit.pause(is_live, now).as_millis()),
             [0, 500]
         );
-        limit.record(2000, now);
+        limit.record(2000, true, now);
         assert_eq!(
             [true, false].map(|is_live| limit.pause(is_live, now).as_millis()),
-            [1500, 2500]
+            [2000, 2500]
         );
     }
 }

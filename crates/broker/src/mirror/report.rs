@@ -25,6 +25,8 @@ pub(crate) const STOPPED: i8 = 3;
 
 /// A partition that lacks nothing has no lag if the source has confirmed that within this time, ms.
 const CONFIRMED_MS: i64 = 2000;
+/// A partition counts as waiting if the source has not answered for this long, ms.
+const SILENT_MS: i64 = 10_000;
 /// A waiting partition gives a warning once it is this far behind, ms.
 const WARNING_MS: i64 = 30_000;
 
@@ -137,6 +139,13 @@ fn with_progress(partition: &Partition, progress: &Progress, now: Timestamp) -> 
         _ if progress.has_diverged && !progress.accepts_loss => (
             STOPPED,
             "the source has lost records, and was not compared again yet".to_owned(),
+        ),
+        Condition::Starting | Condition::Copying if now.0 - progress.answered_at.0 > SILENT_MS => (
+            WAITING,
+            format!(
+                "nothing was fetched for {} s: the source is silent, or a limit on the rate applies",
+                SILENT_MS / 1000
+            ),
         ),
         Condition::Starting => (STARTING, String::new()),
         Condition::Copying => (COPYING, String::new()),

@@ -60,7 +60,11 @@ impl Layout {
                 found: self.cluster_id.to_string(),
                 expected: origin.cluster_id.clone(),
             }),
-            0 if !origin.is_topic(topic.topic_id) => Some(Stop::OtherTopic),
+            0 if !origin.is_topic(topic.topic_id) => Some(if topic.topic_id.is_nil() {
+                Stop::NoTopicId
+            } else {
+                Stop::OtherTopic
+            }),
             code => is_unknown(code).then_some(Stop::Deleted),
         };
         let routed = partitions.iter().filter_map(|led| {

@@ -2,23 +2,25 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use ottla_protocol::ids::Timestamp;
-use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::ids::{Timestamp, TopicPartition};
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
+use ottla_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataResponse};
 use uuid::Uuid;
 
 use crate::client::configs::{self, TOPIC};
-use crate::client::{Client, ClientError, check, topic_name};
+use crate::client::{Client, ClientError, check, topic_name, topic_partition};
 use crate::config::mirror_topic::{ORIGIN, Origin, SOURCE};
 use crate::config::topic::{REMOTE_STORAGE_ENABLE, validate_topic_value};
 
 const POLICY: &str = "cleanup.policy";
 const DELAY: &str = "ottla.delivery.delay.ms";
+/// Before Kafka 3.6, this one config limits timestamps in both directions.
+const MAX_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const FOREVER: &str = "9223372036854775807";
 /// The configs that are copied. Some have a value that deletes nothing, for a source that does not tell its own.
-const COPIED: [(&str, Option<&str>); 9] = [
+const COPIED: [(&str, Option<&str>); 11] = [
     (POLICY, None),
     ("retention.ms", Some("-1")),
     ("retention.bytes", Some("-1")),
@@ -27,6 +29,8 @@ const COPIED: [(&str, Option<&str>); 9] = [
     ("max.compaction.lag.ms", None),
     ("max.message.bytes", None),
     ("message.timestamp.type", None),
+    ("message.timestamp.after.max.ms", None),
+    ("message.timestamp.before.max.ms", None),
     ("compression.type", None),
 ];
 /// Partitions that one request creates. A controller takes 10,000 records at a time, and larger topics grow in steps.
@@ -54,6 +58,30 @@ pub(crate) fn is_internal(name: &str) -> bool {
     name.starts_with("__")
 }
 
+/// The leaders of the wanted topics' partitions that have one.
+pub(crate) fn leaders(
+    metadata: &MetadataResponse,
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> BTreeMap<TopicPartition, BrokerId> {
+    let mut leaders = BTreeMap::new();
+    for topic in metadata
+        .topics
+        .iter()
+        .filter(|it| !is_internal(name_of(it)) && is_wanted(name_of(it)))
+    {
+        let (name, led) = (
+            topic_name(name_of(topic)),
+            topic.partitions.iter().filter(|it| it.leader_id.0 >= 0),
+        );
+        leaders.extend(led.map(|it| (topic_partition(&name, it.partition_index), it.leader_id)));
+    }
+    leaders
+}
+
+pub(crate) fn shadowed(topic: &str) -> String {
+    format!("topic {topic} is an ordinary topic here, and has more records at the source")
+}
+
 /// Refuses a source that has the id of the cluster `own`.
 pub(crate) fn check_cluster(source: &Client, own: &str) -> Result<(), String> {
     match source.cluster_id() == own {
@@ -77,7 +105,7 @@ pub(crate) async fn read(
     let keys: Vec<_> = COPIED
         .iter()
         .map(|(key, _)| *key)
-        .chain([DELAY, ORIGIN])
+        .chain([DELAY, ORIGIN, MAX_DIFFERENCE])
         .collect();
     let described = configs::describe(&*source.any().await?, TOPIC, &names, &keys).await?;
     let described: HashMap<_, _> = described
@@ -131,11 +159,10 @@ fn copied_configs(described: &DescribeConfigsResult, own: &str) -> Result<Config
     value(POLICY).ok_or("the source does not tell its cleanup.policy")?;
     let mut copied = Configs::new();
     for (key, unlimited) in COPIED {
+        let told =
+            value(key).or_else(|| value(MAX_DIFFERENCE).filter(|_| key.ends_with(".max.ms")));
         // Brokers have several negative values for no limit.
-        if let Some(text) = value(key)
-            .filter(|text| !text.starts_with('-'))
-            .or(unlimited)
-        {
+        if let Some(text) = told.filter(|text| !text.starts_with('-')).or(unlimited) {
             validate_topic_value(key, text)?;
             copied.insert(key.to_owned(), text.to_owned());
         }

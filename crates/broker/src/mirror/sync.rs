@@ -24,12 +24,17 @@ const PERIOD: Duration = Duration::from_secs(5);
 /// Problems and notes that one pass reports.
 const MAX_REPORTED: usize = 20;
 
+#[derive(Default)]
+struct LastPass {
+    /// If it has not reached the source, the partitions may not have been compared with the source's yet.
+    has_reached_source: bool,
+    unconfirmed: Unconfirmed,
+}
+
 pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
-    let (mut unconfirmed, mut has_failed) = (Unconfirmed::new(), false);
+    let (mut last, mut has_failed) = (LastPass::default(), false);
     loop {
-        let mut problems = once(&broker, &source, None, &mut unconfirmed)
-            .await
-            .problems;
+        let mut problems = once(&broker, &source, None, &mut last).await.problems;
         // A single pass can fail because of an election.
         if !std::mem::replace(&mut has_failed, !problems.is_empty()) {
             problems.clear();
@@ -51,18 +56,18 @@ pub(super) async fn before_promotion(
     source: &Source,
     topics: &[String],
 ) -> MirrorSync {
-    once(broker, source, Some(topics), &mut Unconfirmed::new()).await
+    once(broker, source, Some(topics), &mut LastPass::default()).await
 }
 
 async fn once(
     broker: &Dependencies,
     source: &Source,
     promoted: Option<&[String]>,
-    unconfirmed: &mut Unconfirmed,
+    last: &mut LastPass,
 ) -> MirrorSync {
     let _turn = source.sync_turn.acquire().await;
     let mut outcome = MirrorSync::default();
-    if let Err(error) = Box::pin(copy(broker, source, promoted, unconfirmed, &mut outcome)).await {
+    if let Err(error) = Box::pin(copy(broker, source, promoted, last, &mut outcome)).await {
         outcome
             .problems
             .push(source.failed(&error, broker.clock.now()));
@@ -81,9 +86,10 @@ async fn copy(
     broker: &Dependencies,
     source: &Source,
     promoted: Option<&[String]>,
-    unconfirmed: &mut Unconfirmed,
+    last: &mut LastPass,
     outcome: &mut MirrorSync,
 ) -> Result<(), ClientError> {
+    let is_compared = std::mem::take(&mut last.has_reached_source) || promoted.is_some();
     let first = broker
         .metadata
         .image()
@@ -101,16 +107,22 @@ async fn copy(
     });
     let names: Vec<_> = mirrors.map(|(topic, _)| topic.name.to_string()).collect();
     if names.is_empty() && !creates {
+        // A mirror that is started later has nothing to compare.
+        last.has_reached_source = true;
         return source.client_config().await.map(drop);
     }
     let (client, metadata) = source.metadata((!creates).then_some(&names)).await?;
     let pass = Pass::new(broker, source, client, metadata, promoted.is_some());
-    groups::copy(&pass, outcome).await?;
+    last.has_reached_source = true;
+    if is_compared {
+        groups::copy(&pass, outcome).await?;
+    }
     if is_first {
-        topics::update(&pass, unconfirmed, &mut outcome.problems).await?;
+        topics::update(&pass, &mut last.unconfirmed, &mut outcome.problems).await?;
     }
     if creates {
         topics::create(&pass, &mut outcome.problems).await?;
+        outcome.problems.extend(topics::find_shadowed(&pass).await?);
     }
     Ok(())
 }

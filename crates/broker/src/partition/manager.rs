@@ -287,6 +287,10 @@ impl PartitionManager {
         self.read().mirrors.values().cloned().collect()
     }
 
+    pub(crate) fn flusher(&self) -> &Arc<Flusher> {
+        &self.flusher
+    }
+
     /// The log manager.
     pub fn logs(&self) -> &LogManager {
         &self.logs
@@ -472,6 +476,16 @@ impl PartitionManager {
         let layers = image.configs.layers(&self.config, own);
         let mut rules = TopicRules::new(&topic_config(&layers), &self.config);
         rules.mirror = Mirror::of(own).map(Arc::new);
+        // The source decides what expires. The retention that was copied from it may be out of date.
+        if let Some(mirror) = &rules.mirror
+            && self
+                .config
+                .mirror_sources()
+                .get(&mirror.source)
+                .is_none_or(|it| it.follows_log_start)
+        {
+            (rules.log.retention_ms, rules.log.retention_bytes) = (-1, -1);
+        }
         self.suspend_deletions(&mut rules);
         rules.remote = self.remote_rules((topic, image), &rules, &layers);
         let can_tier = rules.remote.is_some() && !rules.compact;

@@ -206,6 +206,16 @@ impl Service {
 
     /// Append records right after those of `snapshot`, and wait until they are committed.
     async fn write(&self, snapshot: &Snapshot, records: &[Record]) -> io::Result<()> {
+        if self
+            .broker
+            .partitions()
+            .topic(ottla_schema::TOPIC)
+            .is_some_and(|it| it.rules().mirror.is_some())
+        {
+            return Err(io::Error::other(
+                "it is a mirror, which takes no records before `ottla mirror promote`",
+            ));
+        }
         let (now, mut builder) = (
             self.broker.now(),
             BatchBuilder::new().base_offset(snapshot.next),

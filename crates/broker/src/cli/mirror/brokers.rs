@@ -55,7 +55,15 @@ impl Reports {
         {
             match answer {
                 Ok(Ok(answer)) => {
-                    check(answer.error_code, None, "mirrors")?;
+                    check(
+                        answer.error_code,
+                        None,
+                        if request.source.is_empty() {
+                            "Describe on the cluster"
+                        } else {
+                            "Alter on the cluster"
+                        },
+                    )?;
                     answers.insert(id, answer);
                 }
                 Ok(Err(ClientError::Unsupported { .. })) => absent.push(format!(

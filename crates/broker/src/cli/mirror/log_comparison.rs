@@ -140,6 +140,8 @@ pub(super) struct Compared {
     pub(super) equal: u64,
     /// Records that only one side has, in a compacted topic.
     pub(super) compacted: u64,
+    /// The end of the last batch in which both sides have an equal record or marker.
+    pub(super) proven_end: Offset,
     /// The first offset of the first batch that differs or that the source does not reach.
     pub(super) difference: Option<Offset>,
 }
@@ -199,6 +201,9 @@ pub(super) async fn compare(
         {
             Some((first, equal, missing)) => {
                 from = first.next_offset();
+                if equal > 0 {
+                    compared.proven_end = from;
+                }
                 if !first.is_control() {
                     compared.equal += equal;
                     compared.compacted += missing;

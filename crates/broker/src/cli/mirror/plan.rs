@@ -101,7 +101,7 @@ pub(super) async fn run(client: &Client, args: &StartArgs) -> Result<Exit, Comma
         }
     };
     let lines = format!(
-        "\nGroups whose offsets in these topics are copied: {}\nUsers who need a login here: {}",
+        "\nGroups found at the source: {}\nUsers who need a login here: {}",
         list(&groups),
         list(&users)
     );

@@ -1,6 +1,6 @@
 //! `ottla mirror promote`: makes mirrors ordinary topics. All selected topics are checked before any is promoted.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use clap::Args;
@@ -18,10 +18,11 @@ use crate::client::{
     Client, ClientError, OffsetSpec, PATIENCE, Retry, topic_name, topic_partition,
 };
 use crate::clock::{Clock, SystemClock};
+use crate::computation::in_order::InOrder;
 use crate::config::mirror_source::pattern;
 use crate::config::mirror_topic::{DIVERGED, ORIGIN, SOURCE};
 use crate::mirror::report::{COPYING, Lag, STARTING, STOPPED, state_name};
-use crate::mirror::source_topic::{is_internal, name_of};
+use crate::mirror::source_topic::{is_internal, leaders, name_of, shadowed};
 
 /// For this long nothing must have been written to the source.
 const QUIET: Duration = Duration::from_secs(3);
@@ -151,6 +152,7 @@ impl Promotion<'_> {
             .map_err(|error| ClientError::Invalid(error.to_string()))?;
         self.check_quiet().await?;
         self.check_complete(&reports)?;
+        self.check_source_is_promoted().await?;
         let mut notes = Vec::from_iter(self.topics_left_behind(&reports).await?);
         let request = OttlaMirrorRequest {
             source: self.selection.name.clone(),
@@ -281,21 +283,62 @@ impl Promotion<'_> {
         Ok(())
     }
 
-    /// When all mirrors are promoted, names the source's topics that are not here. Waits for those that are about to come.
+    /// A source that is a mirror itself can lack records, however quiet it is.
+    async fn check_source_is_promoted(&self) -> Result<(), ClientError> {
+        let described = configs::describe(
+            &*self.source.any().await?,
+            TOPIC,
+            &names(&self.mirrors),
+            &[SOURCE],
+        )
+        .await?;
+        match described
+            .iter()
+            .find(|it| configs::value(&it.configs, SOURCE).is_some())
+        {
+            Some(it) => Err(ClientError::Invalid(format!(
+                "topic {} is a mirror at the source too; promote it there first",
+                &*it.resource_name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// When all mirrors are promoted, tells of the source's other topics whose records are not here. Those that match the
+    /// brokers' expression are waited for.
     async fn topics_left_behind(&self, reports: &Reports) -> Result<Option<String>, ClientError> {
         if !self.selection.topics.is_empty() {
             return Ok(None);
         }
         let (here, there) = (
-            self.client.metadata(None, false).await?.topics,
-            self.source.metadata(None, false).await?.topics,
+            self.client.metadata(None, false).await?,
+            self.source.metadata(None, false).await?,
         );
-        let here: HashSet<_> = here.iter().map(name_of).collect();
-        let missing: Vec<_> = there
-            .iter()
-            .map(name_of)
-            .filter(|it| !is_internal(it) && !here.contains(it))
-            .collect();
+        let [local, remote] =
+            [&here, &there].map(|it| it.topics.iter().map(name_of).collect::<BTreeSet<_>>());
+        let mirrors = reports.mirrors();
+        let is_ordinary = |name: &str| {
+            local.contains(name) && remote.contains(name) && !mirrors.contains_key(name)
+        };
+        let ours = self
+            .client
+            .list_offsets(&leaders(&here, &is_ordinary), OffsetSpec::Latest, false)
+            .await?;
+        let theirs = self
+            .source
+            .list_offsets(&leaders(&there, &is_ordinary), OffsetSpec::Latest, false)
+            .await?;
+        let behind = theirs.iter().filter(|(id, end)| {
+            ours.get(id).copied().flatten().unwrap_or_default() < end.unwrap_or_default()
+        });
+        let behind = behind
+            .map(|(id, _)| (&*id.topic, shadowed(&id.topic)))
+            .distinct();
+        let absent = remote
+            .difference(&local)
+            .filter(|it| !is_internal(it))
+            .map(|it| (*it, format!("topic {it} has no mirror")));
+        let left: Vec<_> = behind.into_iter().chain(absent).collect();
         let wanted = pattern(
             reports
                 .settings(&self.selection.name)
@@ -303,14 +346,14 @@ impl Promotion<'_> {
                 .map_or("", |it| &it.topics),
         )
         .map_err(ClientError::Invalid)?;
-        match missing.iter().find(|name| wanted.is_match(name)) {
-            Some(name) => Err(ClientError::NotAvailable(format!(
-                "topic {name} has no mirror yet. To leave it behind, name the topics to promote"
+        match left.iter().find(|(name, _)| wanted.is_match(name)) {
+            Some((_, cause)) => Err(ClientError::NotAvailable(format!(
+                "{cause}. To leave it behind, name the topics to promote"
             ))),
-            None => Ok(missing.first().map(|name| {
+            None => Ok(left.first().map(|(_, cause)| {
                 format!(
-                    "topics that are only at the source: {}, such as {name}",
-                    missing.len()
+                    "topics that stay behind at the source: {}. For example, {cause}",
+                    left.len()
                 )
             })),
         }
@@ -378,10 +421,13 @@ fn show_costs(mirrors: &[MirrorTopic], json: bool) -> Result<(), CommandError> {
         table.print()?;
     }
     notice(
-        "records that were not copied yet stay missing. That can be all that the source got during the seconds of the lag",
+        "records that were not copied yet stay missing. LAG-SECONDS is the longest time for which they can be missing",
     );
     notice("open transactions are aborted. One of them can be committed in other partitions");
     notice("groups may read records again, because their offsets are older than at the source");
+    notice(
+        "the retention of the topics applies again, also to records that only the mirrors still have",
+    );
     Ok(())
 }
 
@@ -398,8 +444,7 @@ async fn remove_configs(
         .collect();
     // A missing permission for one topic must not leave the others promoted.
     Retry::within(PATIENCE)
-        .run(async || configs::validate(&*client.any().await?, TOPIC, &changes).await)
-        .await?;
+        .run(async || configs::validate(&*client.any().await?, TOPIC, &changes).await).await.inspect_err(|_| notice("nothing was promoted. That takes Alter on the cluster, and AlterConfigs on each topic"))?;
     let removed = Retry::within(PATIENCE).run(async || {
         configs::alter(&*client.any().await?, TOPIC, &changes).await?;
         let left = Reports::read(client).await?.mirrors();

@@ -19,7 +19,7 @@ pub(in crate::cli) struct Selection {
     pub(super) common: Common,
     /// Name of the source, as in the brokers' key ottla.mirror.NAME.config
     pub(super) name: String,
-    /// Topics; all by default
+    /// Topics. The default is all topics; for `plan` and `start`, those that match ottla.mirror.NAME.topics if that is set
     #[arg(value_name = "TOPIC", value_delimiter = ',')]
     pub(super) topics: Vec<String>,
     /// Properties file of a client of the source. The default is the file that the brokers name

@@ -37,7 +37,7 @@ pub(in crate::cli) struct StartArgs {
     /// Topic config for the mirrors, such as min.insync.replicas=2; repeatable
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = own_config)]
     config: Vec<(String, String)>,
-    /// Also turn topics that exist here into mirrors, if the source continues their records. This is the way back after a
+    /// Also turn topics that exist here into mirrors, if the source has their last records. This is the way back after a
     /// move
     #[arg(long)]
     existing: bool,
@@ -267,7 +267,7 @@ async fn check_continuation(
             "it has more partitions here than at the source".to_owned(),
         ));
     }
-    let (mut faults, mut has_records, mut has_proof) = (Vec::new(), false, false);
+    let mut faults = Vec::new();
     for (partition, here) in sides[0].logs.clone() {
         let (index, mut tail) = (partition.partition, TAIL);
         let compared = loop {
@@ -278,8 +278,7 @@ async fn check_continuation(
             }
             tail = tail.saturating_mul(32);
         };
-        has_records |= !here.is_empty();
-        has_proof |= compared.equal > 0;
+
         let source_start = sides[1]
             .logs
             .get(&partition)
@@ -300,10 +299,9 @@ async fn check_continuation(
             ));
         } else if here.end > Offset(0) && source_start > here.end {
             faults.push(format!("the source has deleted the offsets that follow partition {index}; delete the topic here to copy it anew"));
+        } else if !here.is_empty() && compared.proven_end < here.end {
+            faults.push(format!("the offsets {} to {} of partition {index} cannot be compared, because the source has deleted or compacted them", compared.proven_end.max(here.start), here.end.plus(-1)));
         }
-    }
-    if faults.is_empty() && has_records && !has_proof {
-        faults.push("the source has none of its records left to compare; delete the topic here to copy it anew".to_owned());
     }
     match faults.is_empty() {
         true => Ok(()),

@@ -154,9 +154,7 @@ pub(super) async fn resume(
         !mirror.partitions.is_empty()
     });
     if mirrors.is_empty() {
-        return failed(
-            "no partition has stopped for a cause that `resume` can pass over; `ottla mirror status` shows the causes",
-        );
+        return failed("no partition can be resumed; `ottla mirror status` shows their states");
     }
     partition_table(&mirrors, selection.common.json).print()?;
     if !yes {

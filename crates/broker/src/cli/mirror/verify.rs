@@ -7,7 +7,7 @@ use serde_json::json;
 use super::brokers::Reports;
 use super::log_comparison::{Side, compare};
 use super::selection::{Selection, check_origin};
-use crate::cli::connect::CommandError;
+use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
 use crate::cli::table::Table;
 use crate::client::configs::{self, TOPIC};
@@ -33,10 +33,11 @@ pub(super) async fn run(client: &Client, selection: &Selection) -> Result<Exit, 
         selection.common.json,
         &["topic", "equal", "compacted", "expired", "lag", "result"],
     );
-    let mut exit = Exit::Success;
+    let (mut exit, mut is_partial) = (Exit::Success, false);
     for mirror in &mirrors {
         let mut counts = Counts::default();
         let outcome = verify(client, &source, mirror, &mut counts).await;
+        is_partial |= counts.compacted > 0;
         if outcome.is_err() {
             exit = Exit::Failure;
         }
@@ -51,6 +52,11 @@ pub(super) async fn run(client: &Client, selection: &Selection) -> Result<Exit, 
         ]);
     }
     table.print()?;
+    if is_partial {
+        notice(
+            "the records under COMPACTED are only in one of the clusters. They are not compared, so a missed tombstone is not found",
+        );
+    }
     Ok(exit)
 }
 

@@ -15,6 +15,7 @@ use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
 use crate::client::record_counts::Tail;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
 use crate::clock::{Clock, SystemClock};
+use crate::config::mirror_topic;
 use crate::telemetry::log::rfc3339;
 
 const NO_LIMIT: &str = "9223372036854775807";
@@ -87,6 +88,11 @@ impl Target {
             ends.insert(partition, located.end);
         }
         let configs = configs::of(&*client.any().await?, TOPIC, name).await?;
+        if configs::value(&configs, mirror_topic::SOURCE).is_some() {
+            return Err(CommandError::Failed(format!(
+                "topic {name} is a mirror, which takes no records before `ottla mirror promote`"
+            )));
+        }
         let (now, times) = (SystemClock.now(), times(source));
         check_retention(client, source, name, &configs, is_new).await?;
         let lifted = obstacles(&configs, times, now);
@@ -169,9 +175,8 @@ async fn create(
 ) -> Result<(), CommandError> {
     let factor = Some(source.replication_factor).filter(|factor| (2..=brokers).contains(factor));
     let configs = source.configs.iter();
-    let configs = configs.filter(|(key, _)| {
-        !key.ends_with(".throttled.replicas") && !crate::config::mirror_topic::is_key(key)
-    });
+    let configs = configs
+        .filter(|(key, _)| !key.ends_with(".throttled.replicas") && !mirror_topic::is_key(key));
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(source.partition_count as i32)

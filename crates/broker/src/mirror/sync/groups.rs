@@ -47,6 +47,8 @@ struct Copied {
     metadata: String,
     /// The group's offset in this cluster; -1 if it has none.
     local: i64,
+    /// That offset has no leader epoch, so it was probably copied rather than committed by a consumer.
+    was_copied: bool,
 }
 
 pub(super) async fn copy(pass: &Pass<'_>, outcome: &mut MirrorSync) -> Result<(), ClientError> {
@@ -161,11 +163,27 @@ async fn copy_group(pass: &Pass<'_>, group: &SourceGroup) -> Result<Option<Strin
                 offset,
                 metadata,
                 local: -1,
+                was_copied: false,
             });
         }
     }
     if offsets.is_empty() {
         return Ok(None);
+    }
+    let read = match group.is_share_group {
+        true => read_share_starts(pass.broker, &group.id, &mut offsets).await,
+        false => read_committed(pass.broker, &group.id, &mut offsets).await,
+    };
+    read.map_err(|error| format!("its offsets cannot be read here: {error:?}"))?;
+    if let Some(it) = offsets
+        .iter()
+        .find(|it| pass.is_last && it.was_copied && it.local > it.offset)
+        && !has_members(pass.broker, &group.id).await
+    {
+        return Err(format!(
+            "it would skip records, because it is at offset {} of {}-{} here, and at {} at the source. Reset it in one of the clusters",
+            it.local, it.topic.name, it.partition, it.offset
+        ));
     }
     match store(pass, group, offsets).await {
         Ok(None) if group.has_members => Ok(Some(
@@ -186,10 +204,7 @@ async fn store(
     mut offsets: Vec<Copied>,
 ) -> Result<Option<String>, ResponseError> {
     let broker = pass.broker;
-    match group.is_share_group {
-        true => read_share_starts(broker, &group.id, &mut offsets).await?,
-        false => read_committed(broker, &group.id, &mut offsets).await?,
-    }
+
     let note = offsets.iter().find(|it| it.local > it.offset).map(|it| {
         format!(
             "stays at offset {} in {}-{}, although it is at {} at the source",
@@ -229,6 +244,20 @@ async fn store(
     outcome
 }
 
+async fn has_members(broker: &Dependencies, group: &str) -> bool {
+    let Ok(GroupResponse::ListGroups(listed)) = broker
+        .groups
+        .ask(group, GroupRequest::ListGroups(Arc::default()))
+        .await
+    else {
+        return false;
+    };
+    listed
+        .groups
+        .iter()
+        .any(|it| it.group_id.as_str() == group && &*it.group_state != "Empty")
+}
+
 fn first_error(codes: impl IntoIterator<Item = i16>) -> Result<(), ResponseError> {
     codes
         .into_iter()
@@ -265,16 +294,16 @@ async fn read_committed(
         topic.partitions.iter().map(|it| {
             (
                 (topic.name.as_str(), it.partition_index),
-                it.committed_offset,
+                (it.committed_offset, it.committed_leader_epoch < 0),
             )
         })
     });
     let local: HashMap<_, _> = local.collect();
     for copied in offsets {
-        copied.local = local
+        (copied.local, copied.was_copied) = local
             .get(&(&*copied.topic.name, copied.partition))
             .copied()
-            .unwrap_or(-1);
+            .unwrap_or((-1, false));
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_mirror::OttlaMirrorRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -13,9 +14,10 @@ use ottla_protocol::messages::{CreatePartitionsRequest, IncrementalAlterConfigsR
 
 use super::pass::Pass;
 use crate::client::configs::{APPEND, PER_REQUEST, SET, SUBTRACT, TOPIC, text};
-use crate::client::{ClientError, Lane, check, topic_name};
+use crate::client::{ClientError, Lane, OffsetSpec, check, topic_name};
 use crate::config::mirror_source::pattern;
 use crate::config::mirror_topic::DIVERGED;
+use crate::coordinator::group::lag::Position;
 use crate::mirror::dependencies::Dependencies;
 use crate::mirror::progress::LedPartition;
 use crate::mirror::report::unconfigured;
@@ -88,6 +90,47 @@ pub(super) async fn create(pass: &Pass<'_>, problems: &mut Vec<String>) -> Resul
     Ok(())
 }
 
+/// Finds a matching topic that gets no mirror because an ordinary topic has its name here, and that has more records at
+/// the source. Either a client has created it here too early, or a producer writes to the source after the promotion.
+pub(super) async fn find_shadowed(pass: &Pass<'_>) -> Result<Option<String>, ClientError> {
+    let wanted = pattern(&pass.source.settings.topics).map_err(ClientError::Invalid)?;
+    let ordinary = |name: &str| {
+        pass.broker
+            .partitions
+            .topic(name)
+            .filter(|it| it.rules().mirror.is_none())
+    };
+    let leaders = source_topic::leaders(&pass.metadata, &|name| {
+        wanted.is_match(name) && ordinary(name).is_some()
+    });
+    let ends = pass
+        .client
+        .list_offsets(&leaders, OffsetSpec::Latest, false)
+        .await?;
+    let (partitions, positions): (Vec<_>, Vec<_>) = ends
+        .iter()
+        .filter_map(|(id, end)| {
+            Some((
+                id,
+                Position {
+                    topic: ordinary(&id.topic)?.id,
+                    partition: id.partition,
+                    offset: (*end)?,
+                },
+            ))
+        })
+        .unzip();
+    let here = pass.broker.leaders.ask_all(&positions).await;
+    let behind = positions
+        .iter()
+        .zip(here)
+        .position(|(there, here)| match here {
+            Ok(found) => found.end < there.offset,
+            Err(error) => error == ResponseError::UnknownTopicOrPartition && there.offset.0 > 0,
+        });
+    Ok(behind.map(|at| source_topic::shadowed(&partitions[at].topic)))
+}
+
 /// A broker that does not know mirrors would let producers write to them.
 async fn unprepared_broker(pass: &Pass<'_>) -> Option<String> {
     let (others, metadata) = (pass.broker.others.as_ref()?, &pass.broker.metadata);
@@ -155,6 +198,9 @@ pub(super) async fn update(
         });
         configs.retain(|key, value| {
             metadata.image().configs.topic(&topic.name).get(key) != Some(value)
+        });
+        configs.retain(|key, _| {
+            pass.source.settings.follows_log_start || !key.starts_with("retention.")
         });
         if configs.is_empty() {
             continue;

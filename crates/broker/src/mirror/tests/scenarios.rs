@@ -331,3 +331,42 @@ fn damaged_records_are_never_stored() {
         );
     }
 }
+
+#[test]
+fn offsets_that_are_damaged_in_one_response_change_nothing() {
+    let whole = source(0, "a b c d e f");
+    for (at, offset) in [(2, 3), (2, 1), (3, 4), (3, 2)] {
+        let (_node, partition, mut leader) = mirror(&[]);
+        leader.copy(&source(0, "a b"));
+        let mut damaged = whole.clone();
+        damaged.batches[at]
+            .header_mut()
+            .set_base_offset(Offset(offset));
+        let data = leader.ask(&damaged).unwrap();
+        leader.receive(data.with_log_start_offset(1 << 40));
+        assert_eq!(
+            (leader.copy(&whole), Visible::of(&partition).records()),
+            (Copying, whole.records())
+        );
+    }
+}
+
+#[test]
+fn a_topic_that_was_compacted_earlier_keeps_its_gaps() {
+    let ((_node, partition, mut leader), source) = (mirror(&[]), source(0, "- a - b- c - d - e"));
+    assert_eq!(
+        (leader.copy(&source), Visible::of(&partition).records()),
+        (Copying, source.records())
+    );
+}
+
+#[test]
+fn retention_waits_for_the_promotion() {
+    let (mut node, partition, mut leader) = mirror(&[("retention.bytes", "0")]);
+    leader.copy(&source(0, "a b"));
+    node.partitions.apply_retention();
+    assert_eq!(partition.offsets().log_start, Offset(0));
+    configure(&mut node, SOURCE, None);
+    node.partitions.apply_retention();
+    assert_eq!(partition.offsets().log_start, Offset(2));
+}
