@@ -132,8 +132,10 @@ impl VoterLog {
         match stored.strip_prefix(&batch.header().as_bytes()[..]) {
             Some(body) if body == &batch.body()[..] => Ok(()),
             _ => Err(io::Error::other(format!(
-                "at offset {from}, the metadata log in {} differs from what the quorum has committed. If the other voters \
-                 have a leader, move its directory `raft` away, and this node copies the metadata from them",
+                "at offset {from}, the metadata log in {} differs from what the quorum has committed. If the disk of another \
+                 voter was set back to an older image, this node may have the only copy of acknowledged records: move its \
+                 data directories aside, and start it with empty ones. Otherwise, if the other voters have a leader, \
+                 move its directory `raft` away, and this node copies the metadata from them",
                 self.log.dir.display()
             ))),
         }
