@@ -41,6 +41,7 @@ mod retention;
 mod returning_nodes;
 mod sasl;
 mod soak;
+mod sole_producer;
 mod start;
 mod streams_groups;
 mod tier_evidence;

@@ -1,11 +1,26 @@
 //! Computations that may take longer than other connections can wait, such as assignments and regular expressions, and
 //! the ways to start and wake tasks and to collect in order that all modules share.
 
+use std::cell::Cell;
+
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 pub(crate) mod in_order;
 pub(crate) mod relay;
 pub(crate) mod spawn;
+
+thread_local! {
+    static IS_ALONE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Run `work`, which serves a single connection on a thread outside of the runtime's workers. A long computation there
+/// has no other tasks to hand over.
+pub(crate) fn without_workers<T>(work: impl FnOnce() -> T) -> T {
+    IS_ALONE.set(true);
+    let outcome = work();
+    IS_ALONE.set(false);
+    outcome
+}
 
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.
@@ -16,7 +31,7 @@ pub(crate) mod spawn;
 pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
     relay::assert_not_guest();
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        Ok(RuntimeFlavor::MultiThread) if !IS_ALONE.get() => tokio::task::block_in_place(work),
         _ => work(),
     }
 }

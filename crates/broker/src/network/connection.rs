@@ -44,8 +44,11 @@ use crate::security::sasl::AuthenticationError;
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
 use authentication::OpenSession;
+use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
 mod authentication;
+mod own_thread;
+mod sole_producer;
 
 /// Maximum number of parked requests per connection. The Java client and librdkafka have at most five requests in flight.
 const MAX_PARKED: usize = 16;
@@ -117,6 +120,8 @@ pub struct Connection {
     max_idle: Duration,
     metrics: Arc<ListenerMetrics>,
     parked: VecDeque<Parked>,
+    flush_share: FlushShare,
+    has_own_thread: bool,
     /// No request is read before this time.
     muted_until: Option<Instant>,
     /// When a response was sent, if the connection has waited for nothing since. It saves reading the clock.
@@ -196,6 +201,8 @@ impl Connection {
             session: None,
             reader,
             parked: VecDeque::new(),
+            flush_share: FlushShare::default(),
+            has_own_thread: false,
             muted_until: None,
             just_answered: None,
             behind: Mutex::default(),
@@ -215,7 +222,20 @@ impl Connection {
     }
 
     async fn serve_and_close(mut self: Box<Self>) {
-        let closed = self.serve().await;
+        let mut served = Box::pin(self.authenticate(None)).await.map(drop);
+        let closed = loop {
+            match served {
+                Err(closed) => break self.finish(closed).await,
+                Ok(()) if self.flush_share.is_sole => {
+                    let Some(returned) = Box::pin(self.serve_on_own_thread()).await else {
+                        return;
+                    };
+                    (self, served) = returned;
+                    self.flush_share = FlushShare::default();
+                }
+                Ok(()) => served = self.serve_requests().await,
+            }
+        };
         let peer = self.context.peer_addr;
         if matches!(closed, Closed::Idle) {
             self.metrics.idle_connection_closed();
@@ -246,11 +266,7 @@ impl Connection {
         }
     }
 
-    async fn serve(&mut self) -> Closed {
-        let closed = match self.serve_requests().await {
-            Ok(()) => Closed::Shutdown,
-            Err(closed) => closed,
-        };
+    async fn finish(&mut self, closed: Closed) -> Closed {
         // Appended batches are acknowledged, whatever ended the connection, unless sending failed.
         match closed {
             Closed::Send(_) => closed,
@@ -258,18 +274,33 @@ impl Connection {
         }
     }
 
+    /// How long the connection waits for a request where it is served now.
+    fn idle_limit(&self) -> Duration {
+        if self.has_own_thread {
+            self.max_idle.min(MAX_SAMPLE_TIME)
+        } else {
+            self.max_idle
+        }
+    }
+
+    /// Returns without an error when the connection is to move to a thread of its own, or back.
     async fn serve_requests(&mut self) -> Result<(), Closed> {
-        Box::pin(self.authenticate(None)).await?;
-        let mut idle = std::pin::pin!(tokio::time::sleep(self.max_idle));
+        let mut idle = std::pin::pin!(tokio::time::sleep(self.idle_limit()));
         let mut served = 0;
-        while !self.broker.shutdown().is_requested() {
-            if !self.reader.is_receiving() {
+        while self.flush_share.is_sole == self.has_own_thread {
+            if self.broker.shutdown().is_requested() {
+                return Err(Closed::Shutdown);
+            }
+            if !self.reader.is_receiving() || self.has_own_thread {
                 served = 0;
             } else if served >= TURN_BYTES {
                 served = 0;
                 tokio::task::yield_now().await;
             }
-            let frame = self.next_request(idle.as_mut()).await?;
+            let frame = match self.next_request(idle.as_mut()).await {
+                Err(Closed::Idle) if self.idle_limit() < self.max_idle => break,
+                frame => frame?,
+            };
             served += frame.bytes.len();
             relay::return_to_runtime().await;
             if let Some(frame) = self.within_session(frame).await? {
@@ -329,7 +360,7 @@ impl Connection {
                     if self.reader.is_receiving() {
                         waiting_since = Instant::now();
                     }
-                    let deadline = waiting_since + self.max_idle;
+                    let deadline = waiting_since + self.idle_limit();
                     if deadline <= Instant::now() {
                         return Err(Closed::Idle);
                     }
@@ -376,6 +407,9 @@ impl Connection {
         match reply {
             Reply::Deferred(pending) => {
                 self.broker.telemetry().waiting.produce_begun();
+                let flushes = || self.broker.partitions().flusher().requests();
+                self.flush_share
+                    .count(request.frame.bytes.len(), received, flushes);
                 self.parked.push_back(Parked { pending, request });
             }
             Reply::None => self.count(&request, Duration::ZERO),
@@ -390,6 +424,8 @@ impl Connection {
                 self.count(&request, sent - handled);
             }
         }
+        // A thread of its own is only for a connection that goes on producing.
+        self.flush_share.is_sole &= self.muted_until.is_none() && !self.parked.is_empty();
         Ok(())
     }
 

@@ -44,6 +44,13 @@ impl Transport {
         }
     }
 
+    pub(super) fn socket_mut(&mut self) -> &mut TcpStream {
+        match self {
+            Self::Tcp(socket) => socket,
+            Self::Tls(stream) | Self::KernelTls(stream) => stream.socket_mut(),
+        }
+    }
+
     /// The principal that the client proved in the handshake, if it has a certificate.
     pub fn principal(&self) -> Option<&Principal> {
         match self {

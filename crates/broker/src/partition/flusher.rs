@@ -12,6 +12,7 @@ use std::fmt;
 use std::io;
 use std::mem::take;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
@@ -29,6 +30,7 @@ use crate::telemetry::{Collect, Name, Page};
 use gathering::{EndedRound, Gathering};
 
 mod gathering;
+pub(crate) mod own_rounds;
 
 /// Handle to the thread pool; the threads stop when it is dropped.
 pub struct Flusher(Arc<Shared>);
@@ -41,6 +43,8 @@ struct Shared {
     max_threads: usize,
     clock: Arc<dyn Clock>,
     times: Arc<FlushTimes>,
+    /// Number of requests so far, of all connections and followers.
+    requests: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +86,8 @@ enum Runner {
     Pool,
     /// A thread that has other work to go back to.
     Caller,
+    /// The thread of a connection, which gathers its requests itself.
+    Connection,
 }
 
 /// What follows from a round.
@@ -110,6 +116,7 @@ impl Flusher {
             max_threads,
             clock,
             times: Arc::default(),
+            requests: AtomicU64::new(0),
         });
         shared.spawn(&mut shared.lock())?;
         Ok(Self(shared))
@@ -120,6 +127,11 @@ impl Flusher {
         &self.0.times
     }
 
+    /// Number of requests that have asked for a flush so far.
+    pub(crate) fn requests(&self) -> u64 {
+        self.0.requests.load(Ordering::Relaxed)
+    }
+
     /// Queue `partition`, which must not be queued already. [`Self::wake`] or [`Self::help`] must follow.
     pub(super) fn queue(&self, partition: Arc<Partition>) {
         self.0.lock().add(partition);
@@ -127,6 +139,10 @@ impl Flusher {
 
     /// A request has queued all its partitions, or found them queued. Have the threads begin.
     pub(super) fn wake(&self) {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
+        if own_rounds::takes_request() {
+            return;
+        }
         let mut queue = self.0.lock();
         let is_gathered = queue.count_request();
         self.0.wake(queue);
@@ -137,6 +153,7 @@ impl Flusher {
 
     /// As [`Self::wake`], but take part on this thread, which would only sleep until `wait` is done.
     pub(super) fn help(&self, wait: &CommitWait) {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
         let mut queue = self.0.lock();
         if wait.is_unfinished() && queue.count_request() {
             self.0.gathered.notify_all();
@@ -338,7 +355,7 @@ impl Shared {
             queue.add(partition);
         }
         queue.jobs.extend(outcome.jobs);
-        let is_free = runner == Runner::Pool && queue.jobs.is_empty();
+        let is_free = runner != Runner::Caller && queue.jobs.is_empty();
         let next = queue.next_round(journal);
         let is_due = !next.partitions.is_empty();
         // Those that came while the round began were served, too.
@@ -349,7 +366,9 @@ impl Shared {
             bytes: outcome.bytes,
             took: outcome.took,
         };
-        let plan = is_free.then(|| queue.gathering.plan(&ended)).flatten();
+        let plan = (is_free && runner == Runner::Pool)
+            .then(|| queue.gathering.plan(&ended))
+            .flatten();
         drop(queue);
         if is_free && (plan.is_some() || !is_due) {
             woken.run_here();

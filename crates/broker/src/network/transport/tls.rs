@@ -118,6 +118,10 @@ impl TlsStream {
         &self.socket
     }
 
+    pub(super) fn socket_mut(&mut self) -> &mut TcpStream {
+        &mut self.socket
+    }
+
     pub(super) fn principal(&self) -> Option<&Principal> {
         self.principal.as_ref()
     }
