@@ -266,11 +266,12 @@ async fn client_requests_are_counted() {
         );
     }
     // `tls.rs` looks for the first one, which needs a certificate. The second needs a client that pushes its
-    // metrics, the third the schema registry, and the others a share group.
+    // metrics, the third the schema registry, the fourth a mirror, and the others a share group.
     let elsewhere = [
         "ottla_certificate_expiry_seconds",
         "ottla_client_metric",
         "ottla_schema_registry_",
+        "ottla_mirror_",
         "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_count",
         "kafka_server_sharegroupmetrics_deadletterqueuetotalproducerequests_total",
         "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total",
