@@ -35,6 +35,9 @@ consumer = KafkaConsumer(
 # Version 3 loses a subscription that is made before its first metadata request is answered.
 consumer.topics()
 consumer.subscribe([os.environ["MEMBER_TOPIC"]], listener=Teller())
+# Without metadata for the subscription, a leader of version 3 joins a second time. If a poll ends during that join, the
+# member never reads its assignment and sends no more heartbeats, also with Apache Kafka.
+consumer.topics()
 while running:
     # Version 3 joins once more, and so starts a rebalance, if a join ends between two polls.
     found = consumer.poll(timeout_ms=100 if consumer.assignment() or not static else 10_000)
