@@ -18,7 +18,6 @@ use ottla_storage::fs::Source;
 use ottla_storage::log_manager::PartitionLog;
 use ottla_storage::read::{LogReader, LogSlice};
 
-use crate::error_code;
 use crate::partition::delayed_fetch::FetchParams;
 use crate::partition::delivery_delay::DeliveryDelay;
 use crate::partition::disk_space::DiskSpace;
@@ -30,6 +29,7 @@ use crate::partition::topic_rules::TopicRules;
 use crate::partition::verification::{VerificationGuard, Verifications};
 use crate::partition::waiters::Waiters;
 use crate::telemetry::topic::OwnWrites;
+use crate::{computation, error_code};
 
 pub mod batch_fetch;
 mod commit;
@@ -356,10 +356,10 @@ impl Partition {
             self.check_min_isr()?;
         }
         check(batch.header(), &log)?;
-        let info = match commit.flush {
+        let info = computation::run(log.may_sync_for(&batch, now), || match commit.flush {
             Flush::Yes => log.append_to_flush(batch, leader_epoch, origin, now),
             Flush::No | Flush::IfDue => log.append(batch, leader_epoch, origin, now),
-        };
+        });
         let info = info.inspect_err(|error| self.write_failed(error))?;
         if has_followers && !info.duplicate {
             self.appended_for_followers(info.base_offset);

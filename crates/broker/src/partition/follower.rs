@@ -7,6 +7,7 @@
 //! A fetch tells the leader what the follower has, and the leader answers clients on that ground. So what they must find
 //! after a power failure is on disk before it is reported ([`PartitionManager::sync_followers`]): the log start offset,
 //! and with `ottla.flush.on.acks.all` all records, because a follower cannot know which of them a producer waits for.
+//! Fetching goes on while a log start offset is checkpointed, and reports the earlier one until then.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -79,24 +80,27 @@ pub enum FollowError {
 
 impl Partition {
     /// Where the log ends, if this broker follows the leader of epoch `epoch` and may report it: the log has not failed, and
-    /// does not [need a sync](Self::needs_sync).
+    /// has no records that must be flushed first.
     pub fn position_as_follower(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
         let log = self.log.lock();
-        (self.can_follow(epoch) && self.is_synced(&log)).then(|| LogPosition {
-            start: log.log_start_offset(),
+        let start = log.log_start_offset();
+        (self.can_follow(epoch) && !self.must_flush_to_report(&log)).then(|| LogPosition {
+            start: lock(&self.replication.reported_start)
+                .map_or(start, |earlier| earlier.min(start)),
             end: log.log_end_offset(),
             latest_epoch: (log.epochs().latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
         })
     }
 
-    /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`PartitionManager::sync_followers`].
+    /// Whether there is something that the leader of epoch `epoch` is told only after [`PartitionManager::sync_followers`].
     pub fn needs_sync(&self, epoch: LeaderEpoch) -> bool {
-        let log = self.log.lock();
-        self.can_follow(epoch) && !self.is_synced(&log)
+        self.needs_flush(epoch) || self.can_follow(epoch) && self.has_unsaved_start()
     }
 
-    fn is_synced(&self, log: &Log) -> bool {
-        !self.must_flush_to_report(log) && !self.has_unsaved_start()
+    /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`flush_followers`].
+    pub(crate) fn needs_flush(&self, epoch: LeaderEpoch) -> bool {
+        let log = self.log.lock();
+        self.can_follow(epoch) && self.must_flush_to_report(&log)
     }
 
     fn must_flush_to_report(&self, log: &Log) -> bool {
@@ -104,8 +108,30 @@ impl Partition {
             && (self.rules().flush_on_acks_all || log.flush_messages_reached())
     }
 
-    fn has_unsaved_start(&self) -> bool {
-        self.replication.has_unsaved_start.load(Ordering::Acquire)
+    /// Whether it needs [`PartitionManager::save_starts`].
+    pub(crate) fn has_unsaved_start(&self) -> bool {
+        lock(&self.replication.reported_start).is_some() && self.log.failure().is_none()
+    }
+
+    /// The log start offset, and the number of truncations so far.
+    fn start_to_save(&self, log: &Log) -> (Offset, u64) {
+        (
+            log.log_start_offset(),
+            self.replication.truncations.load(Ordering::Relaxed),
+        )
+    }
+
+    /// The checkpoint of this [`Self::start_to_save`] was written. Meanwhile the start may have moved on, another fetcher
+    /// may have saved a later one, or a truncation may have lowered the checkpoint.
+    fn start_saved(&self, (saved, truncations_before): (Offset, u64)) {
+        let log = self.log.lock();
+        let (start, truncations) = self.start_to_save(&log);
+        if truncations == truncations_before {
+            let mut reported = lock(&self.replication.reported_start);
+            *reported = reported
+                .map(|earlier| earlier.max(saved))
+                .filter(|it| *it < start);
+        }
     }
 
     /// Add the flush to `wait` that the next fetch needs, if any. True if the caller must queue it.
@@ -156,10 +182,11 @@ impl Partition {
         let mut has_changed = self.raise_high_watermark(&mut log, committed);
         // Records that this follower has not received are not deleted, but never fetched.
         let start = fetched.log_start.min(self.offsets().high_watermark);
+        let before = log.log_start_offset();
         // The offset is within the log.
-        if start > log.log_start_offset() && log.advance_start(start).is_ok() {
-            let unsaved = &self.replication.has_unsaved_start;
-            unsaved.store(true, Ordering::Release);
+        if start > before && log.advance_start(start).is_ok() {
+            let mut reported = lock(&self.replication.reported_start);
+            *reported = Some(reported.map_or(before, |earlier| earlier.min(before)));
             has_changed = true;
             self.assert_offsets(&log);
         }
@@ -207,6 +234,7 @@ impl Partition {
 
     /// Lower everything that was beyond the end of a truncated log.
     fn after_truncation(&self, log: &mut Log) {
+        self.replication.truncations.fetch_add(1, Ordering::Relaxed);
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         self.flushed_offset.truncate(log.durable_offset());
         let before = Offset(self.high_watermark.load(Ordering::Acquire));
@@ -232,44 +260,53 @@ fn leading_markers(records: &[u8]) -> &[u8] {
     &records[..end]
 }
 
+/// Make the records durable that these partitions are about to report to the leaders of these epochs, and wait for it.
+pub(crate) fn flush_followers(partitions: &[(Arc<Partition>, LeaderEpoch)]) {
+    let wait = CommitWait::default();
+    for (partition, epoch) in partitions {
+        if partition.request_flush_to_report(*epoch, &wait) {
+            partition.flusher.queue(Arc::clone(partition));
+        }
+    }
+    if let Some((any, _)) = partitions.first() {
+        any.flusher.help(&wait);
+    }
+    wait.block();
+}
+
 impl PartitionManager {
     /// Write to disk what these partitions are about to report to the leaders of these epochs, and wait for it. The logs are
     /// flushed together, and their log start offsets checkpointed in one write. A partition for which this has failed
     /// still [needs a sync](Partition::needs_sync), unless its log is offline.
     pub fn sync_followers(&self, partitions: &[(Arc<Partition>, LeaderEpoch)]) {
-        let wait = CommitWait::default();
-        for (partition, epoch) in partitions {
-            if partition.request_flush_to_report(*epoch, &wait) {
-                partition.flusher.queue(Arc::clone(partition));
-            }
-        }
-        if let Some((any, _)) = partitions.first() {
-            any.flusher.help(&wait);
-        }
-        wait.block();
+        flush_followers(partitions);
         self.save_starts(partitions.iter().map(|(partition, _)| partition));
     }
 
-    /// Checkpoint the log start offsets that were taken over from leaders, and delete the segments below them.
-    fn save_starts<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) {
-        let take = |partition: &&Arc<Partition>| {
-            let unsaved = &partition.replication.has_unsaved_start;
-            unsaved.swap(false, Ordering::AcqRel) && partition.log.failure().is_none()
-        };
-        let moved: Vec<_> = partitions.filter(take).collect();
-        if moved.is_empty() {
-            return;
-        }
-        let logs: Vec<_> = (moved.iter().map(|partition| Arc::clone(&partition.log))).collect();
+    /// Checkpoint the log start offsets that were taken over from leaders, and delete the segments below them. False if that
+    /// has failed.
+    pub(crate) fn save_starts<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a Arc<Partition>>,
+    ) -> bool {
+        let moved = partitions.filter(|partition| partition.has_unsaved_start());
+        let moved: Vec<_> = moved
+            .map(|partition| (partition, partition.start_to_save(&partition.log.lock())))
+            .collect();
+        let logs: Vec<_> = moved
+            .iter()
+            .map(|(partition, _)| Arc::clone(&partition.log))
+            .collect();
         if let Err(error) = self.logs().release(&logs) {
             if let Some(suppressed) = FAILED_CHECKPOINTS.pass(self.now()) {
                 tracing::error!(%error, suppressed, "cannot checkpoint the log start offsets of followers");
             }
-            for partition in moved {
-                let unsaved = &partition.replication.has_unsaved_start;
-                unsaved.store(true, Ordering::Release);
-            }
+            return false;
         }
+        for (partition, start) in moved {
+            partition.start_saved(start);
+        }
+        true
     }
 
     /// Replace the log of a partition whose leader of epoch `epoch` this broker follows by one that starts at `log_start`,

@@ -40,8 +40,11 @@ pub(super) struct Replication {
     pub(super) role_change: Mutex<()>,
     /// Number of committed records that this follower does not have yet.
     pub(super) lag: AtomicU64,
-    /// This follower has taken over a log start offset that is not checkpointed yet.
-    pub(super) has_unsaved_start: AtomicBool,
+    /// Set while this follower has taken over a log start offset that is not checkpointed yet: the earlier one, which it
+    /// still reports. Locked after the log.
+    pub(super) reported_start: Mutex<Option<Offset>>,
+    /// How often this follower has truncated its log. Changes only while the log's lock is held.
+    pub(super) truncations: AtomicU64,
     /// Set while the log may be unable to take records. No other lock is taken while this one is held.
     pub(super) refused_write: Mutex<Option<RefusedWrite>>,
     context: Option<Arc<ReplicaContext>>,

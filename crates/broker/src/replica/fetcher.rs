@@ -6,7 +6,8 @@
 //! asks again, until the rest is equal.
 //!
 //! The requests are those of a fetch session, so that they have only partitions that have changed. Between a response and
-//! the next request, [`Fetcher::sync`] writes to disk what that request is going to report.
+//! the next request, [`Fetcher::sync`] writes to disk what that request is going to report. The task of a fetcher waits only for
+//! the records, and has log start offsets written in the background (`unsaved_starts.rs`).
 //!
 //! | Answer of the leader | Reaction |
 //! |---|---|
@@ -32,9 +33,10 @@ use ottla_protocol::messages::{BrokerId as WireId, FetchRequest, FetchResponse};
 use ottla_storage::error::AppendError;
 
 use self::truncation::{truncation_offset, truncation_out_of_range};
+use self::unsaved_starts::UnsavedStarts;
 use crate::config::ReplicationSettings;
 use crate::partition::Partition;
-use crate::partition::follower::{FetchedFromLeader, FollowError, Truncation};
+use crate::partition::follower::{FetchedFromLeader, FollowError, Truncation, flush_followers};
 use crate::partition::manager::PartitionManager;
 use crate::replica::fetch_session_handler::{FetchPosition, FetchSessionHandler};
 use crate::telemetry::log::Repeats;
@@ -42,6 +44,7 @@ use crate::telemetry::log::Repeats;
 pub use crate::replica::fetch_session_handler::PartitionKey;
 
 mod truncation;
+mod unsaved_starts;
 
 /// The first Fetch version in which the follower's id has its own structure.
 const REPLICA_STATE_FROM: i16 = 15;
@@ -75,6 +78,7 @@ pub struct Fetcher {
     throttled: BTreeSet<PartitionKey>,
     /// Partitions that cannot be part of a request before [`Self::sync`].
     unsynced: BTreeSet<PartitionKey>,
+    starts: UnsavedStarts,
     /// Topics that were reported to use tiered storage.
     tiered: BTreeSet<TopicId>,
     /// Partitions whose next records are only in the remote tier.
@@ -174,6 +178,7 @@ impl Fetcher {
             behind: BTreeSet::new(),
             throttled: BTreeSet::new(),
             unsynced: BTreeSet::new(),
+            starts: UnsavedStarts::default(),
             tiered: BTreeSet::new(),
             moved: BTreeSet::new(),
             pause_until: None,
@@ -207,34 +212,61 @@ impl Fetcher {
         self.behind.remove(&key);
         self.throttled.remove(&key);
         self.unsynced.remove(&key);
+        self.starts.remove(key);
     }
 
     /// Note a partition for [`Self::sync`], if it needs that.
     fn check_synced(&mut self, key: PartitionKey) {
-        let followed = self.partitions.get(&key);
-        if followed.is_some_and(|followed| followed.partition.needs_sync(followed.leader_epoch)) {
+        let Some(followed) = self.partitions.get(&key) else {
+            return;
+        };
+        if followed.partition.needs_flush(followed.leader_epoch) {
             self.unsynced.insert(key);
         }
+        self.starts.check(key, &followed.partition);
     }
 
-    /// Whether some partitions are left out of requests until [`Self::sync`] is called.
+    /// Whether requests leave something out until [`Self::sync`] is called.
     pub fn needs_sync(&self) -> bool {
+        self.needs_flush() || !self.starts.is_empty()
+    }
+
+    /// Whether some partitions are left out of requests until [`Self::flush`] is called.
+    pub(super) fn needs_flush(&self) -> bool {
         !self.unsynced.is_empty()
     }
 
     /// Write to disk what the next request reports, for all partitions together. This waits for the disk.
     pub fn sync(&mut self, now: Duration) {
+        self.flush(now);
+        if let Some(save) = self.next_checkpoint(now) {
+            save();
+        }
+    }
+
+    /// The work that checkpoints new log start offsets, if it is due. Requests can go on while it runs.
+    pub(super) fn next_checkpoint(
+        &mut self,
+        now: Duration,
+    ) -> Option<impl FnOnce() + Send + use<>> {
+        self.changed
+            .extend(self.starts.take_saved(now + self.settings.backoff));
+        self.starts.begin(&self.manager, now)
+    }
+
+    /// The part of [`Self::sync`] for the records.
+    pub(super) fn flush(&mut self, now: Duration) {
         let unsynced = std::mem::take(&mut self.unsynced);
         let followed = unsynced.iter().filter_map(|key| self.partitions.get(key));
         let partitions: Vec<_> = followed
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
             .collect();
-        self.manager.sync_followers(&partitions);
+        flush_followers(&partitions);
         for (partition, leader_epoch) in partitions {
             let key = key(&partition);
             self.changed.insert(key);
             if self.partitions[&key].state == FetchState::Ready
-                && partition.needs_sync(leader_epoch)
+                && partition.needs_flush(leader_epoch)
             {
                 self.set_state(key, FetchState::Delayed(now + self.settings.backoff));
             }
@@ -294,6 +326,8 @@ impl Fetcher {
             self.set_state(key, FetchState::Ready);
         }
         self.changed.append(&mut self.throttled);
+        self.changed
+            .extend(self.starts.take_saved(now + self.settings.backoff));
         if self.compare_all_at <= now {
             self.compare_all_at = now + COMPARE_ALL_INTERVAL;
             self.changed.extend(self.partitions.keys());
@@ -356,11 +390,10 @@ impl Fetcher {
                 ),
             }
         }
-        // A request that waits for other partitions must not hold up the retry of a delayed one.
+        // A request that waits for other partitions must not hold up the retry of a delayed one, or a new log start offset.
         let retry_ms = self
-            .delayed
-            .first()
-            .and_then(|(until, _)| i32::try_from(until.saturating_sub(now).as_millis() + 1).ok());
+            .next_due(now)
+            .and_then(|until| i32::try_from(until.saturating_sub(now).as_millis() + 1).ok());
         let request = FetchRequest::default()
             .with_max_wait_ms(self.settings.max_wait_ms.min(retry_ms.unwrap_or(i32::MAX)))
             .with_min_bytes(self.settings.min_bytes)
@@ -380,11 +413,17 @@ impl Fetcher {
         })
     }
 
+    /// When a delay ends, or there may be a log start offset to report.
+    fn next_due(&self, now: Duration) -> Option<Duration> {
+        let delayed = self.delayed.first().map(|(until, _)| *until);
+        delayed.into_iter().chain(self.starts.next_look(now)).min()
+    }
+
     /// When a partition can be fetched again that cannot be at `now`.
     pub fn next_retry(&self, now: Duration) -> Option<Duration> {
-        let delayed = self.delayed.first().map(|(until, _)| *until);
+        let delayed = self.next_due(now);
         let throttled = (!self.throttled.is_empty()).then(|| now + self.settings.backoff);
-        let unsynced = self.needs_sync().then_some(now);
+        let unsynced = self.needs_flush().then_some(now);
         let first = delayed.into_iter().chain(throttled).chain(unsynced).min();
         // After a pause there may be something to fetch, whatever is delayed.
         self.pause_until.or(first)

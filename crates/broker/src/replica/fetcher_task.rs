@@ -80,9 +80,10 @@ impl FetcherTask {
             if !moved.is_empty() {
                 Box::pin(self.start_from_tier(moved, &starting)).await;
             }
-            if lock(&self.fetcher).needs_sync() {
-                self.sync().await;
+            if lock(&self.fetcher).needs_flush() {
+                self.flush().await;
             }
+            self.checkpoint_starts();
             let version = fetch_version(self.metadata_version());
             let (now, epoch) = (self.clock.monotonic(), self.metadata.broker_epoch.get());
             let next = lock(&self.fetcher).next_request(version, epoch, now);
@@ -143,7 +144,7 @@ impl FetcherTask {
                     let mut fetcher = lock(&fetcher);
                     fetcher.handle_response(&response, clock.monotonic());
                     drop(response);
-                    fetcher.sync(clock.monotonic());
+                    fetcher.flush(clock.monotonic());
                 };
                 if let Err(error) = spawn::blocking(work).await {
                     tracing::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
@@ -157,10 +158,21 @@ impl FetcherTask {
         }
     }
 
-    /// Write to disk what the next request reports.
-    async fn sync(&mut self) {
+    /// Have new log start offsets written in the background. A shutdown waits for that.
+    fn checkpoint_starts(&self) {
+        if let Some(save) = lock(&self.fetcher).next_checkpoint(self.clock.monotonic()) {
+            let busy = self.shutdown.busy();
+            spawn::blocking(move || {
+                save();
+                drop(busy);
+            });
+        }
+    }
+
+    /// Write the records to disk that the next request reports.
+    async fn flush(&mut self) {
         let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
-        let work = move || lock(&fetcher).sync(clock.monotonic());
+        let work = move || lock(&fetcher).flush(clock.monotonic());
         if let Err(error) = spawn::blocking(work).await {
             tracing::error!(leader = %self.leader, %error, "cannot flush the records of the leader");
             tokio::time::sleep(Duration::from_secs(1)).await;

@@ -40,6 +40,8 @@ pub struct FlushPlan {
     saved_epochs: Arc<Mutex<u64>>,
     /// The leader epochs could not be written because the disk is full. No sync has failed.
     no_space: AtomicBool,
+    /// A snapshot that has lost its name. Its blocks are freed when this is dropped, which may wait for the disk.
+    deleted_snapshot: Option<Arc<dyn File>>,
 }
 
 impl FlushPlan {
@@ -170,8 +172,9 @@ impl Log {
             return Ok(None);
         }
         let prepared = self.prepare_checkpoint();
-        prepared.map_err(|error| self.io_error(error))?;
-        let plan = self.flush_plan()?;
+        let deleted_snapshot = prepared.map_err(|error| self.io_error(error))?;
+        let mut plan = self.flush_plan()?;
+        plan.deleted_snapshot = deleted_snapshot;
         self.changed = false;
         self.needs_close = true;
         Ok(Some(plan))
@@ -289,23 +292,42 @@ impl Log {
             epochs: epochs_changed.then(|| (self.epochs.clone(), self.epochs_version)),
             saved_epochs: Arc::clone(&self.saved_epochs),
             no_space: AtomicBool::new(false),
+            deleted_snapshot: None,
         })
     }
 
-    fn prepare_checkpoint(&mut self) -> io::Result<()> {
+    /// Returns one of the snapshots that it has deleted. There is seldom more than one.
+    fn prepare_checkpoint(&mut self) -> io::Result<Option<Arc<dyn File>>> {
         self.active.offset_index.write_out()?;
         self.active.time_index.write_out()?;
-        let latest = self.snapshots.last().copied();
-        if latest == Some(self.end) {
-            return Ok(());
+        if self.snapshots.last() != Some(&self.end) {
+            self.save_snapshot()?;
         }
-        self.save_snapshot()?;
-        // The previous snapshot is obsolete, unless it is at the base offset of a segment.
-        let set = self.reader.segments.load();
-        if let Some(old) = latest.filter(|old| set.from(*old)[0].base() != *old) {
+        let mut deleted = None;
+        for old in self.obsolete_snapshots() {
+            deleted = self.open_snapshot(old).unwrap_or_default();
             self.remove_snapshot(old)?;
+            self.dir_changes += 1;
         }
-        Ok(())
+        Ok(deleted)
+    }
+
+    /// The snapshots of earlier checkpoints, also if the log has rolled since. They were never synced, so a power cut would
+    /// leave them corrupt even after a clean stop.
+    fn obsolete_snapshots(&self) -> Vec<Offset> {
+        let set = self.reader.segments.load();
+        let is_within_segment = |at: &Offset| {
+            set.from(*at)[0].base() < *at
+                || self
+                    .hidden
+                    .iter()
+                    .any(|(segment, end)| segment.base() < *at && at < end)
+        };
+        self.snapshots
+            .range(..self.end)
+            .copied()
+            .filter(is_within_segment)
+            .collect()
     }
 
     pub(crate) fn remove_snapshot(&mut self, at: Offset) -> io::Result<()> {

@@ -55,7 +55,7 @@ impl Log {
         new.unpin();
         self.garbage.extend(garbage);
         for segment in &old[1..] {
-            self.remove_snapshot(segment.base())?;
+            self.discard_snapshot(segment.base())?;
         }
         Ok(())
     }

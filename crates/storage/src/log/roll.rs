@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_protocol::record::BatchHeader;
+use ottla_protocol::record::{BatchHeader, ValidBatch};
 
 use crate::error::AppendError;
 use crate::fs::{OpenMode, Source, remove_if_exists};
@@ -23,6 +23,21 @@ impl Log {
     pub fn roll(&mut self, now: Timestamp) -> Result<(), AppendError> {
         self.check_online()?;
         self.roll_for(self.end, now)
+    }
+
+    /// Whether appending `batch` would roll the segment, and might wait for the disk to do so.
+    pub fn may_sync_for(&mut self, batch: &ValidBatch, now: Timestamp) -> bool {
+        if !self.config.compact && !self.is_first_segment_unsynced() {
+            return false;
+        }
+        let mut header = *batch.header();
+        header.set_base_offset(self.end);
+        self.should_roll(&header, batch.size() as u32, 0, now)
+            .unwrap_or(false)
+    }
+
+    fn is_first_segment_unsynced(&self) -> bool {
+        self.dir_synced == 0 && self.recovery_point <= self.reader.segments.load().first().base()
     }
 
     /// Whether to roll before a batch of `size` bytes is appended: the segment or one of its indexes is full, its first
@@ -124,8 +139,9 @@ impl Log {
             let file = active.log.get().map_err(|error| self.io_error(error))?;
             file.sync_data().map_err(|error| self.fail(error))?;
         }
-        let is_new = self.dir_synced == 0 && flushed <= self.reader.segments.load().first().base();
-        if (syncs_records || is_new) && self.dir_synced < self.dir_changes {
+
+        if (syncs_records || self.is_first_segment_unsynced()) && self.dir_synced < self.dir_changes
+        {
             let synced = self.fs.sync_dir(&self.dir.get());
             synced.map_err(|error| self.io_error(error))?;
             self.dir_synced = self.dir_changes;

@@ -12,7 +12,7 @@ use crate::fs::{Fs, OpenMode, Source, is_no_space, remove_if_exists, temporary};
 use crate::lock::lock;
 use crate::log::Log;
 use crate::log::leader_epoch::LeaderEpochs;
-use crate::log::producer_state::ProducerState;
+use crate::log::producer_state::{ProducerState, snapshot};
 use crate::log::recovery::Rebuild;
 use crate::log::recovery::files::{DELETED_SUFFIX, remove_segment};
 use crate::segment::batch_scan::BatchScan;
@@ -111,6 +111,20 @@ impl Log {
         self.reader.segments.store(Arc::new(kept));
     }
 
+    /// Whether a flush has to come before the log start offset is checkpointed and the segments below it are deleted.
+    pub(crate) fn must_flush_to_release(&self) -> bool {
+        let is_ahead = self.log_start_offset() > self.recovery_point;
+        match self.hidden.last() {
+            Some((_, end)) => {
+                is_ahead
+                    || *end >= self.recovery_point
+                    || self.unsynced_snapshots.iter().any(|at| at <= end)
+            }
+            // Recovery takes the start of a tiered log for damaged if it is above the end.
+            None => is_ahead && self.reader.is_tiered(),
+        }
+    }
+
     /// Rename the files of segments that end at or below `durable_start` for deletion; see [`Log::take_garbage`]. The
     /// checkpointed log start offset must be at least `durable_start`. Existing slices remain valid. Returns the number
     /// of segments.
@@ -131,7 +145,7 @@ impl Log {
             self.discard(segment)?;
             let old: Vec<Offset> = self.snapshots.range(..*end).copied().collect();
             for at in old {
-                self.remove_snapshot(at)?;
+                self.discard_snapshot(at)?;
             }
             self.dir_changes += 1;
         }
@@ -147,15 +161,23 @@ impl Log {
 
     /// Rename the files of a segment for deletion.
     pub(super) fn discard(&mut self, segment: &Segment) -> io::Result<()> {
-        for suffix in SUFFIXES {
-            let path = self.dir.join(&file_name(segment.base(), suffix));
-            let mut to = path.clone().into_os_string();
-            to.push(DELETED_SUFFIX);
-            match self.fs.rename(&path, to.as_ref()) {
-                Ok(()) => self.garbage.push(to.into()),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
+        SUFFIXES
+            .iter()
+            .try_for_each(|suffix| self.discard_file(&file_name(segment.base(), suffix)))
+    }
+
+    /// Rename a producer snapshot for deletion. Freeing its blocks may wait for the disk, and appends would wait with it.
+    pub(super) fn discard_snapshot(&mut self, at: Offset) -> io::Result<()> {
+        self.snapshots.remove(&at);
+        self.discard_file(&snapshot::file_name(at))
+    }
+
+    fn discard_file(&mut self, name: &str) -> io::Result<()> {
+        let to = self.dir.join(&format!("{name}{DELETED_SUFFIX}"));
+        match self.fs.rename(&self.dir.join(name), &to) {
+            Ok(()) => self.garbage.push(to),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
         }
         Ok(())
     }

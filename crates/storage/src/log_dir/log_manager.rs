@@ -38,13 +38,14 @@ mod load;
 mod load_order;
 mod lost_records;
 mod missing_start;
+mod parallel;
 mod removal;
 mod shared_dirs;
 mod tiered;
 mod trash;
 mod unopened;
 
-use checkpoints::Checkpoints;
+use checkpoints::{Checkpoints, LogStart};
 use future_log::FutureLogs;
 pub use future_log::{Assign, FutureLog};
 pub use journal::{Journal, JournalStats};
@@ -212,7 +213,7 @@ struct Dir {
     /// replicas.
     high_watermarks: Mutex<Option<Offsets>>,
     /// Logs whose log start offsets are waiting to be checkpointed by [`LogManager::checkpoint_log_starts`].
-    pending_starts: Mutex<Vec<Arc<PartitionLog>>>,
+    pending_starts: Mutex<Vec<LogStart>>,
 }
 
 impl LogManager {
@@ -415,7 +416,7 @@ impl LogManager {
     pub fn checkpoint(&self) -> io::Result<()> {
         self.mend_inherited_files();
         let changed = Mutex::new(BTreeSet::new());
-        self.for_each(&self.list(), |log| {
+        self.for_each_gently(&self.list(), |log| {
             if let Ok(true) = log.checkpoint() {
                 lock(&changed).insert(log.dir_index());
             }
@@ -465,20 +466,6 @@ impl LogManager {
             written.map_err(|error| log.lock().fail(error))?;
         }
         Ok(())
-    }
-
-    /// Process several logs at a time: concurrent syncs take little longer than one.
-    fn for_each(&self, logs: &[Arc<PartitionLog>], work: impl Fn(&Arc<PartitionLog>) + Sync) {
-        let next = AtomicUsize::new(0);
-        std::thread::scope(|scope| {
-            for _ in 0..self.threads.min(logs.len()) {
-                scope.spawn(|| {
-                    while let Some(log) = logs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                        work(log);
-                    }
-                });
-            }
-        });
     }
 
     fn read(&self) -> std::sync::RwLockReadGuard<'_, HashMap<TopicPartition, Arc<PartitionLog>>> {

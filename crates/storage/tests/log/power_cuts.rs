@@ -230,6 +230,63 @@ fn a_producer_whose_batches_were_deleted_is_known_after_a_kill_and_a_power_cut()
 }
 
 #[test]
+fn a_clean_stop_leaves_no_unsynced_snapshot_from_before_a_roll() {
+    for records_after_the_roll in 0..2 {
+        let disk = CrashFs::default();
+        let life = Life::start(&disk);
+        life.produce(0, 1);
+        life.manager.checkpoint().unwrap();
+        life.produce(0, 2);
+        life.log.lock().roll(NOW).unwrap();
+        (0..records_after_the_roll).for_each(|_| life.produce(0, 3));
+        stop_and_verify(&life.manager, &disk);
+    }
+}
+
+#[test]
+fn a_start_that_moves_during_the_flush_waits_for_the_next_checkpoint() {
+    let disk = CrashFs::default();
+    let life = Arc::new(Life::start(&disk));
+    life.produce(0, 1);
+    life.log.lock().roll(NOW).unwrap();
+    life.log.lock().advance_start(Offset(1)).unwrap();
+    let (follower, changes) = (Arc::clone(&life), AtomicU64::new(0));
+    disk.observe(Box::new(move |_| {
+        if changes.fetch_add(1, Ordering::Relaxed) == 0 {
+            follower.produce(1, 1);
+            follower.log.lock().advance_start(Offset(2)).unwrap();
+        }
+    }));
+    life.manager.release(&[Arc::clone(&life.log)]).unwrap();
+    assert_eq!(life.log.reader().log_start_offset(), Offset(2));
+    let log = Life::start(&disk.crash(0, 0)).log;
+    assert_eq!(log.reader().log_start_offset(), Offset(1));
+    assert!(log.lock().producers().get(ProducerId(0)).is_some());
+}
+
+#[test]
+fn old_segments_are_deleted_without_a_flush_of_the_newest_records() {
+    let disk = CrashFs::default();
+    let life = Life::start(&disk);
+    life.produce(0, 1);
+    life.log.lock().roll(NOW).unwrap();
+    life.produce(1, 1);
+    life.log.flush().unwrap();
+    life.produce(2, 1);
+    life.log.lock().advance_start(Offset(1)).unwrap();
+    life.manager.release(&[Arc::clone(&life.log)]).unwrap();
+    assert_eq!(life.log.lock().recovery_point(), Offset(2));
+    assert!(!life.log.lock().take_garbage().is_empty());
+    for seed in seeds(50) {
+        let life = Life::start(&disk.crash(seed, 50));
+        let log = life.log.lock();
+        assert_eq!(log.log_start_offset(), Offset(1), "seed {seed}");
+        assert!(log.log_end_offset() >= Offset(2), "seed {seed}");
+        assert!(log.producers().get(ProducerId(0)).is_some(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_producer_is_known_after_a_power_cut_in_the_roll_of_an_emptied_log() {
     let disk = CrashFs::default();
     let life = Life::start(&disk);

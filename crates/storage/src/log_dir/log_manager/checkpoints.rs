@@ -23,31 +23,39 @@ pub(super) struct Checkpoints {
     pub(super) unopened: BTreeSet<TopicPartition>,
 }
 
+/// A log, and the start offset to checkpoint for it.
+pub(super) type LogStart = (Arc<PartitionLog>, Offset);
+
+fn starts_of(logs: &[Arc<PartitionLog>]) -> Vec<LogStart> {
+    logs.iter()
+        .map(|log| (Arc::clone(log), log.reader().log_start_offset()))
+        .collect()
+}
+
 impl LogManager {
-    /// Checkpoint the log start offsets of these logs and delete the segments below them. Logs with such segments are
-    /// flushed first: otherwise recovery could find an offset gap after them.
+    /// Checkpoint the log start offsets of these logs and delete the segments below them. What follows these segments is
+    /// flushed first, unless it is on disk already. Otherwise recovery could find an offset gap after them.
     pub fn release(&self, logs: &[Arc<PartitionLog>]) -> io::Result<()> {
-        self.for_each(logs, |log| {
-            let must_flush = {
-                let log = log.lock();
-                // Recovery takes the start of a tiered log for damaged if it is above the end.
-                let is_ahead = log.log_start_offset() > log.recovery_point();
-                log.has_segments_below_start() || is_ahead && log.reader().is_tiered()
-            };
-            if must_flush {
-                // If the flush fails, the log goes offline and keeps its files.
-                let _offline = log.flush();
-            }
+        // A start that moves on during the flushes may need another flush.
+        let starts = starts_of(logs);
+        let unflushed = logs.iter().filter(|log| log.lock().must_flush_to_release());
+        self.for_each(&Vec::from_iter(unflushed.cloned()), |log| {
+            // If the flush fails, the log goes offline and keeps its files.
+            let _offline = log.flush();
         });
-        self.checkpoint_log_starts(logs)
+        self.checkpoint_starts(&starts)
     }
 
     /// Checkpoint the log start offsets of these logs. Segments below them are deleted now or at the next checkpoint.
     pub fn checkpoint_log_starts(&self, logs: &[Arc<PartitionLog>]) -> io::Result<()> {
-        let dirs: BTreeSet<usize> = logs.iter().map(|log| log.dir_index()).collect();
+        self.checkpoint_starts(&starts_of(logs))
+    }
+
+    fn checkpoint_starts(&self, logs: &[LogStart]) -> io::Result<()> {
+        let dirs: BTreeSet<usize> = logs.iter().map(|(log, _)| log.dir_index()).collect();
         dirs.into_iter().try_for_each(|dir| {
             let here: Vec<_> = (logs.iter())
-                .filter(|log| log.dir_index() == dir)
+                .filter(|(log, _)| log.dir_index() == dir)
                 .cloned()
                 .collect();
             let written = self.try_checkpoint_log_starts(dir, here);
@@ -57,11 +65,7 @@ impl LogManager {
 
     /// The file contains the log start offsets of all logs and is always rewritten completely, so concurrent callers
     /// share one write.
-    fn try_checkpoint_log_starts(
-        &self,
-        dir: usize,
-        logs: Vec<Arc<PartitionLog>>,
-    ) -> io::Result<()> {
+    fn try_checkpoint_log_starts(&self, dir: usize, logs: Vec<LogStart>) -> io::Result<()> {
         let Dir {
             log_dir,
             checkpoints,
@@ -74,18 +78,22 @@ impl LogManager {
         // Another caller may have taken these logs from the queue and then failed to write the file.
         waiting.extend(logs);
         // A log that has moved has its offsets checkpointed in the other directory.
-        waiting.retain(|log| self.is_current(log) && log.dir_index() == dir);
-        let starts = waiting.iter().map(|log| {
-            let start = log.reader().log_start_offset();
+        waiting.retain(|(log, _)| self.is_current(log) && log.dir_index() == dir);
+        // If a log is listed twice, the higher offset counts. Only a truncation lowers an entry.
+        waiting.sort_by_key(|(_, start)| *start);
+        let starts = Vec::from_iter(waiting.iter().map(|(log, wanted)| {
+            let known = checkpoints
+                .starts
+                .get(log.topic_partition())
+                .unwrap_or(wanted);
+            let start = log.reader().log_start_offset().min(*wanted.max(known));
             (log.topic_partition().clone(), start)
-        });
-        update(
-            log_dir,
-            LOG_START_FILE,
-            &mut checkpoints.starts,
-            starts.collect(),
-        )?;
-        discard_below(&waiting, &checkpoints.starts)
+        }));
+        update(log_dir, LOG_START_FILE, &mut checkpoints.starts, starts)?;
+        discard_below(
+            &Vec::from_iter(waiting.into_iter().map(|(log, _)| log)),
+            &checkpoints.starts,
+        )
     }
 
     /// Checkpoint recovery point and log start offset of one log, and delete its segments below the log start offset.

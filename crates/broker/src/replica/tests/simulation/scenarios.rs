@@ -222,6 +222,45 @@ fn full_followers_delete_records_for_good_and_resume() {
 }
 
 #[test]
+fn a_follower_fetches_on_while_its_log_start_is_checkpointed() {
+    let mut cluster = Simulation::calm();
+    let (leader, now) = (cluster.replica(ONE), cluster.clock.monotonic());
+    let delete = |cluster: &mut Simulation, offset| {
+        let wanted = [(Arc::clone(&leader), Offset(offset))];
+        cluster
+            .node(ONE)
+            .unwrap()
+            .manager
+            .delete_records(&wanted)
+            .remove(0)
+            .unwrap();
+    };
+    let follower = cluster.replica(TWO);
+    let reported = || {
+        follower
+            .position_as_follower(follower.leader_epoch())
+            .unwrap()
+            .start
+    };
+    delete(&mut cluster, 1);
+    let response = cluster.fetch_once(TWO);
+    cluster.receive(response, false);
+    let (fetcher, _) = cluster.node(TWO).unwrap().fetchers.get_mut(&ONE).unwrap();
+    let slow_checkpoint = fetcher.next_checkpoint(now).unwrap();
+
+    delete(&mut cluster, 2);
+    cluster.write_and_commit();
+    assert_eq!(cluster.isr().len(), 3);
+    assert_eq!(follower.reader().log_start_offset(), Offset(2));
+    assert_eq!((reported(), leader.low_watermark()), (Offset(0), Offset(0)));
+
+    slow_checkpoint();
+    cluster.round();
+    cluster.round();
+    assert_eq!((reported(), leader.low_watermark()), (Offset(2), Offset(2)));
+}
+
+#[test]
 fn full_followers_expire_records_and_delete_topics() {
     // The followers hear of the last commit only together with a record that they refuse.
     let mut cluster = Simulation::calm();
