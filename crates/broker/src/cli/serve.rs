@@ -19,6 +19,7 @@ use crate::computation::spawn;
 use crate::config::report::Verdict;
 use crate::config::{BrokerConfig, HTTP_LISTENER};
 use crate::metadata::raft_log::MetadataLogError;
+use crate::network::descriptors;
 use crate::preflight;
 use crate::security::tls::SslContexts;
 use crate::server::{DataDirError, RunningBroker, StartError};
@@ -72,6 +73,7 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     let log = log::Log::start(format, &config.ottla.ottla_log_level);
     log_findings(&loaded);
     raise_file_limit();
+    descriptors::grow_table();
     if let Err(reason) = preflight::check_image_data(&config) {
         return fail_logged(Exit::Config, &reason);
     }

@@ -19,6 +19,18 @@ const MAX_KEPT: u64 = 256;
 /// Maximum number of descriptors reserved for the HTTP listener, which has up to 64 connections.
 const MAX_KEPT_FOR_HTTP: u64 = 96;
 
+/// The table of descriptors has room for this many from the start, which takes 256 KiB of the kernel's memory.
+const TABLE: u64 = 32 << 10;
+
+/// Make room for many descriptors, before threads are started. Linux doubles the table when it is full. In a process with
+/// threads, that stops everything that opens a file or accepts a connection, for tens of milliseconds.
+pub(crate) fn grow_table() {
+    if let Ok((limit, _)) = getrlimit(Resource::RLIMIT_NOFILE) {
+        let highest = limit.min(TABLE) as i32 - 1;
+        let _closed_again = rustix::io::fcntl_dupfd_cloexec(io::stderr(), highest);
+    }
+}
+
 /// Whether the descriptor of a new connection is one of those reserved for files or for the HTTP listener, given the
 /// number of open connections.
 pub(crate) fn is_reserved(socket: &impl AsFd, connections: usize) -> bool {
