@@ -87,7 +87,7 @@ impl Logs {
         }
     }
 
-    /// Answers `fetch` now, or once its batch is durable.
+    /// Answers `fetch` now, or once its batch is durable if the consumer allows a wait.
     pub(super) fn fetch(&mut self, fetch: Fetch, client: &Arc<TcpStream>) -> Result<()> {
         self.has_consumer = true;
         self.end_wait_of(client)?;
@@ -95,7 +95,10 @@ impl Logs {
             Some((end, batch)) => (&**client)
                 .write_all(&fetch.response(end, &batch))
                 .context("sending a batch")?,
-            None => self.waiting = Some((fetch, client.clone())),
+            None if fetch.may_wait => self.waiting = Some((fetch, client.clone())),
+            None => (&**client)
+                .write_all(&fetch.response(fetch.offset, &[]))
+                .context("ending a fetch")?,
         }
         Ok(())
     }

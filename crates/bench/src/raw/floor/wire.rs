@@ -57,14 +57,17 @@ pub(super) struct Fetch {
     topic_id: [u8; TOPIC_ID_LEN],
     pub(super) partition: usize,
     pub(super) offset: i64,
+    /// False with `fetch.max.wait.ms=0`, which `kafka-e2e-latency` sets.
+    pub(super) may_wait: bool,
 }
 
 impl Fetch {
     /// `None` for the fetch of nothing with which a consumer closes.
     pub(super) fn read(frame: &mut [u8]) -> Result<Option<Self>> {
         let (mut request, correlation_id) = Reader::after_header(frame, 15..=18)?;
-        // Wait, sizes, isolation level and session.
-        request.take(21)?;
+        let may_wait = request.number(4)? > 0;
+        // Sizes, isolation level and session.
+        request.take(17)?;
         let (topics, mut topic_id) = (request.count()?, [0; TOPIC_ID_LEN]);
         if topics == 0 {
             return Ok(None);
@@ -79,6 +82,7 @@ impl Fetch {
             topic_id,
             partition,
             offset: request.number(8)? as i64,
+            may_wait,
         }))
     }
 
