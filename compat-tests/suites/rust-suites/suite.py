@@ -147,7 +147,9 @@ SUITES = [
     CargoSuite("rdkafka", "0.39.0", lambda bootstrap: {"KAFKA_HOST": bootstrap, "KAFKA_VERSION": "4.0.0"},
                {"num.partitions": "3", "node.id": "0"}, fixed_port=frozenset((
                    "high_producers-future_producer_send", "high_producers-future_producer_send_fail", "metadata-metadata")),
-               unfit={"low_producers-base_producer_timeout": "passes only where a new topic takes more than 100 ms"}),
+               unfit={"low_producers-base_producer_timeout": "passes only where a new topic takes more than 100 ms",
+                      "low_consumers-produce_consume_message_queue_nonempty_callback":
+                          "fails in one of twenty runs on a busy machine, also with Apache Kafka"}),
     CargoSuite("rskafka", "0.6.0", lambda bootstrap: {
         "TEST_INTEGRATION": "1", "TEST_BROKER_IMPL": "kafka", "KAFKA_CONNECT": bootstrap},
         {"auto.create.topics.enable": "false"}, unfit=RSKAFKA_UNFIT, sasl=("client-sasl", "KAFKA_SASL_CONNECT")),
