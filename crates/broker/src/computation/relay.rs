@@ -4,6 +4,10 @@
 //! one to look for more work, and they take turns at the I/O driver. So such a thread writes to a pipe instead, and the
 //! worker that finds it readable just goes on with the task. If the thread has nothing else to do, it needs no worker at
 //! all: it polls the task itself, as a *guest*, until the response is sent.
+//!
+//! Guests gain little on two CPUs. Compared with `MAX_AS_GUEST = 0`, one producer of 1 KiB batches to 24 partitions takes
+//! 0.94 of the CPU time, 16 producers take 0.99, and `kafka-e2e-latency` takes 1.04. These are medians of `ottla-bench
+//! --baseline`, and all lie within the spread of their repeats.
 
 use std::cell::{Cell, RefCell};
 use std::fs::File;
