@@ -78,6 +78,8 @@ pub struct Log {
     end: Offset,
     /// Everything below this offset is on disk.
     recovery_point: Offset,
+    /// The log start offset at the time when the last completed flush was planned.
+    flushed_start: Offset,
     /// Set while the journal of the data directory takes the batches of a segment.
     mark: Option<Mark>,
     /// Inactive segments that have not been synced yet.

@@ -21,6 +21,7 @@ use crate::segment::Segment;
 /// The files to sync so that everything below an offset is on disk.
 #[must_use = "nothing is durable until the plan has run and its result was passed to `Log::flushed`"]
 pub struct FlushPlan {
+    start: Offset,
     end: SegmentEnd,
     files: Vec<Arc<dyn File>>,
     /// Ids of the inactive segments whose files are among them.
@@ -122,6 +123,10 @@ impl Log {
         // The log may have been truncated in the meantime.
         let upto = plan.upto().min(self.end);
         self.recovery_point = self.recovery_point.max(upto);
+        self.flushed_start = self
+            .flushed_start
+            .max(plan.start)
+            .min(self.log_start_offset());
         self.segment_synced(&plan.end);
         if let Some(mark) = plan.outdated_mark {
             self.mark_removed(mark);
@@ -235,6 +240,7 @@ impl Log {
         self.dir_synced = self.dir_changes;
         self.new_dir = false;
         self.recovery_point = self.end;
+        self.flushed_start = self.log_start_offset();
         self.unsynced.clear();
         self.unsynced_snapshots.clear();
         self.unflushed_since = None;
@@ -280,6 +286,7 @@ impl Log {
         let outdated_mark = self.outdated_mark();
         let names_change = self.dir_synced < self.dir_changes || outdated_mark.is_some();
         Ok(FlushPlan {
+            start: self.log_start_offset(),
             end: self.active_end(),
             outdated_mark,
             files,
@@ -317,11 +324,13 @@ impl Log {
     fn obsolete_snapshots(&self) -> Vec<Offset> {
         let set = self.reader.segments.load();
         let is_within_segment = |at: &Offset| {
-            set.from(*at)[0].base() < *at
-                || self
-                    .hidden
-                    .iter()
-                    .any(|(segment, end)| segment.base() < *at && at < end)
+            let hidden = self
+                .hidden
+                .get(self.hidden.partition_point(|(_, end)| end <= at));
+            hidden
+                .map_or(&set.from(*at)[0], |(segment, _)| segment)
+                .base()
+                < *at
         };
         self.snapshots
             .range(..self.end)

@@ -160,7 +160,7 @@ impl Log {
         loading.load_epochs().map_err(io)?;
         loading.load_segments(&files)?;
         let end = loading.recover().map_err(|error| read_error(dir, error))?;
-        loading.check_tiered_start(end)?;
+        loading.check_start(end)?;
         let (start, end) = loading.resolve_start(&files, end).map_err(io)?;
         (loading.recover_first_epochs(start)).map_err(|error| read_error(dir, error))?;
         loading.release_preallocation().map_err(io)?;
@@ -224,6 +224,7 @@ impl Log {
             unsynced_snapshots,
             end,
             recovery_point,
+            flushed_start: start,
             mark: None,
             unsynced,
             dir_changes: u64::from(changed),
@@ -321,19 +322,29 @@ impl Loading<'_> {
         up_to_start.next_back().copied().unwrap_or(Offset(0))
     }
 
-    /// Return an error if a tiered log has records, but its checkpointed start is above all that it has ever flushed. The
-    /// checkpoint is damaged then, and the tier would delete all remote segments on its word.
-    fn check_tiered_start(&self, end: Option<Offset>) -> Result<(), OpenError> {
+    /// Return an error if the checkpointed start is above all that the log has ever flushed, and no power failure explains
+    /// that. The checkpoint is damaged then. The tier and the other replicas would delete their records on its word.
+    fn check_start(&self, end: Option<Offset>) -> Result<(), OpenError> {
         let start = self.opening.log_start_offset;
-        let has_records = self.segments.iter().any(|segment| segment.size() > 0);
+        // Only the leader epochs tell of the records in the tier.
+        let has_records = |end| {
+            self.segments.iter().any(|segment| segment.size() > 0)
+                || self
+                    .epochs
+                    .entries()
+                    .iter()
+                    .any(|epoch| epoch.start_offset < end)
+        };
         match end.filter(|end| start > self.opening.recovery_point.max(*end)) {
-            Some(end) if self.is_tiered && has_records => Err(OpenError::Corrupt {
-                path: self.dir.get().to_path_buf(),
-                what: format!(
-                    "the log ends at offset {end}, but {LOG_START_FILE} says that it starts at {start}: stop the broker, \
+            Some(end) if self.opening.clean || self.is_tiered && has_records(end) => {
+                Err(OpenError::Corrupt {
+                    path: self.dir.get().to_path_buf(),
+                    what: format!(
+                        "the log ends at offset {end}, but {LOG_START_FILE} says that it starts at {start}: stop the broker, \
                      and correct the line of this partition in that file"
-                ),
-            }),
+                    ),
+                })
+            }
             _ => Ok(()),
         }
     }

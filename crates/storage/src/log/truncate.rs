@@ -120,8 +120,19 @@ impl Log {
                     || *end >= self.recovery_point
                     || self.unsynced_snapshots.iter().any(|at| at <= end)
             }
-            // Recovery takes the start of a tiered log for damaged if it is above the end.
-            None => is_ahead && self.reader.is_tiered(),
+            // Recovery takes a start above the end for a sign of damage.
+            None if self.reader.is_tiered() => is_ahead,
+            None => self.log_start_offset() > self.durable_offset(),
+        }
+    }
+
+    /// The log start offset for a checkpoint that has `known` so far. A start that still needs a flush waits for a later
+    /// checkpoint.
+    pub(crate) fn start_to_checkpoint(&self, known: Option<Offset>) -> Offset {
+        let start = self.log_start_offset();
+        match self.must_flush_to_release() {
+            true => start.min(self.flushed_start.max(known.unwrap_or(Offset(0)))),
+            false => start,
         }
     }
 
@@ -263,6 +274,7 @@ impl Log {
         self.reader.segments.store(Arc::new(fresh));
         self.epochs = LeaderEpochs::default();
         self.after_cut(active, offset, now)?;
+        self.flushed_start = offset;
         self.publish_first_unstable();
         // Delete the oldest first, so that a power failure leaves no gap.
         let dir = self.dir.get();
@@ -283,6 +295,7 @@ impl Log {
         self.active = active;
         self.end = end;
         self.recovery_point = self.recovery_point.min(end);
+        self.flushed_start = self.flushed_start.min(end);
         self.reserved = 0;
         self.roll = self.fresh_roll_state(now);
         self.changed = true;

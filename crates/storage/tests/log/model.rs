@@ -75,14 +75,14 @@ impl Model {
 }
 
 fn reopen(dir: &Path, config: &LogConfig, mut log: Log, clean: bool, start: Offset) -> Log {
+    if clean {
+        log.close().unwrap();
+    }
     let opening = Opening {
         clean,
         recovery_point: log.recovery_point(),
         log_start_offset: start,
     };
-    if clean {
-        log.close().unwrap();
-    }
     drop(log);
     open(dir, config.clone(), opening)
 }

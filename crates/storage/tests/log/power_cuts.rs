@@ -245,23 +245,44 @@ fn a_clean_stop_leaves_no_unsynced_snapshot_from_before_a_roll() {
 
 #[test]
 fn a_start_that_moves_during_the_flush_waits_for_the_next_checkpoint() {
-    let disk = CrashFs::default();
-    let life = Arc::new(Life::start(&disk));
-    life.produce(0, 1);
-    life.log.lock().roll(NOW).unwrap();
-    life.log.lock().advance_start(Offset(1)).unwrap();
-    let (follower, changes) = (Arc::clone(&life), AtomicU64::new(0));
-    disk.observe(Box::new(move |_| {
-        if changes.fetch_add(1, Ordering::Relaxed) == 0 {
-            follower.produce(1, 1);
-            follower.log.lock().advance_start(Offset(2)).unwrap();
+    for is_periodic in [false, true] {
+        let disk = CrashFs::default();
+        let life = Arc::new(Life::start(&disk));
+        life.produce(0, 1);
+        life.log.lock().roll(NOW).unwrap();
+        life.log.lock().advance_start(Offset(1)).unwrap();
+        let (follower, changes) = (Arc::clone(&life), AtomicU64::new(0));
+        disk.observe(Box::new(move |_| {
+            if changes.fetch_add(1, Ordering::Relaxed) == 0 {
+                follower.produce(1, 1);
+                follower.log.lock().advance_start(Offset(2)).unwrap();
+            }
+        }));
+        for saved in [1, 2] {
+            match is_periodic {
+                true => life.manager.checkpoint().unwrap(),
+                false => life.manager.release(&[Arc::clone(&life.log)]).unwrap(),
+            }
+            assert_eq!(life.log.reader().log_start_offset(), Offset(2));
+            let log = Life::start(&disk.crash(0, 0)).log;
+            assert_eq!(log.reader().log_start_offset(), Offset(saved));
+            assert!(log.lock().producers().get(ProducerId(saved - 1)).is_some());
         }
-    }));
+    }
+}
+
+#[test]
+fn a_start_within_unflushed_records_does_not_outlive_them() {
+    let disk = CrashFs::default();
+    let life = Life::start(&disk);
+    life.log.flush().unwrap();
+    life.produce(0, 1);
+    life.produce(0, 1);
+    life.log.lock().advance_start(Offset(1)).unwrap();
     life.manager.release(&[Arc::clone(&life.log)]).unwrap();
-    assert_eq!(life.log.reader().log_start_offset(), Offset(2));
     let log = Life::start(&disk.crash(0, 0)).log;
     assert_eq!(log.reader().log_start_offset(), Offset(1));
-    assert!(log.lock().producers().get(ProducerId(0)).is_some());
+    assert_eq!(log.reader().log_end_offset(), Offset(2));
 }
 
 #[test]

@@ -171,6 +171,20 @@ fn a_log_that_ends_below_its_checkpointed_start_is_kept() {
     assert_eq!(start_at(6), after.into());
 }
 
+#[test]
+fn after_a_clean_stop_a_start_above_the_end_is_damage_and_changes_nothing() {
+    let before: Files = [(name(0), batches(0..3))].into();
+    let opening = Opening {
+        clean: true,
+        recovery_point: Offset(3),
+        log_start_offset: Offset(4),
+    };
+    let disk = disk(&before);
+    let error = open(disk.clone(), opening).err().unwrap().to_string();
+    assert!(error.contains("starts at 4"), "{error}");
+    assert_eq!(files(&disk), before);
+}
+
 /// Each change of the recovery fails in turn, and then the power.
 #[test]
 fn nothing_is_removed_before_it_is_kept() {

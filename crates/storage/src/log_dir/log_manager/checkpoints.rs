@@ -113,13 +113,14 @@ impl LogManager {
         if !self.is_current(log) || log.dir_index() != dir {
             return Ok(());
         }
+        let partition = log.topic_partition();
+        let known = checkpoints.starts.get(partition).copied();
         let (recovery_point, start) = {
             let log = log.lock();
-            (log.recovery_point(), log.log_start_offset())
+            (log.recovery_point(), log.start_to_checkpoint(known))
         };
-        let of_log = |offset| vec![(log.topic_partition().clone(), offset)];
-        let partition = log.topic_partition();
-        if start > Offset(0) || checkpoints.starts.contains_key(partition) {
+        let of_log = |offset| vec![(partition.clone(), offset)];
+        if start > Offset(0) || known.is_some() {
             update(
                 log_dir,
                 LOG_START_FILE,
@@ -164,8 +165,9 @@ impl LogManager {
             let log = partition_log.lock();
             let partition = partition_log.topic_partition();
             recovery_points.insert(partition.clone(), log.recovery_point());
-            if log.log_start_offset() > Offset(0) || partition_log.reader.is_tiered() {
-                starts.insert(partition.clone(), log.log_start_offset());
+            let start = log.start_to_checkpoint(checkpoints.starts.get(partition).copied());
+            if start > Offset(0) || partition_log.reader.is_tiered() {
+                starts.insert(partition.clone(), start);
             }
         }
         let log_dir = &self.dirs[dir].log_dir;
