@@ -249,9 +249,14 @@ impl Fetcher {
         &mut self,
         now: Duration,
     ) -> Option<impl FnOnce() + Send + use<>> {
-        self.changed
-            .extend(self.starts.take_saved(now + self.settings.backoff));
+        self.note_saved_starts(now);
         self.starts.begin(&self.manager, now)
+    }
+
+    /// The next request reports the log start offsets that a checkpoint has saved.
+    fn note_saved_starts(&mut self, now: Duration) {
+        let saved = self.starts.take_saved(now + self.settings.backoff);
+        self.changed.extend(saved);
     }
 
     /// The part of [`Self::sync`] for the records.
@@ -326,8 +331,7 @@ impl Fetcher {
             self.set_state(key, FetchState::Ready);
         }
         self.changed.append(&mut self.throttled);
-        self.changed
-            .extend(self.starts.take_saved(now + self.settings.backoff));
+        self.note_saved_starts(now);
         if self.compare_all_at <= now {
             self.compare_all_at = now + COMPARE_ALL_INTERVAL;
             self.changed.extend(self.partitions.keys());
@@ -540,7 +544,12 @@ impl Fetcher {
                 let to =
                     truncation_offset(leader, partition.end_offset_for_epoch(leader.0), own_end);
                 tracing::info!(partition = %partition.id, end = %own_end, %to, epoch = %leader.0, "truncating the log, which differs from the leader's");
-                self.truncate(followed, Truncation::To(to), delayed)
+                self.truncate_to_leader(
+                    followed,
+                    Truncation::To(to),
+                    Offset(data.log_start_offset),
+                    delayed,
+                )
             }
             None => self.append(followed, asked, data, now),
             Some(ResponseError::OffsetOutOfRange) => FetchState::OutOfRange,
@@ -623,6 +632,25 @@ impl Fetcher {
         }
     }
 
+    /// A log that is cut below its own start is copied again from `leader_start`. Otherwise it would count as in sync without
+    /// the leader's records, and as the next leader it would have the other replicas delete them.
+    fn truncate_to_leader(
+        &self,
+        followed: &Followed,
+        truncation: Truncation,
+        leader_start: Offset,
+        delayed: FetchState,
+    ) -> FetchState {
+        let log = followed.partition.reader();
+        let old_start = log.log_start_offset();
+        let state = self.truncate(followed, truncation, delayed);
+        let end = log.log_end_offset();
+        match end < old_start && (Offset(0)..end).contains(&leader_start) {
+            true => self.truncate(followed, Truncation::Fully(leader_start), delayed),
+            false => state,
+        }
+    }
+
     fn truncate(
         &self,
         followed: &Followed,
@@ -681,7 +709,7 @@ impl Fetcher {
             Ok(leader) => match truncation_out_of_range(leader, own_end) {
                 Some(truncation) => {
                     tracing::warn!(partition = %followed.partition.id, end = %own_end, ?leader, ?truncation, "the log does not overlap with the leader's");
-                    self.truncate(followed, truncation, delayed)
+                    self.truncate_to_leader(followed, truncation, leader.start, delayed)
                 }
                 None => FetchState::Ready,
             },

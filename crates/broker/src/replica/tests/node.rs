@@ -63,6 +63,8 @@ pub(super) struct Node {
     clock: Arc<ManualClock>,
     /// By leader, with the id of the pending request. There is at most one.
     pub(super) fetchers: BTreeMap<BrokerId, (Fetcher, Option<u64>)>,
+    /// Checkpoints of log start offsets that run beside the requests, until the next [`Self::sync`].
+    slow_checkpoints: Vec<Box<dyn FnOnce() + Send>>,
     /// The sessions of followers.
     pub(super) sessions: FetchSessionCache,
     pub(super) isr_changes: AlterPartitionManager,
@@ -124,6 +126,7 @@ impl Node {
             manager,
             clock,
             fetchers: BTreeMap::new(),
+            slow_checkpoints: Vec::new(),
             sessions: FetchSessionCache::new(&BrokerConfig::default().network),
             isr_changes: AlterPartitionManager::default(),
             pending_isr_changes: None,
@@ -144,8 +147,18 @@ impl Node {
         }
     }
 
+    pub(super) fn begin_slow_checkpoints(&mut self) {
+        let now = self.now();
+        for (fetcher, _) in self.fetchers.values_mut() {
+            if let Some(save) = fetcher.next_checkpoint(now) {
+                self.slow_checkpoints.push(Box::new(save));
+            }
+        }
+    }
+
     /// Let the fetchers write to disk what they are going to report.
     pub(super) fn sync(&mut self) {
+        self.slow_checkpoints.drain(..).for_each(|save| save());
         let now = self.now();
         if (self.fetchers.values()).any(|(fetcher, _)| fetcher.needs_sync()) {
             // It would wait for a flush that is queued from when this broker was the leader.

@@ -391,6 +391,8 @@ impl Simulation {
         let Some(node) = self.node(from) else { return };
         if syncs {
             node.sync();
+        } else {
+            node.begin_slow_checkpoints();
         }
         let (now, epoch) = (node.now(), node.epoch);
         let mut sent = Vec::new();

@@ -261,6 +261,27 @@ fn a_follower_fetches_on_while_its_log_start_is_checkpointed() {
 }
 
 #[test]
+fn a_follower_whose_start_is_above_the_leaders_end_copies_the_log_again() {
+    let mut cluster = Simulation::calm();
+    let (leader, follower) = (cluster.replica(ONE), cluster.replica(TWO));
+    let end = leader.reader().log_end_offset();
+    let wrong = crate::partition::follower::Truncation::Fully(end.plus(50));
+    let manager = &cluster.node(TWO).unwrap().manager;
+    manager
+        .truncate_follower(&follower, follower.leader_epoch(), wrong)
+        .unwrap();
+    for _ in 0..100 {
+        cluster.clock.advance(Duration::from_millis(100));
+        cluster.send(TWO);
+        for message in std::mem::take(&mut cluster.network) {
+            cluster.receive(message, false);
+        }
+    }
+    assert_eq!(follower.reader().log_start_offset(), Offset(0));
+    assert_eq!(follower.reader().log_end_offset(), end);
+}
+
+#[test]
 fn full_followers_expire_records_and_delete_topics() {
     // The followers hear of the last commit only together with a record that they refuse.
     let mut cluster = Simulation::calm();
