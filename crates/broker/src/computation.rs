@@ -8,6 +8,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 pub(crate) mod in_order;
 pub(crate) mod relay;
 pub(crate) mod spawn;
+pub(crate) mod stalled_workers;
 
 thread_local! {
     static IS_ALONE: Cell<bool> = const { Cell::new(false) };
@@ -24,12 +25,24 @@ pub(crate) fn without_workers<T>(work: impl FnOnce() -> T) -> T {
 
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.
+pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
+    relay::assert_not_guest();
+    hand_over(work)
+}
+
+/// Run `work`, which locks or writes a log. It counts as long if it `may_sync`, and while a worker is stalled.
+pub(crate) fn use_disk<T>(may_sync: bool, work: impl FnOnce() -> T) -> T {
+    match stalled_workers::is_any_stalled() {
+        true => hand_over(work),
+        false => run(may_sync, work),
+    }
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "the work borrows the state of its caller, so it cannot move to another thread"
 )]
-pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
-    relay::assert_not_guest();
+fn hand_over<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) if !IS_ALONE.get() => tokio::task::block_in_place(work),
         _ => work(),

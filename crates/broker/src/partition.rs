@@ -4,7 +4,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 use ottla_protocol::ResponseError;
@@ -239,7 +239,7 @@ impl Partition {
 
     /// Apply a changed topic configuration.
     pub fn set_rules(&self, rules: Arc<TopicRules>) {
-        rules.apply_to(&mut self.log.lock());
+        rules.apply_to(&mut self.lock_log());
         self.delivery_delay.set(rules.delivery_delay_ms);
         self.rules.store(rules);
         self.waiters.wake_all();
@@ -330,6 +330,11 @@ impl Partition {
         Ok(())
     }
 
+    /// The thread that has the lock may be waiting for the disk.
+    fn lock_log(&self) -> MutexGuard<'_, Log> {
+        computation::use_disk(false, || self.log.lock())
+    }
+
     /// Append `batch` if this broker is the leader and `check` succeeds, which is called with the log's lock held.
     fn append_if(
         &self,
@@ -342,7 +347,7 @@ impl Partition {
     ) -> Result<Produced, NotAppended> {
         let marker = batch.header().is_control().then(|| *batch.header());
         let (records, bytes) = (batch.header().records_count(), batch.size());
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let Assignment { role, leader_epoch } = self.assignment();
         if role != Role::Leader {
             return Err(NotAppended::NotLeader);
@@ -356,7 +361,7 @@ impl Partition {
             self.check_min_isr()?;
         }
         check(batch.header(), &log)?;
-        let info = computation::run(log.may_sync_for(&batch, now), || match commit.flush {
+        let info = computation::use_disk(log.may_sync_for(&batch, now), || match commit.flush {
             Flush::Yes => log.append_to_flush(batch, leader_epoch, origin, now),
             Flush::No | Flush::IfDue => log.append(batch, leader_epoch, origin, now),
         });

@@ -16,6 +16,7 @@ use crate::banner::Started;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
 use crate::computation::spawn;
+use crate::computation::stalled_workers;
 use crate::config::report::Verdict;
 use crate::config::{BrokerConfig, HTTP_LISTENER};
 use crate::metadata::raft_log::MetadataLogError;
@@ -92,7 +93,8 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("ottla")
-        .build();
+        .build()
+        .and_then(|runtime| stalled_workers::watch(runtime.handle().clone()).map(|()| runtime));
     match runtime {
         Ok(runtime) => {
             let exit = runtime.block_on(async {

@@ -88,7 +88,7 @@ impl Partition {
         }
         match self.log.flush() {
             Ok(upto) => {
-                let _log = self.log.lock();
+                let _log = self.lock_log();
                 self.flushed_offset.advance(upto);
             }
             Err(error) => {
@@ -106,7 +106,7 @@ impl Partition {
 
     /// The second half of [`Self::flush`], also after a write to the journal has taken its place.
     pub(super) fn after_flush(&self, is_done: bool) -> bool {
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         // Not what the flush has returned: the log may have been truncated since.
         let flushed = is_done.then(|| log.durable_offset());
         if let Some(upto) = flushed {

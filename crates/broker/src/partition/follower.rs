@@ -5,7 +5,7 @@
 //! epoch in which this broker follows, and does nothing once that has ended.
 //!
 //! A fetch tells the leader what the follower has, and the leader answers clients on that ground. So what they must find
-//! after a power failure is on disk before it is reported ([`PartitionManager::sync_followers`]): the log start offset,
+//! after a power failure is on disk before it is reported (`flush_followers`, `save_starts`): the log start offset,
 //! and with `ottla.flush.on.acks.all` all records, because a follower cannot know which of them a producer waits for.
 //! Fetching goes on while a log start offset is checkpointed, and reports the earlier one until then.
 
@@ -82,7 +82,7 @@ impl Partition {
     /// Where the log ends, if this broker follows the leader of epoch `epoch` and may report it: the log has not failed, and
     /// has no records that must be flushed first.
     pub fn position_as_follower(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
-        let log = self.log.lock();
+        let log = self.lock_log();
         let start = log.log_start_offset();
         (self.can_follow(epoch) && !self.must_flush_to_report(&log)).then(|| LogPosition {
             start: lock(&self.replication.reported_start)
@@ -93,13 +93,14 @@ impl Partition {
     }
 
     /// Whether there is something that the leader of epoch `epoch` is told only after [`PartitionManager::sync_followers`].
+    #[deprecated(note = "the replica fetcher decides this itself")]
     pub fn needs_sync(&self, epoch: LeaderEpoch) -> bool {
         self.needs_flush(epoch) || self.can_follow(epoch) && self.has_unsaved_start()
     }
 
     /// Whether the next fetch from the leader of epoch `epoch` has to wait for [`flush_followers`].
     pub(crate) fn needs_flush(&self, epoch: LeaderEpoch) -> bool {
-        let log = self.log.lock();
+        let log = self.lock_log();
         self.can_follow(epoch) && self.must_flush_to_report(&log)
     }
 
@@ -124,7 +125,7 @@ impl Partition {
     /// The checkpoint of this [`Self::start_to_save`] was written. Meanwhile the start may have moved on, another fetcher
     /// may have saved a later one, or a truncation may have lowered the checkpoint.
     fn start_saved(&self, (saved, truncations_before): (Offset, u64)) {
-        let log = self.log.lock();
+        let log = self.lock_log();
         let (start, truncations) = self.start_to_save(&log);
         if truncations == truncations_before {
             let mut reported = lock(&self.replication.reported_start);
@@ -137,7 +138,7 @@ impl Partition {
     /// Add the flush to `wait` that the next fetch needs, if any. True if the caller must queue it.
     fn request_flush_to_report(&self, epoch: LeaderEpoch, wait: &CommitWait) -> bool {
         // With the lock held, so that a change of the role ends the wait before the log can be truncated.
-        let log = self.log.lock();
+        let log = self.lock_log();
         self.can_follow(epoch)
             && self.must_flush_to_report(&log)
             && self.flushed_offset.wait_for(log.log_end_offset(), wait)
@@ -166,7 +167,7 @@ impl Partition {
         fetched: &FetchedFromLeader<'_>,
         now: Timestamp,
     ) -> Result<usize, FollowError> {
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         if !self.follows(fetched.leader_epoch) || log.log_end_offset() != fetched.fetch_offset {
             return Err(FollowError::Outdated);
         }
@@ -278,6 +279,9 @@ impl PartitionManager {
     /// Write to disk what these partitions are about to report to the leaders of these epochs, and wait for it. The logs are
     /// flushed together, and their log start offsets checkpointed in one write. A partition for which this has failed
     /// still [needs a sync](Partition::needs_sync), unless its log is offline.
+    #[deprecated(
+        note = "the replica fetcher does this itself, and does not wait for the checkpoint"
+    )]
     pub fn sync_followers(&self, partitions: &[(Arc<Partition>, LeaderEpoch)]) {
         flush_followers(partitions);
         self.save_starts(partitions.iter().map(|(partition, _)| partition));

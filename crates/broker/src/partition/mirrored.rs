@@ -40,7 +40,7 @@ impl Partition {
         end: Offset,
         now: Timestamp,
     ) -> Result<Uncommitted, NotAppended> {
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         if !self.leads_mirror(leader_epoch) {
             return Err(NotAppended::NotLeader);
         }
@@ -70,7 +70,7 @@ impl Partition {
     /// Move the log start towards that of the source, but not past the high watermark. True if the caller must
     /// checkpoint it.
     pub(crate) fn follow_log_start(&self, start: Offset, leader_epoch: LeaderEpoch) -> bool {
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let start = start.min(self.offsets().high_watermark);
         let may_move = self.leads_mirror(leader_epoch)
             && log.failure().is_none()

@@ -8,17 +8,17 @@ use super::Partition;
 impl Partition {
     /// Whether the partition has state of this producer.
     pub(crate) fn has_producer(&self, id: ProducerId) -> bool {
-        self.log.lock().producers().get(id).is_some()
+        self.lock_log().producers().get(id).is_some()
     }
 
     /// Number of producers with state in this partition.
     pub(crate) fn producer_count(&self) -> usize {
-        self.log.lock().producers().producers().len()
+        self.lock_log().producers().producers().len()
     }
 
     /// All idempotent producers with state in this partition, sorted by id.
     pub fn producers(&self) -> Vec<(ProducerId, ProducerEntry)> {
-        let log = self.log.lock();
+        let log = self.lock_log();
         let producers = log.producers().producers();
         let mut producers: Vec<_> = producers.map(|(id, entry)| (id, entry.clone())).collect();
         producers.sort_by_key(|(id, _)| *id);

@@ -306,7 +306,7 @@ impl Partition {
     /// Commit what all in-sync replicas have, if this broker leads the partition and they are enough.
     pub(super) fn commit_replicated(&self) {
         let is_raised = {
-            let mut log = self.log.lock();
+            let mut log = self.lock_log();
             self.has_followers() && self.advance_high_watermark(&mut log)
         };
         if is_raised {
@@ -338,7 +338,7 @@ impl Partition {
     /// Apply the controller's answer to a proposed ISR.
     pub fn isr_answered(&self, proposal: ProposalId, answer: IsrAnswer) -> Answered {
         let is_refused = matches!(answer, IsrAnswer::Refused(_));
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let answered = (self.lock_leader().as_mut()).map_or(Answered::Settled, |leader| {
             let before = leader.isr().committed().len();
             let answered = leader.answered(proposal, answer);

@@ -67,7 +67,7 @@ impl Partition {
         let reader = self.reader();
         let expiry = reader.expired(&policy, high_watermark, now)?;
         if expiry.looked {
-            self.log.lock().close_idle_files();
+            self.lock_log().close_idle_files();
         }
         // Segments may have left for the tier meanwhile, and then the result is not about the first records.
         let is_local = !self.is_remote(reader.log_start_offset());
@@ -85,7 +85,7 @@ impl Partition {
     /// since, and fetched other records that are not committed yet.
     pub(super) fn apply_expiry(&self, expiry: Expiry, now: Timestamp) -> Result<(), AppendError> {
         let _no_truncation = lock(&self.replication.role_change);
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let start = expiry.start.min(self.offsets().high_watermark);
         log.expire(&Expiry { start, ..expiry }, now)?;
         self.assert_offsets(&log);
@@ -110,7 +110,7 @@ impl Partition {
             return Err(DeleteRecordsError::OutOfRange(offset, end));
         }
         {
-            let mut log = self.log.lock();
+            let mut log = self.lock_log();
             if !self.assignment().is_leader() {
                 return Err(DeleteRecordsError::NotLeader);
             }
@@ -178,7 +178,7 @@ impl PartitionManager {
         let logs: Vec<_> = done
             .map(|((partition, _), _)| Arc::clone(&partition.log))
             .collect();
-        // A log that loses whole segments is flushed first, because a snapshot is then all that is left of their producers.
+        // A log may have to be flushed first, because a snapshot is then all that is left of their producers.
         if let Err(error) = self.logs().release(&logs) {
             tracing::error!(%error, "cannot checkpoint log start offsets");
             for result in results.iter_mut().filter(|result| result.is_ok()) {

@@ -82,7 +82,7 @@ impl Partition {
             return;
         }
         let _no_truncation = lock(&self.replication.role_change);
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let old = self.assignment();
         if new.leader_epoch < old.leader_epoch {
             return;

@@ -75,7 +75,7 @@ impl Partition {
         first: Sequence,
         bumps_epoch: bool,
     ) -> Verification {
-        let log = self.log.lock();
+        let log = self.lock_log();
         if is_open(log.producers(), id, epoch) {
             return Verification::Open;
         }
@@ -93,13 +93,13 @@ impl Partition {
 
     /// Whether a guard that is not released yet still permits an append.
     pub fn is_guard_valid(&self, id: ProducerId, guard: VerificationGuard) -> bool {
-        let _log = self.log.lock();
+        let _log = self.lock_log();
         self.lock_verifications().is_valid(id, guard)
     }
 
     /// Release a guard at the end of its request.
     pub fn end_verification(&self, id: ProducerId, guard: VerificationGuard) {
-        let log = self.log.lock();
+        let log = self.lock_log();
         let is_known = log.producers().get(id).is_some();
         self.lock_verifications().release(id, guard, is_known);
     }

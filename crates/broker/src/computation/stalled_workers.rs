@@ -1,0 +1,95 @@
+//! Keeps the runtime going while one of its workers waits for a disk.
+//!
+//! Workers append to the page cache themselves, which blocks if the file system is frozen or its disk hangs. The other
+//! workers may be asleep then, so that nobody watches the sockets and timers. A thread outside of the runtime notices
+//! this, and wakes one of them. Until the stall ends, workers hand over their tasks before they use a log.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::spawn;
+
+/// A worker is stalled if it has neither slept nor reported progress for this long.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+static IS_ANY_STALLED: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn is_any_stalled() -> bool {
+    IS_ANY_STALLED.load(Ordering::Relaxed)
+}
+
+/// Watch the workers of `runtime` until it shuts down. A process has one such runtime.
+pub(crate) fn watch(runtime: Handle) -> io::Result<()> {
+    let lifetime = spawn::task_on(&runtime, std::future::pending());
+    let work = move || {
+        let mut before = Vec::new();
+        while !lifetime.is_finished() {
+            thread::sleep(INTERVAL);
+            let now = progress(&runtime);
+            let is_stalled = now
+                .iter()
+                .zip(&before)
+                .any(|(now, before)| now.is_some() && now == before);
+            IS_ANY_STALLED.store(is_stalled, Ordering::Relaxed);
+            if is_stalled {
+                spawn::task_on(&runtime, async {});
+            }
+            before = now;
+        }
+        IS_ANY_STALLED.store(false, Ordering::Relaxed);
+    };
+    thread::Builder::new()
+        .name("ottla-watch".to_owned())
+        .spawn(work)
+        .map(drop)
+}
+
+/// Figures that change while a worker gets on with its tasks, or `None` for one that sleeps.
+fn progress(runtime: &Handle) -> Vec<Option<(u64, Duration)>> {
+    let metrics = runtime.metrics();
+    let of_worker = |worker| {
+        let turns = metrics.worker_park_unpark_count(worker);
+        turns
+            .is_multiple_of(2)
+            .then(|| (turns, metrics.worker_total_busy_duration(worker)))
+    };
+    (0..metrics.num_workers()).map(of_worker).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, RwLock, mpsc};
+
+    use super::*;
+    use crate::computation::use_disk;
+
+    #[test]
+    fn timers_fire_although_more_tasks_wait_for_a_disk_than_there_are_workers() {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()
+            .unwrap();
+        watch(runtime.handle().clone()).unwrap();
+        let (disk, (began, beginnings)) = (Arc::new(RwLock::new(())), mpsc::channel());
+        let _frozen = disk.write().unwrap();
+        for task in 0..4 {
+            let (disk, began) = (Arc::clone(&disk), began.clone());
+            runtime.spawn(async move {
+                tokio::time::sleep(INTERVAL / 10).await;
+                while task > 0 && !is_any_stalled() {
+                    tokio::time::sleep(INTERVAL).await;
+                }
+                use_disk(false, || {
+                    began.send(()).unwrap();
+                    drop(disk.read());
+                });
+            });
+            beginnings.recv_timeout(Duration::from_secs(60)).unwrap();
+        }
+    }
+}
