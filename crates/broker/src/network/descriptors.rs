@@ -23,7 +23,7 @@ const MAX_KEPT_FOR_HTTP: u64 = 96;
 const TABLE: u64 = 32 << 10;
 
 /// Make room for many descriptors, before threads are started. Linux doubles the table when it is full. In a process with
-/// threads, that stops everything that opens a file or accepts a connection, for tens of milliseconds.
+/// threads, that stops everything that opens a file or accepts a connection, for an RCU grace period.
 pub(crate) fn grow_table() {
     if let Ok((limit, _)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let highest = limit.min(TABLE) as i32 - 1;

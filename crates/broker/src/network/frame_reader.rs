@@ -7,8 +7,10 @@
 //!
 //! Once a request has begun to arrive, its next 64 KiB, or its end, must arrive within `ottla.receive.stall.ms`.
 
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -25,6 +27,7 @@ use crate::network::receive_rate::PROGRESS_BYTES;
 use crate::network::request_memory::{Charge, RequestMemory};
 use crate::network::transport::Transport;
 
+pub(super) mod direct_read;
 mod error;
 mod long_request;
 
@@ -130,7 +133,14 @@ impl FrameReader {
                 Some(length) => LENGTH_BYTES + length,
                 None => LENGTH_BYTES,
             };
-            self.make_room(wanted, stream).await?;
+            if self.buffer.is_empty() {
+                self.begin_buffer(stream).await?;
+                if !self.buffer.is_empty() {
+                    self.expected.learn(self.buffer.len());
+                    continue;
+                }
+            }
+            self.make_room(wanted);
             match self.read(stream).await {
                 Ok(0) if self.buffer.is_empty() => return Ok(None),
                 Ok(0) => {
@@ -208,20 +218,26 @@ impl FrameReader {
         Ok(())
     }
 
+    /// Wait without a buffer until bytes arrive. The new buffer has them already after a [`direct_read`].
+    async fn begin_buffer(&mut self, stream: &Transport) -> io::Result<()> {
+        self.buffer = BytesMut::new();
+        let capacity = match self.was_long {
+            true => HEAD_BYTES,
+            false => self.expected.get(),
+        };
+        let buffer = poll_fn(|context| match stream.poll_read_ready(context) {
+            Poll::Ready(ready) => Poll::Ready(ready.map(|()| BytesMut::with_capacity(capacity))),
+            Poll::Pending => direct_read::take(stream, capacity).map_or(Poll::Pending, Poll::Ready),
+        });
+        self.buffer = buffer.await?;
+        Ok(())
+    }
+
     /// Ensure that the buffer can hold `wanted` bytes, including those already in it.
-    async fn make_room(&mut self, wanted: usize, stream: &Transport) -> Result<(), FrameError> {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-            stream.readable().await?;
-            self.buffer.reserve(match self.was_long {
-                true => HEAD_BYTES,
-                false => self.expected.get(),
-            });
-        }
+    fn make_room(&mut self, wanted: usize) {
         if self.buffer.capacity() < wanted || self.buffer.capacity() == self.buffer.len() {
             self.buffer.reserve(BUFFER_BYTES - self.buffer.len());
         }
-        Ok(())
     }
 
     async fn read(&mut self, stream: &mut Transport) -> Result<usize, FrameError> {

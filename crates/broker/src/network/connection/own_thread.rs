@@ -22,6 +22,7 @@ use tokio::task::coop::unconstrained;
 use super::sole_producer::Window;
 use super::{Closed, Connection};
 use crate::computation::{self, relay, spawn};
+use crate::network::frame_reader::direct_read;
 use crate::partition::flusher::own_rounds::OwnRounds;
 
 /// A connection keeps its thread for a moment after it has become idle, so the next one may need another.
@@ -102,19 +103,20 @@ impl Connection {
                 if let Poll::Ready(outcome) = rounds.collect(|| work.as_mut().poll(context)) {
                     return Poll::Ready(Some(outcome));
                 }
-                let requests = rounds.requests();
-                if requests > 0 {
+                while let requests @ 1.. = rounds.requests() {
                     waits += 1;
-                    if waits <= MAX_WAITS
-                        && window
-                            .patience(requests)
-                            .is_some_and(|limit| is_readable_within(socket, limit))
-                    {
-                        return Poll::Ready(None);
+                    let patience = window.patience(requests).filter(|_| waits <= MAX_WAITS);
+                    if !patience.is_some_and(|limit| is_readable_within(socket, limit)) {
+                        waits = 0;
+                        if let Some(time) = rounds.run() {
+                            window.learn(requests, time);
+                        }
+                        break;
                     }
-                    waits = 0;
-                    if let Some(time) = rounds.run() {
-                        window.learn(requests, time);
+                    match direct_read::offer(|| rounds.collect(|| work.as_mut().poll(context))) {
+                        (Poll::Ready(outcome), _) => return Poll::Ready(Some(outcome)),
+                        (Poll::Pending, false) => return Poll::Ready(None),
+                        (Poll::Pending, true) => {}
                     }
                 }
                 Poll::Pending

@@ -193,3 +193,29 @@ async fn other_protocols_are_named() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_direct_read_needs_no_turn_of_the_runtime_and_leaves_the_rest_to_it() {
+    use rustix::event::{PollFd, PollFlags, poll};
+
+    let (mut client, mut server) = pair().await;
+    let mut reader = reader(&limits(1 << 20, 1 << 20));
+    // The runtime takes a new connection for readable until a read fails.
+    server.socket().try_read(&mut [0]).unwrap_err();
+    client
+        .write_all(&[frame(10, 1), frame(9000, 2)].concat())
+        .await
+        .unwrap();
+    drop(client);
+    poll(&mut [PollFd::new(&server, PollFlags::IN)], None).unwrap();
+    let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+    let mut next = || std::pin::pin!(reader.next(&mut server)).poll(&mut context);
+    assert!(next().is_pending());
+    let (Poll::Ready(Ok(Some(first))), true) = direct_read::offer(next) else {
+        panic!("nothing was read")
+    };
+    assert_eq!(first.bytes[..], [1; 10]);
+    let second = reader.next(&mut server).await.unwrap().unwrap();
+    assert_eq!(second.bytes[..], [2; 9000]);
+    assert!(reader.next(&mut server).await.unwrap().is_none());
+}
