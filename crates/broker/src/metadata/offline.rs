@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::fs::Fs;
 use ottla_storage::inspect::verify::dir::DirReport;
 use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
@@ -15,6 +15,7 @@ use super::format::{BOOTSTRAP_FILE, METADATA_DIR, read_bootstrap};
 use super::image::MetadataImage;
 use super::quorum::Identity;
 use super::random_id::new_id;
+use super::record::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use super::topic_name::CLUSTER_METADATA;
 use super::voter::voter_state::VoterState;
 use log::OfflineLog;
@@ -170,7 +171,6 @@ fn check_topics(
     image: &MetadataImage,
     report: &mut DirReport,
 ) -> io::Result<()> {
-    let node = report.meta.as_ref().map(|meta| meta.node_id);
     // A log without a topic usually belongs to a deleted topic. If the metadata log is damaged, its records of the
     // topic may be lost instead.
     let needs_truncation = |finding: &Finding| {
@@ -200,7 +200,7 @@ fn check_topics(
         findings.push((dir.join(partition.to_string()), what));
     }
     let findings = findings.into_iter().map(|finding| (severity, finding));
-    let missing = missing(fs, dir, image, node)?.into_iter();
+    let missing = missing(fs, dir, image, report.meta.as_ref())?.into_iter();
     let missing = missing.map(|finding| (Severity::Warning, finding));
     for (severity, (path, what)) in findings.chain(missing).collect::<Vec<_>>() {
         report.add(Finding {
@@ -214,22 +214,26 @@ fn check_topics(
     Ok(())
 }
 
-/// Partitions of this broker without a log in this data directory. If the broker has several, the log may be in another
-/// one.
+/// Partitions of this broker without a log in this data directory. Those that the metadata assigns to another
+/// directory are left out.
 fn missing(
     fs: &dyn Fs,
     dir: &Path,
     image: &MetadataImage,
-    node: Option<BrokerId>,
+    meta: Option<&MetaProperties>,
 ) -> io::Result<Vec<(std::path::PathBuf, String)>> {
     let mut missing = Vec::new();
-    let Some(node) = node else {
+    let Some(meta) = meta else {
         return Ok(missing);
     };
     for topic in image.topics.iter() {
         for (index, partition) in topic.partitions() {
             let path = dir.join(format!("{}-{index}", topic.name()));
-            if partition.is_replica(node) && fs.stat(&path)?.is_none() {
+            let is_elsewhere = partition.directory(meta.node_id).is_some_and(|id| {
+                ![DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST].contains(&id)
+                    && Some(id) != meta.directory_id
+            });
+            if partition.is_replica(meta.node_id) && !is_elsewhere && fs.stat(&path)?.is_none() {
                 let what = "the partition is in the metadata, but has no directory here";
                 missing.push((path, what.to_owned()));
             }
