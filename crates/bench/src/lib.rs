@@ -27,6 +27,7 @@ mod kafka;
 mod latency;
 mod librdkafka;
 mod machine;
+mod markdown;
 mod mirroring;
 mod network;
 mod operators;
@@ -151,7 +152,7 @@ struct RunArgs {
     #[arg(long, value_name = "JARS", conflicts_with_all = ["bootstrap", "baseline"])]
     mirror_maker: Option<PathBuf>,
     /// Measure the comparison with Apache Kafka and write the figures to this page (docs/performance.md), and the
-    /// main ones to the README.md above it; takes about 25 minutes
+    /// main ones to the README.md above it; takes about 35 minutes
     #[arg(long, value_name = "FILE", requires = "kafka")]
     #[arg(conflicts_with_all = ["quick", "only", "case", "slice_ms", "pin"])]
     readme: Option<PathBuf>,

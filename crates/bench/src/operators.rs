@@ -51,7 +51,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=600))]
     minutes: u32,
     /// With `--only operators`: records a second
-    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(100..=1_000_000))]
     rate: u32,
     /// With `--only operators`: write the table to this page (docs/performance.md), and latency.svg beside it
     #[arg(long, value_name = "FILE", requires = "only")]

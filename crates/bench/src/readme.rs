@@ -9,6 +9,7 @@ use std::path::Path as FilePath;
 use crate::case::{Case, Outcome, Path};
 use crate::error::{BenchError, Context, Result};
 use crate::kafka::{JAVA_OPTIONS, Kafka};
+use crate::markdown::{count, quotient, read, replaced, short, table, wrapped};
 use crate::sample::{Metric, Sample, middle, ratios};
 use crate::stage::Stage;
 use crate::stats::spread;
@@ -20,8 +21,6 @@ const BEGIN: &str = "<!-- performance: begin -->";
 const END: &str = "<!-- performance: end -->";
 /// The command that writes the section.
 const COMMAND: &str = "cargo run --release -p ottla-bench -- --kafka \"$(compat-tests/jars)\" --readme docs/performance.md";
-/// Maximum length of a line of prose.
-const WIDTH: usize = 120;
 /// The start of the line about the machine.
 const MACHINE: &str = "Measured on ";
 /// The columns of the comparison with Apache Kafka.
@@ -38,7 +37,7 @@ const AFTER_DEFAULTS: &str = "## Many partitions on disk";
 pub(crate) enum Part {
     /// All generated sections.
     All,
-    /// The clients' defaults, the floor, and the table in the README; takes about 12 minutes.
+    /// The clients' defaults, the floor, and the table in the README; takes about 25 minutes.
     Defaults,
 }
 
@@ -171,25 +170,9 @@ fn start_and_memory(outcomes: &[Outcome]) -> Result<String> {
     ))
 }
 
-pub(crate) fn read(file: &FilePath) -> Result<String> {
-    std::fs::read_to_string(file).context(format!("reading {}", file.display()))
-}
-
 /// Returns the page `text` with its section replaced by `section`.
 fn rewritten(text: &str, section: &str) -> Result<String> {
     replaced(text, [BEGIN, END], section)
-}
-
-/// Returns `text` with `section` in place of two markers and what is between them.
-pub(crate) fn replaced(text: &str, [begin, end]: [&str; 2], section: &str) -> Result<String> {
-    let parts = text.split_once(begin).and_then(|(before, rest)| {
-        let after = rest.split_once(end)?.1;
-        Some((before, after))
-    });
-    let (before, after) = parts.ok_or_else(|| {
-        BenchError::Usage(format!("the page has no section between {begin} and {end}"))
-    })?;
-    Ok(format!("{before}{section}{after}"))
 }
 
 /// Adds the cases of the page that were not measured, with samples of nothing.
@@ -345,23 +328,6 @@ fn validation_table(outcomes: &[Outcome]) -> Result<String> {
         "`header` to uncompressed (range)",
     ];
     Ok(table(&head, &rows))
-}
-
-/// Breaks prose into lines.
-pub(crate) fn wrapped(text: &str) -> String {
-    let (mut lines, mut width) = (String::new(), 0);
-    for word in text.split_whitespace() {
-        if width + 1 + word.len() > WIDTH {
-            lines.push('\n');
-            width = 0;
-        } else if width > 0 {
-            lines.push(' ');
-            width += 1;
-        }
-        lines += word;
-        width += word.len();
-    }
-    lines
 }
 
 fn raw_rows() -> Vec<RawRow> {
@@ -538,56 +504,12 @@ fn ratio(first: &[Sample], second: &[Sample], metric: Metric) -> String {
     }
 }
 
-/// The quotient of two printed figures, so that a reader gets the same.
-pub(crate) fn quotient(dividend: &str, divisor: &str) -> f64 {
-    let value = |text: &str| text.replace(',', "").parse().unwrap_or(f64::NAN);
-    value(dividend) / value(divisor)
-}
-
 /// The median as it is printed.
 fn figure(samples: &[Sample], metric: Metric) -> String {
     match middle(samples, metric) {
         value if metric == Metric::RequestRate && value.is_normal() => count(value),
         value => short(value),
     }
-}
-
-/// Three significant digits, in groups.
-pub(crate) fn count(value: f64) -> String {
-    let step = 10_f64.powf((value.log10().floor() - 2.0).max(0.0));
-    let digits = format!("{:.0}", (value / step).round() * step);
-    let groups = digits
-        .as_bytes()
-        .rchunks(3)
-        .rev()
-        .map(String::from_utf8_lossy);
-    groups.collect::<Vec<_>>().join(",")
-}
-
-/// Formats a figure with three significant digits, or two or three decimals if it is small.
-pub(crate) fn short(value: f64) -> String {
-    match value {
-        value if !value.is_normal() => "-".to_owned(),
-        value if value >= 99.95 => format!("{value:.0}"),
-        value if value >= 9.995 => format!("{value:.1}"),
-        value if value >= 0.1995 => format!("{value:.2}"),
-        value => format!("{value:.3}"),
-    }
-}
-
-pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
-    let line = |cells: &mut dyn Iterator<Item = &str>| {
-        format!("| {} |", cells.collect::<Vec<_>>().join(" | "))
-    };
-    let mut lines = vec![
-        line(&mut head.iter().copied()),
-        format!("|{}", "---|".repeat(head.len())),
-    ];
-    lines.extend(
-        rows.iter()
-            .map(|row| line(&mut row.iter().map(String::as_str))),
-    );
-    lines.join("\n")
 }
 
 #[cfg(test)]
@@ -705,11 +627,5 @@ mod tests {
         let (first, second) = (samples([204, 100, 400]), samples([204, 296, 400]));
         assert_eq!(ratio(&first, &second, Metric::P50), "1.50 (1.00 to 2.96)");
         assert_eq!(short(quotient("109,000", "63,900")), "1.71");
-    }
-
-    #[test]
-    fn figures_are_rounded() {
-        let texts = [0.004, 1.234, 9.999, 43.21, 99.96, 1234.5].map(short);
-        assert_eq!(texts, ["0.004", "1.23", "10.0", "43.2", "100", "1234"]);
     }
 }

@@ -50,10 +50,9 @@ impl Stage {
     /// Time limits of its warm-up and of its repeats in a run for the published figures.
     pub(crate) fn published_limits(self, part: Part) -> (Duration, Duration) {
         let (warm_up, repeats) = match (self, part) {
-            (Self::Single, Part::Defaults) => (130, 300),
-            (Self::Cluster, Part::Defaults) => (60, 80),
-            (Self::Single, Part::All) => (420, 480),
-            (Self::Cluster, Part::All) => (110, 110),
+            (Self::Single, Part::Defaults) => (300, 720),
+            (Self::Single, Part::All) => (420, 1000),
+            (Self::Cluster, _) => (150, 170),
             (Self::Raw, _) => (0, 80),
         };
         (Duration::from_secs(warm_up), Duration::from_secs(repeats))

@@ -10,7 +10,7 @@ use super::{CLIENTS, PARTITIONS, RECORDS, Site, TOPICS, chart};
 use crate::error::{Context, Result};
 use crate::kafka::Kafka;
 use crate::machine;
-use crate::readme::{count, quotient, read, replaced, short, table, wrapped};
+use crate::markdown::{count, quotient, read, replaced, short, table, wrapped};
 use crate::report::aligned;
 use crate::sample::Metric;
 use crate::tools::{CACHED, RECORD_LEN};

@@ -1,8 +1,9 @@
 //! The tables of the loads with the clients' defaults, and the rows of them that the README has.
 
-use super::{figure, found, quotient, ratio, short, table, wrapped};
+use super::{figure, found, ratio};
 use crate::case::{Outcome, Path};
 use crate::error::Result;
+use crate::markdown::{quotient, short, table, wrapped};
 use crate::sample::{Metric, Sample, middle};
 use crate::tools::{self, CACHED, DURABLE, FLOOR, Load};
 use crate::versus::{KAFKA, KAFKA_FLUSHING};

@@ -96,9 +96,7 @@ impl Logs {
                 .write_all(&fetch.response(end, &batch))
                 .context("sending a batch")?,
             None if fetch.may_wait => self.waiting = Some((fetch, client.clone())),
-            None => (&**client)
-                .write_all(&fetch.response(fetch.offset, &[]))
-                .context("ending a fetch")?,
+            None => answer_empty(&fetch, client)?,
         }
         Ok(())
     }
@@ -109,9 +107,7 @@ impl Logs {
             .waiting
             .take_if(|(_, waiting)| Arc::ptr_eq(waiting, client))
         {
-            Some((fetch, _)) => (&**client)
-                .write_all(&fetch.response(fetch.offset, &[]))
-                .context("ending a fetch"),
+            Some((fetch, _)) => answer_empty(&fetch, client),
             None => Ok(()),
         }
     }
@@ -146,6 +142,11 @@ impl Logs {
     pub(super) fn clear(&mut self) {
         *self = Self::new(&self.dir);
     }
+}
+
+fn answer_empty(fetch: &Fetch, mut client: &TcpStream) -> Result<()> {
+    let response = fetch.response(fetch.offset, &[]);
+    client.write_all(&response).context("ending a fetch")
 }
 
 #[cfg(test)]
