@@ -127,7 +127,8 @@ impl<'a> Start<'a> {
         Self {
             program,
             placement: placement.unpinned(),
-            dir: prefix.with_extension(format!("{clean}-{}.data", shape.partitions())),
+            // The baseline has the same cases, and needs directories of its own.
+            dir: prefix.with_extension(format!("{}.data", uuid::Uuid::new_v4())),
             shape,
             clean,
             prepared: OnceCell::new(),

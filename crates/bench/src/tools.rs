@@ -269,6 +269,8 @@ impl Load {
                 testbed.with_topic(self.partitions, configs, &|topic| {
                     if self.path == Path::VersusReplicas {
                         run.await_followers(topic, self.partitions)?;
+                    } else if matches!(self.tool, Tool::Producer(_)) {
+                        run.write_first_records(topic, self.partitions)?;
                     }
                     run.with_cpu(&|| work(topic))
                 })
@@ -342,6 +344,14 @@ impl Run<'_> {
         let batch = batch::sized(RECORD_LEN, timestamp_ms())?;
         let template = Template::produce_to(topic, 0..partitions, &batch, -1)?;
         produce::repeat(self.testbed, template, 1)
+    }
+
+    /// The first write to a partition creates and syncs several files. That happens once in its life, but would weigh in a
+    /// sample of one second. It takes Apache Kafka's producer, because the floor serves no other.
+    fn write_first_records(self, topic: &str, partitions: usize) -> Result<()> {
+        let in_turn = "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner";
+        self.produce(topic, Some(in_turn), partitions.max(100))
+            .map(drop)
     }
 
     fn tool(
