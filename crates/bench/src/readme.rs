@@ -37,7 +37,7 @@ const AFTER_DEFAULTS: &str = "## Many partitions on disk";
 pub(crate) enum Part {
     /// All generated sections.
     All,
-    /// The clients' defaults, the floor, and the table in the README; takes about 25 minutes.
+    /// The clients' defaults, the floor, and the table in the README; takes about 20 minutes.
     Defaults,
 }
 
