@@ -9,7 +9,7 @@ const SAMPLE: u64 = 64;
 /// A slower producer saves too little to be worth a thread.
 pub(super) const MAX_SAMPLE_TIME: Duration = Duration::from_secs(1);
 /// With larger requests on average, it pays to receive the next ones while the disk writes.
-const MAX_REQUEST_BYTES: usize = 128 << 10;
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// The most requests that an idempotent producer has in flight.
 const MAX_WINDOW: usize = 5;
 /// The longest wait for the next request, however slow the disk is.
@@ -94,7 +94,7 @@ mod tests {
     fn only_a_busy_producer_of_small_requests_that_is_alone_counts() {
         for (bytes, gap_ms, flushes_each, is_sole) in [
             (16 << 10, 1, 1, true),
-            (1 << 20, 1, 1, false),
+            (80 << 10, 1, 1, false),
             (100, 50, 1, false),
             (100, 1, 2, false),
             (100, 1, 0, false),
