@@ -105,7 +105,7 @@ struct RunArgs {
     /// Path of the broker's executable; by default the one in the directory of this program
     #[arg(long)]
     ottla: Option<PathBuf>,
-    /// Fewer cases and shorter measurements; takes less than two minutes
+    /// Fewer cases and shorter measurements
     #[arg(long)]
     quick: bool,
     /// Only run these groups of cases

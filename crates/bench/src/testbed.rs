@@ -73,7 +73,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The full run, which takes less than ten minutes.
+    /// The full run.
     pub(crate) fn full() -> Self {
         Self {
             quick: false,
@@ -118,7 +118,7 @@ impl Settings {
         }
     }
 
-    /// The quick run, which takes less than two minutes.
+    /// The quick run.
     pub(crate) fn quick() -> Self {
         Self {
             quick: true,
