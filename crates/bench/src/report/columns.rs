@@ -6,6 +6,17 @@ use crate::case::{Outcome, Path};
 use crate::sample::{Metric, Sample, Target, middle, ratios};
 use crate::stats::{median, spread};
 
+const TIME_AND_MEMORY: [&str; 8] = [
+    "case",
+    "side",
+    "ms",
+    "CPU ms",
+    "RSS MiB",
+    "anonymous MiB",
+    "target",
+    "",
+];
+
 pub(super) fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
     match path {
         Path::Consume | Path::Produce | Path::Transactions => (
@@ -187,29 +198,11 @@ pub(super) fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 }
                 _ => "STARTUP TIME AND IDLE MEMORY COMPARED WITH APACHE KAFKA",
             },
-            vec![
-                "case",
-                "side",
-                "ms",
-                "CPU ms",
-                "RSS MiB",
-                "anonymous MiB",
-                "target",
-                "",
-            ],
+            TIME_AND_MEMORY.into(),
         ),
         Path::Groups => (
             "CONSUMER GROUPS (duration of a rebalance after the last member joins; memory when all groups are stable)",
-            vec![
-                "case",
-                "side",
-                "ms",
-                "CPU ms",
-                "RSS MiB",
-                "anonymous MiB",
-                "target",
-                "",
-            ],
+            TIME_AND_MEMORY.into(),
         ),
         Path::Scale => (
             "MANY THINGS AT ONCE (each also at a tenth of the size)",

@@ -178,7 +178,7 @@ impl PartitionManager {
         let logs: Vec<_> = done
             .map(|((partition, _), _)| Arc::clone(&partition.log))
             .collect();
-        // A log may have to be flushed first, because a snapshot is then all that is left of their producers.
+        // This first flushes a log if its new start, or the snapshot of its producers, is not on disk yet.
         if let Err(error) = self.logs().release(&logs) {
             tracing::error!(%error, "cannot checkpoint log start offsets");
             for result in results.iter_mut().filter(|result| result.is_ok()) {

@@ -95,6 +95,7 @@ mod tests {
         for (bytes, gap_ms, flushes_each, is_sole) in [
             (16 << 10, 1, 1, true),
             (80 << 10, 1, 1, false),
+            (1 << 20, 1, 1, false),
             (100, 50, 1, false),
             (100, 1, 2, false),
             (100, 1, 0, false),
