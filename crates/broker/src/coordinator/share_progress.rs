@@ -16,6 +16,25 @@ use super::share::message::{SharePartitionKey, StateError};
 /// Partitions that are initialized or deleted at the same time.
 const CONCURRENT: usize = 64;
 
+/// As [`initialize`], for a heartbeat. Its client does not wait, so new groups can arrive faster than their state is
+/// written. If a request does not get its turn, the group coordinator repeats it later.
+pub(crate) async fn initialize_in_turn(
+    groups: &GroupCoordinator,
+    shares: &ShareCoordinator,
+    request: &InitializeState,
+) {
+    let at_once = request.partitions.len().min(CONCURRENT);
+    let Some(_room) = shares.room_to_initialize(at_once as u32).await else {
+        let group = &*request.group;
+        return tracing::warn!(
+            group,
+            "the share coordinator is busy: the state of this share group is created later"
+        );
+    };
+    // Boxed, so that a request that waits needs no room for it.
+    Box::pin(initialize(groups, shares, request)).await;
+}
+
 /// Create the state of partitions, and tell the group coordinator. Returns the errors.
 ///
 /// If it fails for a partition of a topic that is new to the group, all partitions of the topic are created again later:

@@ -75,7 +75,7 @@ impl Handler for ShareGroupHeartbeat {
                 Arc::clone(&broker.parts().shares),
             );
             spawn::task(async move {
-                share_progress::initialize(&groups, &shares, &initialize).await;
+                share_progress::initialize_in_turn(&groups, &shares, &initialize).await;
             });
         }
         response

@@ -12,6 +12,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use super::message::{
@@ -44,6 +45,8 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(300);
 const FIRST_BACKOFF: Duration = Duration::from_millis(20);
 /// Longest pause before a request is repeated.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// The most partitions whose state is created for heartbeats at the same time. Each takes a few KiB until it is written.
+const MAX_INITIALIZING: usize = 1024;
 
 /// The parts of the broker that the coordinator uses.
 #[derive(Clone)]
@@ -67,6 +70,7 @@ pub struct ShareCoordinator {
     dependencies: Dependencies,
     runtime: tokio::runtime::Handle,
     shards: CurrentRuntime<ShareShard>,
+    initializing: Semaphore,
 }
 
 impl ShareCoordinator {
@@ -77,6 +81,7 @@ impl ShareCoordinator {
             dependencies,
             runtime: tokio::runtime::Handle::current(),
             shards: CurrentRuntime::new(SHARE_STATE_TOPIC, partitions),
+            initializing: Semaphore::new(MAX_INITIALIZING),
         });
         spawn::task_on(&this.runtime, prune(Arc::downgrade(&this)));
         this
@@ -118,6 +123,15 @@ impl ShareCoordinator {
     /// Why some shards are unavailable, for log messages; `None` if all are available.
     pub fn failure(&self) -> Option<String> {
         self.shards.active()?.failure()
+    }
+
+    /// Wait until this many more partitions may be initialized. `None` after `share.coordinator.write.timeout.ms`.
+    pub(crate) async fn room_to_initialize(&self, partitions: u32) -> Option<SemaphorePermit<'_>> {
+        let room = self.initializing.acquire_many(partitions);
+        tokio::time::timeout(self.write_timeout(), room)
+            .await
+            .ok()?
+            .ok()
     }
 
     /// Create the state of a partition, or start it anew with a higher state epoch. A `start_offset` of -1 leaves it to
