@@ -32,6 +32,7 @@ pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
 
 /// Run `work`, which locks or writes a log. It counts as long if it `may_sync`, and while a worker is stalled.
 pub(crate) fn use_disk<T>(may_sync: bool, work: impl FnOnce() -> T) -> T {
+    let work = || stalled_workers::watched(work);
     match stalled_workers::is_any_stalled() {
         true => hand_over(work),
         false => run(may_sync, work),

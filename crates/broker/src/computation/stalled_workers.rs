@@ -3,20 +3,54 @@
 //! Workers append to the page cache themselves, which blocks if the file system is frozen or its disk hangs. The other
 //! workers may be asleep then, so that nobody watches the sockets and timers. A thread outside of the runtime notices
 //! this, and wakes one of them. Until the stall ends, workers hand over their tasks before they use a log.
+//!
+//! To the runtime, a worker with a long task looks stalled too. Each hand-over can start a thread, so they begin only if
+//! some thread is also stuck in one use of a log.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use super::spawn;
+use crate::lock::lock;
 
 /// A worker is stalled if it has neither slept nor reported progress for this long.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 static IS_ANY_STALLED: AtomicBool = AtomicBool::new(false);
+
+/// A thread does not use a log, has begun to, or was already doing so when the watcher looked last.
+const IDLE: u8 = 0;
+const BEGUN: u8 = 1;
+const SEEN: u8 = 2;
+
+static DISK_USES: Mutex<Vec<Weak<AtomicU8>>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static DISK_USE: Arc<AtomicU8> = {
+        let (own, mut all) = (Arc::new(AtomicU8::new(IDLE)), lock(&DISK_USES));
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&own));
+        own
+    };
+}
+
+/// Run `work`, which may wait for a disk, so that the watcher can tell if it does.
+pub(super) fn watched<T>(work: impl FnOnce() -> T) -> T {
+    DISK_USE.with(|state| state.store(BEGUN, Ordering::Relaxed));
+    let outcome = work();
+    DISK_USE.with(|state| state.store(IDLE, Ordering::Relaxed));
+    outcome
+}
+
+/// Whether the thread with this state is in the same use of a log as at the last call.
+fn is_stuck(state: &AtomicU8) -> bool {
+    state.compare_exchange(BEGUN, SEEN, Ordering::Relaxed, Ordering::Relaxed) == Err(SEEN)
+}
 
 pub(super) fn is_any_stalled() -> bool {
     IS_ANY_STALLED.load(Ordering::Relaxed)
@@ -34,7 +68,10 @@ pub(crate) fn watch(runtime: Handle) -> io::Result<()> {
                 .iter()
                 .zip(&before)
                 .any(|(now, before)| now.is_some() && now == before);
-            IS_ANY_STALLED.store(is_stalled, Ordering::Relaxed);
+            let stuck = (lock(&DISK_USES).iter().filter_map(Weak::upgrade))
+                .filter(|state| is_stuck(state))
+                .count();
+            IS_ANY_STALLED.store(is_stalled && stuck > 0, Ordering::Relaxed);
             if is_stalled {
                 spawn::task_on(&runtime, async {});
             }
@@ -62,10 +99,17 @@ fn progress(runtime: &Handle) -> Vec<Option<(u64, Duration)>> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, RwLock, mpsc};
+    use std::sync::{RwLock, mpsc};
 
     use super::*;
     use crate::computation::use_disk;
+
+    #[test]
+    fn a_thread_is_stuck_only_within_one_use_of_a_log() {
+        let look = || DISK_USE.with(|state| is_stuck(state));
+        assert!(watched(|| look() || look()));
+        assert!(!look() && !look());
+    }
 
     #[test]
     fn timers_fire_although_more_tasks_wait_for_a_disk_than_there_are_workers() {
