@@ -14,6 +14,7 @@ use ottla_protocol::record::{BatchBuilder, BatchHeader};
 use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::fs::Source;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::{AppendOrigin, Disposition, Fs, LogConfig, LogDir, LogManager, PartitionLog};
 
 use crate::manager::{id, tp};
@@ -39,7 +40,10 @@ pub(crate) struct Life {
 
 impl Life {
     pub(crate) fn start(disk: &CrashFs) -> Self {
-        let fs: Arc<dyn Fs> = Arc::new(disk.clone());
+        Self::start_on(Arc::new(disk.clone()))
+    }
+
+    fn start_on(fs: Arc<dyn Fs>) -> Self {
         let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
         let decide = |_: &TopicPartition, _| Disposition::Open(config(), Some(id(1)));
         let (manager, loaded) = LogManager::open(fs, vec![dir], &decide, 1, NOW).unwrap();
@@ -269,6 +273,24 @@ fn a_start_that_moves_during_the_flush_waits_for_the_next_checkpoint() {
             assert!(log.lock().producers().get(ProducerId(saved - 1)).is_some());
         }
     }
+}
+
+#[test]
+fn a_start_is_not_released_if_its_flush_fails() {
+    let disk = CrashFs::default();
+    let faulty = FaultFs::new(
+        Arc::new(disk.clone()),
+        Fault::Error(std::io::ErrorKind::Other),
+    );
+    let life = Life::start_on(Arc::new(faulty.clone()));
+    life.log.flush().unwrap();
+    life.produce(0, 1);
+    life.log.lock().advance_start(Offset(1)).unwrap();
+    faulty.fail_syncs(1);
+    let error = life.manager.release(&[Arc::clone(&life.log)]).unwrap_err();
+    assert!(error.to_string().contains("cannot flush t-0"), "{error}");
+    let log = Life::start(&disk.crash(0, 0)).log;
+    assert_eq!(log.reader().log_start_offset(), Offset(0));
 }
 
 #[test]

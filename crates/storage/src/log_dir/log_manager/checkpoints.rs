@@ -1,15 +1,15 @@
 //! Checkpoints recovery points and log start offsets for each data directory. Segments are deleted only after the log
 //! start offset above them is durable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::{Dir, LogManager, PartitionLog};
 use crate::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
-use crate::error::OpenError;
+use crate::error::{AppendError, OpenError};
 use crate::lock::lock;
 use crate::log_dir::LogDir;
 
@@ -35,15 +35,31 @@ fn starts_of(logs: &[Arc<PartitionLog>]) -> Vec<LogStart> {
 impl LogManager {
     /// Checkpoint the log start offsets of these logs and delete the segments below them. What follows these segments is
     /// flushed first, unless it is on disk already. Otherwise recovery could find an offset gap after them.
+    ///
+    /// # Errors
+    /// A log that cannot be flushed keeps its checkpointed start and its files. The other logs are released nevertheless.
     pub fn release(&self, logs: &[Arc<PartitionLog>]) -> io::Result<()> {
         // A start that moves on during the flushes may need another flush.
-        let starts = starts_of(logs);
+        let mut starts = starts_of(logs);
         let unflushed = logs.iter().filter(|log| log.lock().must_flush_to_release());
+        let failed = Mutex::new(BTreeMap::new());
         self.for_each(&Vec::from_iter(unflushed.cloned()), |log| {
-            // If the flush fails, the log goes offline and keeps its files.
-            let _offline = log.flush();
+            match log.flush() {
+                // On a full disk the batches are synced nevertheless, and only the deletion can make room.
+                Ok(_) | Err(AppendError::NoSpace(_)) => {}
+                Err(_) if !self.is_current(log) => {}
+                Err(error) => _ = lock(&failed).insert(log.topic_partition().clone(), error),
+            }
         });
-        self.checkpoint_starts(&starts)
+        let failed = lock(&failed);
+        starts.retain(|(log, _)| !failed.contains_key(log.topic_partition()));
+        self.checkpoint_starts(&starts)?;
+        match failed.first_key_value() {
+            Some((partition, error)) => Err(io::Error::other(format!(
+                "cannot flush {partition}: {error}"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checkpoint the log start offsets of these logs. Segments below them are deleted now or at the next checkpoint.
