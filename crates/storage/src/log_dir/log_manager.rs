@@ -39,6 +39,7 @@ mod load_order;
 mod lost_records;
 mod missing_start;
 mod parallel;
+mod recovery_sync;
 mod removal;
 mod shared_dirs;
 mod tiered;
@@ -52,6 +53,7 @@ pub use journal::{Journal, JournalStats};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
 use lost_records::LostRecords;
+use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
@@ -203,6 +205,7 @@ struct Dir {
     /// The last shutdown was clean.
     was_clean: bool,
     lost_records: LostRecords,
+    recovery_sync: RecoverySync,
     /// New logs are created in other directories, if there are any.
     is_cordoned: AtomicBool,
     /// Number of logs in the directory.

@@ -90,6 +90,16 @@ impl PartitionManager {
 
     /// Handle the outcome of opening a log that was found at startup.
     fn on_opened(&self, id: &TopicPartition, outcome: Outcome) {
+        if let Outcome::Open(log) = &outcome
+            && let Some(topic) = self.topic(&id.topic).filter(|_| !self.is_loaded())
+            && topic.rules.load().flush_on_acks_all
+            && topic
+                .slot(id.partition)
+                .is_some_and(|slot| !slot.has_other_replicas())
+        {
+            // Before the lock, so that changes of the metadata do not wait for it.
+            self.logs.request_recovery_sync(log);
+        }
         let _guard = self.lock_updates();
         let topic = self.topic(&id.topic);
         let Some((topic, slot)) = topic
@@ -230,7 +240,7 @@ impl PartitionManager {
                 let topic_id = partition.topic_id;
                 if slot.has_other_replicas() {
                     partition.continue_from(self.logs.high_watermark(partition.log()));
-                } else {
+                } else if self.is_loaded() || !self.logs.has_recovery_sync(partition.log()) {
                     partition.flush_recovered();
                 }
                 slot.apply_to(&partition);

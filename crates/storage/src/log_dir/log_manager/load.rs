@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use super::future_log::FutureLogs;
 use super::load_order::LoadOrder;
 use super::lost_records::LostRecords;
+use super::recovery_sync::RecoverySync;
 use super::shared_dirs::check_targets;
 use super::trash::FoundTrash;
 use super::unopened::{Found, OnceOpened, Unopened};
@@ -116,6 +117,7 @@ impl LogManager {
                 whole_fs,
                 was_clean: state.clean,
                 lost_records: LostRecords::default(),
+                recovery_sync: RecoverySync::default(),
                 is_cordoned: AtomicBool::new(false),
                 logs: AtomicUsize::new(0),
                 checkpoints: Mutex::new(Checkpoints {

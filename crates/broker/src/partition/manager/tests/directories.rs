@@ -141,6 +141,49 @@ fn records_that_a_killed_broker_had_not_flushed_are_on_disk_before_they_are_serv
 }
 
 #[test]
+fn many_recovered_logs_share_one_sync_unless_they_are_on_another_file_system() {
+    let mut site = Site::new(directory(1));
+    let records = Vec::from_iter((0..100).flat_map(|it| topic(&format!("u{it}"), 200 + it)));
+    site.image = delta(&site.image, &records).image().clone();
+    let logs = |manager: &PartitionManager| -> Vec<_> {
+        let of = |it| {
+            manager
+                .topic(&format!("u{it}"))
+                .unwrap()
+                .partitions()
+                .next()
+                .unwrap()
+                .log()
+                .clone()
+        };
+        (0..100).map(of).collect()
+    };
+    for log in logs(&site.start(&[1], 0)) {
+        log.lock()
+            .append(batch(), LeaderEpoch(0), AppendOrigin::Client, Timestamp(0))
+            .unwrap();
+    }
+    site.disk = site.disk.kill();
+    (0..100)
+        .step_by(10)
+        .for_each(|it| site.disk.mount(&path(1).join(format!("u{it}-0"))));
+    let recovered = logs(&site.start(&[1], 0));
+    let flushed = recovered
+        .iter()
+        .filter(|log| log.lock().recovery_point() > Offset(0));
+    assert!(flushed.count() < 50);
+    site.disk = site.disk.crash(0, 0);
+    for log in logs(&site.start(&[1], 0)) {
+        assert_eq!(
+            log.reader().log_end_offset(),
+            Offset(1),
+            "{}",
+            log.topic_partition()
+        );
+    }
+}
+
+#[test]
 fn the_broker_reports_directories_that_the_metadata_do_not_know() {
     let unknown = [
         DIRECTORY_MIGRATING,
