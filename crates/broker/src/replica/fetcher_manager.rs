@@ -145,6 +145,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
         brokers: Arc::clone(&from.brokers),
         fetcher: Arc::new(Mutex::new(fetcher)),
         commands: received,
+        own_commands: commands.downgrade(),
         clock: Arc::clone(&from.clock),
         request_limit: Duration::from_millis(limit),
         connection: None,

@@ -42,6 +42,8 @@ pub(super) enum Command {
     Follow(Arc<Partition>, LeaderEpoch),
     /// Do not fetch it any more.
     StopFollowing(Arc<Partition>),
+    /// It has started from the remote tier. After a backoff, the leader might have deleted the next local segment as well.
+    Resume(Arc<Partition>),
 }
 
 /// The task that sends a fetcher's requests to its leader.
@@ -52,6 +54,8 @@ pub(super) struct FetcherTask {
     /// Locked on blocking threads, because appends may wait for the disk. There is no contention.
     pub(super) fetcher: Arc<Mutex<Fetcher>>,
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
+    /// For the work that this task starts in the background.
+    pub(super) own_commands: mpsc::WeakUnboundedSender<Command>,
     pub(super) clock: Arc<dyn Clock>,
     /// `replica.socket.timeout.ms`
     pub(super) request_limit: Duration,
@@ -105,6 +109,7 @@ impl FetcherTask {
         match command {
             Command::Follow(partition, epoch) => fetcher.follow(partition, epoch),
             Command::StopFollowing(partition) => fetcher.stop_following(&partition),
+            Command::Resume(partition) => fetcher.resume(&partition),
         }
     }
 

@@ -22,7 +22,7 @@ use ottla_tiering::Tier;
 use tokio::sync::oneshot;
 
 use super::fetcher::OutOfRange;
-use super::fetcher_task::{EARLIEST, FetcherTask, Starting};
+use super::fetcher_task::{Command, EARLIEST, FetcherTask, Starting};
 use crate::computation::spawn;
 use crate::config::dynamic::broker_config;
 use crate::lock::lock;
@@ -200,7 +200,7 @@ impl FetcherTask {
         }
         lock(&starting).insert(id);
         let (manager, busy) = (lock(&self.fetcher).manager(), self.shutdown.busy());
-        let shutdown = self.shutdown.clone();
+        let (shutdown, commands) = (self.shutdown.clone(), self.own_commands.clone());
         spawn::task(async move {
             let downloaded = tokio::select! {
                 downloaded = downloaded => downloaded.ok(),
@@ -213,7 +213,8 @@ impl FetcherTask {
                 let error = match installed {
                     Ok(Ok(offset)) => {
                         tracing::info!(partition = %partition.id, %start, %offset, "the log continues after the remote tier");
-                        return None;
+                        let end = partition.reader().log_end_offset();
+                        return (end >= leader.local_start).then_some(partition);
                     }
                     Ok(Err(InstallError::Follow(FollowError::Outdated))) => return None,
                     Ok(Err(error)) => error.to_string(),
@@ -221,10 +222,13 @@ impl FetcherTask {
                 };
                 let suppressed = FAILURES.pass(manager.now())?;
                 tracing::warn!(partition = %partition.id, error, suppressed, "cannot start the log from the remote tier yet");
-                Some(())
+                None
             };
-            drop(spawn::blocking(finish).await);
+            let started = spawn::blocking(finish).await;
             lock(&starting).remove(&id);
+            if let (Ok(Some(partition)), Some(commands)) = (started, commands.upgrade()) {
+                let _fetcher_has_ended = commands.send(Command::Resume(partition));
+            }
             drop(busy);
         });
     }
