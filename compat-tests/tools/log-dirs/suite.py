@@ -94,7 +94,8 @@ def moves_while_written_and_read(context):
     def write():
         try:
             with wire.Connection(site.broker.bootstrap) as connection:
-                while not is_done.is_set():
+                # Paced, because each check fetches the records one by one.
+                while not is_done.wait(0.005):
                     site.write(connection, 10_000)
         except Exception as error:  # noqa: BLE001 - shown by the case
             failures.append(error)

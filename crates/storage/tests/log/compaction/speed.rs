@@ -1,5 +1,5 @@
 //! Measures the duration and memory of a compaction, without checking them. In a release build:
-//! `cargo test --release -p ottla-storage --test log speed -- --ignored --nocapture`.
+//! `cargo test --release -p ottla-storage --test logs speed -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::time::Instant;
