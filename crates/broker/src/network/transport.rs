@@ -80,12 +80,13 @@ impl Transport {
     ///
     /// # Errors
     /// Fails when the socket fails.
+    #[deprecated(note = "use `poll_read_ready`")]
     pub async fn readable(&self) -> io::Result<()> {
         // Cheaper than the socket's `readable`, which serves any number of tasks.
         std::future::poll_fn(|context| self.poll_read_ready(context)).await
     }
 
-    /// Like [`Self::readable`], for use in a future's `poll`.
+    /// Ready when reading may make progress.
     pub fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Tls(stream) if stream.has_received() => Poll::Ready(Ok(())),

@@ -39,16 +39,22 @@ async fn starts(dir: &Path) -> bool {
 /// A data directory with the topic `t`, after a clean stop.
 async fn data_dir() -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let broker = start(dir.path()).await.unwrap();
+    create_topic(dir.path(), 1).await;
+    dir
+}
+
+async fn create_topic(log_dirs: &Path, partitions: i32) {
+    let broker = start(log_dirs).await.unwrap();
     let name = TopicName(StrBytes::from_static_str("t"));
     let topic = CreatableTopic::default().with_name(name);
-    let topic = topic.with_num_partitions(1).with_replication_factor(1);
+    let topic = topic
+        .with_num_partitions(partitions)
+        .with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]);
     let controller = &broker.metadata().controller;
     let response = controller.create_topics(request).await.unwrap();
     assert_eq!(response.topics[0].error_code, 0);
     broker.stop().await.unwrap();
-    dir
 }
 
 fn ottla(args: &[&str], dir: &Path) -> (bool, String) {
@@ -165,4 +171,22 @@ async fn a_metadata_log_that_is_gone_is_not_begun_anew() {
     fs::rename(&away, &metadata).unwrap();
     assert!(starts(dir.path()).await);
     assert!(dir.path().join("t-0").is_dir());
+}
+
+#[tokio::test]
+async fn a_partition_is_missed_only_in_its_own_data_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let [first, second] = ["a", "b"].map(|name| root.path().join(name));
+    let both = format!("{},{}", first.display(), second.display());
+    create_topic(Path::new(&both), 2).await;
+    let missed = || {
+        ottla(&["verify"], &first)
+            .1
+            .matches("has no directory here")
+            .count()
+    };
+    assert_eq!(missed(), 0);
+    let removed = ["t-0", "t-1"].map(|name| fs::remove_dir_all(first.join(name)).is_ok());
+    assert_ne!(removed[0], removed[1]);
+    assert_eq!(missed(), 1);
 }
