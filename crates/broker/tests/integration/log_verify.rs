@@ -4,8 +4,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
+use std::time::Duration;
 
 use ottla_broker::config::BrokerConfig;
+use ottla_broker::metadata::record::DIRECTORY_UNASSIGNED;
 use ottla_broker::server::{RunningBroker, StartError};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -54,6 +56,17 @@ async fn create_topic(log_dirs: &Path, partitions: i32) {
     let controller = &broker.metadata().controller;
     let response = controller.create_topics(request).await.unwrap();
     assert_eq!(response.topics[0].error_code, 0);
+    // A broker with several data directories reports its choice to the controller afterwards.
+    let cache = &broker.metadata().cache;
+    let mut published = cache.subscribe();
+    let assigned = published.wait_for(|_| {
+        cache.image().topics.by_name("t").is_some_and(|topic| {
+            let mut partitions = topic.partitions();
+            partitions.all(|(_, partition)| partition.directories != [DIRECTORY_UNASSIGNED])
+        })
+    });
+    let assigned = tokio::time::timeout(Duration::from_secs(60), assigned);
+    drop(assigned.await.unwrap().unwrap());
     broker.stop().await.unwrap();
 }
 
