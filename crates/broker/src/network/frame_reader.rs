@@ -5,6 +5,9 @@
 //! towards the memory shared by all connections ([`RequestMemory`]). What was read before the length was known must be
 //! copied there. The next frame is likely to be long too, so only its first bytes are read until its length is known.
 //!
+//! A connection with a thread of its own gets a buffer for a producer's whole window of requests, so that one read takes
+//! them all and none is split between two buffers.
+//!
 //! Once a request has begun to arrive, its next 64 KiB, or its end, must arrive within `ottla.receive.stall.ms`.
 
 use std::future::poll_fn;
@@ -57,6 +60,10 @@ pub struct FrameReader {
     buffer: BytesMut,
     /// The size of the next buffer.
     expected: ExpectedBytes,
+    /// A new buffer has room for at least this many requests like the latest one.
+    read_ahead: usize,
+    /// Size of the latest request with its length field, up to 64 KiB.
+    latest: usize,
     /// The request being received, when it does not fit in the buffer. The buffer is empty in this case.
     long: Option<LongRequest>,
     /// The latest request was long.
@@ -75,6 +82,8 @@ impl FrameReader {
             connection,
             buffer: BytesMut::new(),
             expected: ExpectedBytes::new(BUFFER_BYTES),
+            read_ahead: 0,
+            latest: 0,
             long: None,
             was_long: false,
             waiting_since: None,
@@ -87,6 +96,12 @@ impl FrameReader {
     /// Change the length of the longest request.
     pub fn set_max_frame(&mut self, bytes: usize) {
         self.max_frame = bytes;
+    }
+
+    /// Have one read take up to this many requests of the latest size, even if they exceed 64 KiB together. That memory is
+    /// not charged, so only a few connections may do this at a time.
+    pub(super) fn set_read_ahead(&mut self, requests: usize) {
+        self.read_ahead = requests;
     }
 
     /// Whether part of the next request has arrived.
@@ -197,6 +212,7 @@ impl FrameReader {
         bytes.advance(LENGTH_BYTES);
         self.waiting_since = None;
         self.was_long = false;
+        self.latest = (LENGTH_BYTES + length).min(BUFFER_BYTES);
         Frame {
             bytes,
             _charge: None,
@@ -223,7 +239,7 @@ impl FrameReader {
         self.buffer = BytesMut::new();
         let capacity = match self.was_long {
             true => HEAD_BYTES,
-            false => self.expected.get(),
+            false => self.expected.get().max(self.read_ahead * self.latest),
         };
         let buffer = poll_fn(|context| match stream.poll_read_ready(context) {
             Poll::Ready(ready) => Poll::Ready(ready.map(|()| BytesMut::with_capacity(capacity))),

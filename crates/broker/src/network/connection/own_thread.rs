@@ -19,7 +19,7 @@ use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::coop::unconstrained;
 
-use super::sole_producer::Window;
+use super::sole_producer::{MAX_WINDOW, Window};
 use super::{Closed, Connection};
 use crate::computation::{self, relay, spawn};
 use crate::network::frame_reader::direct_read;
@@ -80,7 +80,10 @@ impl Connection {
             return (self, Ok(()));
         }
         self.has_own_thread = true;
+        // With room to spare, a read also shows that the socket is empty.
+        self.reader.set_read_ahead(MAX_WINDOW + 1);
         let served = self.serve_with_rounds(&main, &socket).await;
+        self.reader.set_read_ahead(0);
         self.has_own_thread = false;
         let _entered = main.enter();
         let returned = self.register(socket).map_err(Closed::Send);

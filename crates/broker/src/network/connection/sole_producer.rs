@@ -11,7 +11,7 @@ pub(super) const MAX_SAMPLE_TIME: Duration = Duration::from_secs(1);
 /// With larger requests on average, it pays to receive the next ones while the disk writes.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// The most requests that an idempotent producer has in flight.
-const MAX_WINDOW: usize = 5;
+pub(super) const MAX_WINDOW: usize = 5;
 /// The longest wait for the next request, however slow the disk is.
 const MAX_WAIT: Duration = Duration::from_micros(500);
 /// The most rounds between two attempts at a larger window.

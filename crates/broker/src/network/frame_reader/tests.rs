@@ -195,6 +195,32 @@ async fn other_protocols_are_named() {
 }
 
 #[tokio::test]
+async fn with_read_ahead_a_buffer_takes_a_window_of_requests_and_a_long_one_is_still_charged() {
+    const SIZE: usize = 16_300;
+    let (mut client, mut server) = pair().await;
+    let limits = limits(1 << 20, 1 << 20);
+    let mut reader = reader(&limits);
+    reader.set_read_ahead(6);
+    let sizes = [SIZE, SIZE, 70_000, SIZE, 9, 500_000, SIZE];
+    client.write_all(&frame(SIZE, 9)).await.unwrap();
+    reader.next(&mut server).await.unwrap();
+    client.write_all(&frame(SIZE, 9)).await.unwrap();
+    reader.next(&mut server).await.unwrap();
+    assert!(reader.buffer.capacity() > 4 * (LENGTH_BYTES + SIZE));
+
+    let frames = (0..).zip(sizes).map(|(fill, size)| frame(size, fill));
+    let bytes = frames.collect::<Vec<_>>().concat();
+    let writer = tokio::spawn(async move { client.write_all(&bytes).await });
+    for (fill, size) in (0..).zip(sizes) {
+        let read = reader.next(&mut server).await.unwrap().unwrap();
+        assert_eq!(read.bytes[..], frame(size, fill)[LENGTH_BYTES..]);
+        assert!(size < 500_000 || limits.request_memory.used() > 0);
+    }
+    writer.await.unwrap().unwrap();
+    assert_eq!(limits.request_memory.used(), 0);
+}
+
+#[tokio::test]
 async fn a_direct_read_needs_no_turn_of_the_runtime_and_leaves_the_rest_to_it() {
     use rustix::event::{PollFd, PollFlags, poll};
 
