@@ -6,7 +6,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
-use std::ops::Range;
+use std::ops::{DerefMut, Range};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -16,6 +16,12 @@ mod linux;
 
 /// The environment variable that makes Linux use the portable ways, if it is `1`.
 pub const PORTABLE_VARIABLE: &str = "OTTLA_PORTABLE";
+
+/// Size of a huge page of memory, in bytes.
+pub(crate) const HUGE_PAGE: usize = 2 << 20;
+
+/// Bytes from the allocator, or from the operating system.
+pub(crate) type Memory = Box<dyn DerefMut<Target = [u8]> + Send>;
 
 /// Whether this process does without what only Linux has.
 pub fn is_portable() -> bool {
@@ -96,6 +102,12 @@ pub trait Platform: Sync {
     /// call [`sync_data`].
     fn open_direct(&self, _options: &OpenOptions, _path: &Path) -> io::Result<Option<File>> {
         Ok(None)
+    }
+
+    /// Memory for direct writes, which the disk reads faster if it is in one piece. It has one huge page of 2 MiB, at its
+    /// first address that is a multiple of that size. If the kernel has none to give, it uses small pages instead.
+    fn huge_page(&self) -> Option<Memory> {
+        None
     }
 
     /// Write as much of a `range` of `from` at the position of `to` as the disk takes straight from the page cache, without

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::format::{BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, seal_frame};
 use crate::fs::{File, Fs, OpenMode, temporary, write_all_at};
 use crate::log::journal_mark::random_bits;
+use crate::platform::{self, HUGE_PAGE, Memory};
 
 /// The ring has room for at least this many frames of the maximum size.
 const MIN_FRAMES: usize = 8;
@@ -43,7 +44,7 @@ pub(crate) struct Ring {
     tail: Place,
     head: Place,
     /// Has the next frame from index `start` on, whose address is that of a block.
-    buffer: Vec<u8>,
+    buffer: Memory,
     start: usize,
     frame_len: usize,
     max_frame: usize,
@@ -63,7 +64,7 @@ impl Ring {
             // In one piece, if the file system can. Otherwise the writes find out whether there is space.
             let _optional = file.reserve(0, size);
             let mut ring = Self::open(fs, &unfinished, size)?;
-            ring.buffer.fill(0);
+            ring.buffer[ring.start..][..ring.max_frame].fill(0);
             let mut at = ring.block as u64;
             while at < size {
                 if !is_wanted() {
@@ -99,7 +100,12 @@ impl Ring {
         let capacity = size - block as u64;
         let max_frame = (capacity / MIN_FRAMES as u64).min(MAX_FRAME as u64) as usize;
         let max_frame = max_frame - max_frame % block;
-        let buffer = vec![0; max_frame + block];
+        let huge_page =
+            (is_direct && max_frame == HUGE_PAGE).then(|| platform::current().huge_page());
+        let (buffer, alignment): (Memory, _) = match huge_page.flatten() {
+            Some(memory) => (memory, HUGE_PAGE),
+            None => (Box::new(vec![0; max_frame + block]), block),
+        };
         let first = Place {
             bytes: 0,
             sequence: random_bits(),
@@ -111,7 +117,7 @@ impl Ring {
             capacity,
             tail: first,
             head: first,
-            start: buffer.as_ptr().addr().wrapping_neg() % block,
+            start: buffer.as_ptr().addr().wrapping_neg() % alignment,
             buffer,
             frame_len: FRAME_HEADER_LEN,
             max_frame,

@@ -8,12 +8,13 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use memmap2::MmapMut;
 use nix::fcntl::{FcntlArg, SpliceFFlags, fcntl, splice};
 use nix::libc::{EINVAL, O_DIRECT, O_DSYNC};
 use rustix::fs::{Advice, FallocateFlags, OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 
-use super::{FileSystem, Platform, ShortPath};
+use super::{FileSystem, HUGE_PAGE, Memory, Platform, ShortPath};
 
 /// Direct writes are multiples of this.
 const PAGE: u64 = 4096;
@@ -64,6 +65,13 @@ impl Platform for Linux {
             Err(error) if error.raw_os_error() == Some(EINVAL) => Ok(None),
             opened => opened.map(Some),
         }
+    }
+
+    fn huge_page(&self) -> Option<Memory> {
+        // Twice the size, because the page has to be aligned. The rest is never touched, so it takes no memory.
+        let memory = MmapMut::map_anon(2 * HUGE_PAGE).ok()?;
+        memory.advise(memmap2::Advice::HugePage).ok()?;
+        Some(Box::new(memory))
     }
 
     fn write_from_page_cache(

@@ -229,6 +229,23 @@ fn real_files_are_replayed_after_many_laps_with_and_without_direct_writes() {
 }
 
 #[test]
+fn real_files_are_replayed_from_a_journal_with_the_largest_frames() {
+    // Only such a journal is written from a huge page.
+    const LARGE: u64 = 18 << 20;
+    let home = tempfile::tempdir().unwrap();
+    let broker = Broker::warm(OsFs, home.path(), 3, LARGE);
+    let synced = broker.logs[1].reader().size();
+    (0..5).for_each(|round| assert_eq!(broker.round(round * 2000), 3));
+    let expected = broker.content();
+    drop(broker);
+    let segment = home.path().join("t-1/00000000000000000000.log");
+    let segment = OsFs.open(&segment, OpenMode::Write).unwrap();
+    segment.set_len(synced).unwrap();
+    let broker = Broker::start(OsFs, home.path(), 3, LARGE);
+    assert_eq!(broker.content(), expected);
+}
+
+#[test]
 fn the_file_is_made_when_it_is_needed_and_there_is_space() {
     let disk = CrashFs::default();
     let broker = Broker::start(disk.clone(), Path::new(DIR), 1, 2 << 20);
