@@ -37,6 +37,8 @@ struct Floor {
     broker: SocketAddr,
     logs: Mutex<Logs>,
     ring: Mutex<Ring>,
+    /// The receive buffers of closed connections. Clearing a new one would cost a short sample a tenth of its CPU time.
+    buffers: Mutex<Vec<Vec<u8>>>,
 }
 
 /// Serves clients at `address`, with its files in `dir`. Answers each byte on `control` with the number of journal writes.
@@ -52,6 +54,7 @@ pub(super) fn serve(
         broker,
         logs: Mutex::new(Logs::new(dir)),
         ring: Mutex::new(Ring::create(&dir.join("journal"), sync_is_due)?),
+        buffers: Mutex::default(),
     });
     let (synced, served) = (floor.clone(), floor.clone());
     std::thread::spawn(move || {
@@ -68,7 +71,7 @@ pub(super) fn serve(
     std::thread::spawn(move || {
         for socket in listener.incoming().flatten() {
             let floor = served.clone();
-            std::thread::spawn(move || report(floor.converse(&Arc::new(socket))));
+            std::thread::spawn(move || floor.serve_client(socket));
         }
     });
     super::ready(&mut control)?;
@@ -82,11 +85,17 @@ pub(super) fn serve(
 }
 
 impl Floor {
-    fn converse(&self, client: &Arc<TcpStream>) -> Result<()> {
+    fn serve_client(&self, socket: TcpStream) {
+        let used = lock(&self.buffers).pop();
+        let mut memory = used.unwrap_or_else(|| vec![0; BUFFER_LEN + BLOCK]);
+        report(self.converse(&Arc::new(socket), &mut memory));
+        lock(&self.buffers).push(memory);
+    }
+
+    fn converse(&self, client: &Arc<TcpStream>, memory: &mut [u8]) -> Result<()> {
         let mut socket = &**client;
         socket.set_nodelay(true).context("setting TCP_NODELAY")?;
         let broker = connect(self.broker)?;
-        let mut memory = vec![0; BUFFER_LEN + BLOCK];
         let aligned = memory.as_ptr().align_offset(BLOCK);
         let buffer = &mut memory[aligned..][..BUFFER_LEN];
         let mut responses = Vec::new();
