@@ -458,6 +458,7 @@ fn print_kafka_version(jars: &std::path::Path, is_for_readme: bool) -> Result<()
 fn settings(args: &RunArgs) -> Settings {
     let mut settings = match (&args.readme, args.quick) {
         (Some(_), _) if args.part == Part::Defaults => Settings::defaults(),
+        (Some(_), _) if args.part == Part::Floor => Settings::floor(true),
         (Some(_), _) => Settings::readme(),
         (None, true) => Settings::quick(),
         (None, false) if args.only == [Path::Floor] => Settings::floor(!args.no_kafka_broker),

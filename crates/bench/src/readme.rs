@@ -29,6 +29,8 @@ const VERSUS_COLUMNS: [(&str, Metric); 2] = [
     ("MB/s", Metric::Throughput),
 ];
 
+/// The heading of the section of [`Part::Floor`].
+const FLOOR: &str = "## The floor";
 /// The heading of the first section after those of [`Part::Defaults`].
 const AFTER_DEFAULTS: &str = "## Many partitions on disk";
 
@@ -39,6 +41,8 @@ pub(crate) enum Part {
     All,
     /// The clients' defaults, the floor, and the table in the README; takes about 20 minutes.
     Defaults,
+    /// Only the floor; takes about 10 minutes.
+    Floor,
 }
 
 impl Part {
@@ -47,6 +51,7 @@ impl Part {
         match self {
             Self::All => wanted().iter().any(|(one, _)| *one == path),
             Self::Defaults => defaults::PATHS.contains(&path),
+            Self::Floor => path == Path::Floor,
         }
     }
 }
@@ -128,6 +133,7 @@ pub(crate) fn write(
     if let Some((_, old)) = text.split_once(BEGIN) {
         let start = match part {
             Part::All => start_and_memory(outcomes)?,
+            Part::Floor => return Ok(()),
             Part::Defaults => old
                 .trim_start()
                 .split("\n\n")
@@ -146,15 +152,14 @@ pub(crate) fn write(
 
 /// Returns the page `text` with a part of its section replaced by that part of `section`.
 fn page(text: &str, part: Part, section: &str) -> Result<String> {
-    let end = match part {
-        Part::All => END,
-        Part::Defaults => AFTER_DEFAULTS,
+    let [begin, end] = match part {
+        Part::All => [BEGIN, END],
+        Part::Defaults => [BEGIN, AFTER_DEFAULTS],
+        Part::Floor => [FLOOR, AFTER_DEFAULTS],
     };
-    replaced(
-        text,
-        [BEGIN, end],
-        section.split_inclusive(end).next().unwrap_or_default(),
-    )
+    let rest = &section[section.find(begin).unwrap_or(0)..];
+    let new = rest.split_inclusive(end).next().unwrap_or_default();
+    replaced(text, [begin, end], new)
 }
 
 /// The README's sentences about the start and the idle memory.
@@ -610,9 +615,10 @@ mod tests {
 
     #[test]
     fn a_part_leaves_the_other_sections() {
-        let text = |first, second| format!("{BEGIN} {first} {AFTER_DEFAULTS} {second} {END}");
-        let (old, new) = (text("a", "b"), text("c", "d"));
-        assert_eq!(page(&old, Part::Defaults, &new).unwrap(), text("c", "b"));
+        let text = |a, b, c| format!("{BEGIN} {a} {FLOOR} {b} {AFTER_DEFAULTS} {c} {END}");
+        let (old, new) = (text(1, 2, 3), text(4, 5, 6));
+        assert_eq!(page(&old, Part::Floor, &new).unwrap(), text(1, 5, 3));
+        assert_eq!(page(&old, Part::Defaults, &new).unwrap(), text(4, 5, 3));
         assert_eq!(page(&old, Part::All, &new).unwrap(), new);
     }
 

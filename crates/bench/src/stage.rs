@@ -50,6 +50,7 @@ impl Stage {
     /// Time limits of its warm-up and of its repeats in a run for the published figures.
     pub(crate) fn published_limits(self, part: Part) -> (Duration, Duration) {
         let (warm_up, repeats) = match (self, part) {
+            (Self::Single, Part::Floor) => (120, 720),
             (Self::Single, Part::Defaults) => (300, 720),
             (Self::Single, Part::All) => (420, 1000),
             (Self::Cluster, _) => (150, 170),
