@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! header   crc u32, "OTTLAJNL", version u32, block size u32, position u64 and sequence u64 of the oldest frame
+//! size     crc u32, size of the file u64
 //! frame    crc u32, "JFRM", length u32, sequence u64, entries
 //! entry    generation u64, topic id, partition i32, base offset of the segment i64, position in it u32,
 //!          length of the batches u32, length of the topic name u8, topic name, batches
@@ -13,6 +14,8 @@
 //!
 //! A CRC-32C covers everything after it. The batches are as in the segment, with their offsets and leader epochs. The
 //! frames that count have consecutive sequence numbers, which begin at a random one each time that the file is opened.
+//!
+//! The size follows the header in the same sector. Earlier releases ignore it, and write zeros there.
 
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
 use ottla_protocol::record::batch::crc32c;
@@ -29,6 +32,8 @@ const CRC_LEN: usize = 4;
 pub(crate) const BLOCKS: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 /// Size of the header in bytes. It is within one sector, which a disk writes as a whole.
 pub(crate) const HEADER_LEN: usize = 36;
+/// Number of bytes that state the size of the file.
+pub(crate) const SIZE_LEN: usize = 12;
 /// Size of a frame without its entries.
 pub(crate) const FRAME_HEADER_LEN: usize = 20;
 /// Maximum size of a frame.
@@ -78,6 +83,18 @@ impl Header {
             Some((version, _)) => Err(NoHeader::Version(version)),
         }
     }
+}
+
+/// The bytes after the header of a file of `size` bytes.
+pub(crate) fn encode_size(size: u64) -> [u8; SIZE_LEN] {
+    let mut bytes = [0; SIZE_LEN];
+    seal(&mut bytes, &[&size.to_be_bytes()]);
+    bytes
+}
+
+/// The size that the file had when it was written, if it states one.
+pub(crate) fn decode_size(bytes: &[u8; SIZE_LEN]) -> Option<u64> {
+    take(&mut checked(bytes)?).map(u64::from_be_bytes)
 }
 
 /// Write the header of `frame`, whose entries are in their place.

@@ -8,8 +8,8 @@ use std::fmt;
 use std::io;
 
 use super::format::{
-    BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, MAX_FRAME, NoHeader, entries_of,
-    peek_frame,
+    BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, MAX_FRAME, NoHeader, SIZE_LEN,
+    decode_size, entries_of, peek_frame,
 };
 use super::ring::{MIN_SIZE, file_size};
 use crate::fs::{File, read_up_to};
@@ -102,11 +102,19 @@ impl Frames<'_, '_> {
             at += self.buffer.len().next_multiple_of(header.block) as u64;
             sequence = sequence.wrapping_add(1);
         }
-        if self.len < MIN_SIZE || self.len != file_size(self.len) || at > self.len {
+        if at > self.len || self.is_short()? {
             self.summary.damage = Some(Damage::Short);
             return Ok(());
         }
         self.read_after_gap(first, at, sequence)
+    }
+
+    /// Whether the file is shorter than it says, or than any journal can be. That of an earlier release does not say.
+    fn is_short(&self) -> io::Result<bool> {
+        let mut bytes = [0; SIZE_LEN];
+        read_up_to(self.file, &mut bytes, HEADER_LEN as u64)?;
+        let least = decode_size(&bytes).unwrap_or(MIN_SIZE);
+        Ok(self.len < least || self.len != file_size(self.len))
     }
 
     /// Read the frames after the one with this sequence number, which should be at position `at` and is not. The ring begins

@@ -6,7 +6,8 @@
 //! knows that.
 //!
 //! Of a damaged journal all whole frames are replayed. Batches that would leave a hole in their segment are kept in a file
-//! instead, and so is the journal itself.
+//! instead, and so is the journal itself. Batches whose segment is missing are kept in a file, too, unless retention may have
+//! deleted it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,9 @@ use super::FILE_NAME;
 use super::format::{Entry, Header};
 use super::frames::{self, Damage, Summary};
 use super::side_files::{self, PendingWriter};
-use crate::checkpoint::{RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets};
+use crate::checkpoint::{
+    LOG_START_FILE, RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets,
+};
 use crate::error::ReadError;
 use crate::fs::{File, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at};
 use crate::lock::{lock, unpoisoned};
@@ -30,7 +33,7 @@ use crate::log::journal_mark::{Generation, random_bits};
 use crate::log::recovery::files::check_present;
 use crate::log::recovery::removed::unused_path;
 use crate::segment::lazy_file::LogPath;
-use crate::segment::{LOG_SUFFIX, Segment, file_name};
+use crate::segment::{LOG_SUFFIX, Segment, file_name, parse_offset};
 
 /// The entries of a journal that were not replayed yet.
 pub(crate) struct Replay {
@@ -69,6 +72,15 @@ struct Piece {
     file: usize,
     at: u64,
     len: u32,
+}
+
+/// What has become of the segment of some entries.
+enum Target {
+    File(Arc<dyn File>),
+    /// The entries no longer count.
+    Obsolete,
+    /// The entries count, but the file is missing.
+    Lost,
 }
 
 impl Replay {
@@ -200,13 +212,19 @@ impl Replay {
         let mut missing = Vec::new();
         let (mut bytes, mut found) = (Vec::new(), Vec::new());
         for segment in self.segments.values() {
-            let Some(file) = self.open_segment(fs, segment, OpenMode::Read)? else {
-                continue;
+            let file = match self.open_segment(fs, segment, OpenMode::Read)? {
+                Target::File(file) => Some(file),
+                Target::Obsolete => continue,
+                Target::Lost => None,
             };
             let mut size = 0;
             for (position, piece) in &segment.pieces {
                 self.read_piece(*piece, &mut bytes)?;
-                if !holds(&*file, *position, &bytes, &mut found)? {
+                let is_held = match &file {
+                    Some(file) => holds(&**file, *position, &bytes, &mut found)?,
+                    None => false,
+                };
+                if !is_held {
                     size += u64::from(piece.len);
                 }
             }
@@ -265,8 +283,14 @@ impl Replay {
 
     /// Write the batches of one segment. Returns their end offset, or `None` if they no longer count.
     fn replay(&self, fs: &Arc<dyn Fs>, segment: &Journaled) -> io::Result<Option<Offset>> {
-        let Some(file) = self.open_segment(&**fs, segment, OpenMode::Write)? else {
-            return Ok(None);
+        let file = match self.open_segment(&**fs, segment, OpenMode::Write)? {
+            Target::File(file) => file,
+            Target::Obsolete => return Ok(None),
+            Target::Lost => {
+                let first = segment.pieces.keys().next().copied();
+                self.set_aside(&**fs, segment, first.unwrap_or(0))?;
+                return self.end_of(segment);
+            }
         };
         let (mut bytes, mut found, mut restored) = (Vec::new(), Vec::new(), 0);
         let mut written_to = None;
@@ -288,6 +312,12 @@ impl Replay {
         if restored > 0 {
             tracing::info!(partition = %segment.partition, bytes = restored, "restored batches from the journal");
         }
+        self.end_of(segment)
+    }
+
+    /// The offset after the last batch of these entries.
+    fn end_of(&self, segment: &Journaled) -> io::Result<Option<Offset>> {
+        let mut bytes = Vec::new();
         if let Some(last) = segment.pieces.values().next_back() {
             self.read_piece(*last, &mut bytes)?;
         }
@@ -298,17 +328,12 @@ impl Replay {
         self.dir.join(segment.partition.to_string())
     }
 
-    /// Open the file of a segment. `None` if its entries no longer count.
-    fn open_segment(
-        &self,
-        fs: &dyn Fs,
-        segment: &Journaled,
-        mode: OpenMode,
-    ) -> io::Result<Option<Arc<dyn File>>> {
+    /// Open the file of a segment, if its entries still count.
+    fn open_segment(&self, fs: &dyn Fs, segment: &Journaled, mode: OpenMode) -> io::Result<Target> {
         let (partition, dir) = (&segment.partition, self.log_dir(segment));
         let is_log = matches!(DirName::parse(&partition.to_string()), DirName::Log(_));
         if !is_log || !fs.stat(&dir)?.is_some_and(|stat| stat.is_dir) {
-            return Ok(None);
+            return Ok(Target::Obsolete);
         }
         let mark = dir.join(segment.generation.file_name());
         if fs.stat(&mark)?.is_none() {
@@ -317,18 +342,31 @@ impl Replay {
                 let points = read_offsets(fs, &self.dir, RECOVERY_POINT_FILE).unwrap_or_default();
                 check_present(fs, &dir, points.get(partition).copied())?;
             }
-            return Ok(None);
+            return Ok(Target::Obsolete);
         }
         // A topic id that cannot be read is reported when the log is opened.
         let found = partition_metadata::read(fs, &dir).ok().flatten();
         if found.is_some_and(|found| found != segment.topic_id && !segment.topic_id.0.is_nil()) {
-            return Ok(None);
+            return Ok(Target::Obsolete);
         }
         match fs.open(&dir.join(file_name(segment.base, LOG_SUFFIX)), mode) {
-            // Retention has deleted it.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => file.map(Some),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(_) if self.may_have_expired(fs, segment)? => Ok(Target::Obsolete),
+            Err(_) => Ok(Target::Lost),
+            Ok(file) => Ok(Target::File(file)),
         }
+    }
+
+    /// Whether retention may have deleted a segment. It deletes the last one only after the log start offset has passed it.
+    fn may_have_expired(&self, fs: &dyn Fs, segment: &Journaled) -> io::Result<bool> {
+        let files = fs.list(&self.log_dir(segment))?;
+        let mut bases =
+            (files.iter()).filter_map(|it| parse_offset(it.name.strip_suffix(LOG_SUFFIX)?));
+        if bases.any(|base| base > segment.base) {
+            return Ok(true);
+        }
+        let starts = read_offsets(fs, &self.dir, LOG_START_FILE)?;
+        Ok(starts.get(&segment.partition).copied() >= self.end_of(segment)?)
     }
 
     /// Whether the segment has whole batches up to `position`, all below those in `bytes`. It has not if the disk has
@@ -384,7 +422,7 @@ impl Replay {
             fs.sync_dir(&dir)
         };
         keep().inspect_err(|_| drop(fs.remove_file(&path)))?;
-        tracing::error!(partition = %segment.partition, base = %segment.base, position, kept = %path.display(), "the segment is damaged before batches in the journal; these are kept in a file");
+        tracing::error!(partition = %segment.partition, base = %segment.base, position, kept = %path.display(), "the segment is missing, or damaged before batches in the journal; these are kept in a file");
         Ok(())
     }
 

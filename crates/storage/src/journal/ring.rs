@@ -7,7 +7,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::format::{BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, seal_frame};
+use super::format::{BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, encode_size, seal_frame};
 use crate::fs::{File, Fs, OpenMode, temporary, write_all_at};
 use crate::log::journal_mark::random_bits;
 use crate::platform::{self, HUGE_PAGE, Memory};
@@ -215,7 +215,8 @@ impl Ring {
             position: self.position(tail.bytes),
             sequence: tail.sequence,
         };
-        let header = header.encode();
+        let size = encode_size(self.block as u64 + self.capacity);
+        let header = [&header.encode()[..], &size].concat();
         let block = &mut self.buffer[self.start..][..self.block];
         block.fill(0);
         block[..header.len()].copy_from_slice(&header);

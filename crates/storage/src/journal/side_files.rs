@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::FILE_NAME;
-use super::format::{BLOCKS, Entry, FRAME_HEADER_LEN, Header, seal_frame};
+use super::format::{BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, encode_size, seal_frame};
 use super::ring::MIN_SIZE;
 use crate::fs::{EntryKind, File, Fs, OpenMode, remove_if_exists, write_all_at};
 use crate::log::journal_mark::random_bits;
@@ -79,7 +79,9 @@ impl PendingWriter<'_> {
             write_all_at(&*file, &[&next.encode()], 0)?;
             let mut writer = PendingWriter { file: &*file, next };
             fill(&mut writer)?;
-            file.set_len(writer.next.position.next_multiple_of(MIN_SIZE))?;
+            let size = writer.next.position.next_multiple_of(MIN_SIZE);
+            file.set_len(size)?;
+            write_all_at(&*file, &[&encode_size(size)], HEADER_LEN as u64)?;
             file.sync_data()?;
             let path = unused_path(fs, dir, PENDING_SUFFIX)?;
             fs.rename(&unfinished, &path)?;

@@ -77,6 +77,41 @@ fn a_last_write_that_was_cut_off_is_no_damage() {
 }
 
 #[test]
+fn a_journal_that_has_lost_its_end_is_reported_at_any_size() {
+    for size in [BLOCK, 64 << 10, (64 << 10) + 100, SIZE - (64 << 10)] {
+        let disk = CrashFs::default();
+        let _broker = with_frames(&disk, 10, &[0; 40]);
+        let left = disk.crash(0, 0);
+        let file = left.open(&path(), OpenMode::Write).unwrap();
+        file.set_len(size).unwrap();
+        let findings = journal::verify(&left, Path::new(DIR), None);
+        assert_eq!(findings[0].severity, Severity::Error, "{size}");
+        assert!(restart(&left, 2).manager.may_have_lost_records(), "{size}");
+        assert_eq!(read(&left, KEPT).unwrap().len() as u64, size);
+    }
+}
+
+#[test]
+fn a_journal_of_an_earlier_release_does_not_state_its_size() {
+    let (disk, batches) = after_power_failure();
+    overwrite(&disk, path(), 36, &[0; 12]);
+    let after = restart(&disk, 1);
+    assert!(!after.manager.may_have_lost_records());
+    assert_eq!(after.content(), [batches]);
+}
+
+#[test]
+fn a_missing_last_segment_is_a_loss_and_its_entries_are_kept() {
+    let (disk, batches) = after_power_failure();
+    disk.remove_file(Path::new(SEGMENT)).unwrap();
+    assert_eq!(journal::verify(&disk, Path::new(DIR), None).len(), 1);
+    assert!(restart(&disk, 1).manager.may_have_lost_records());
+    let position = batches[..2].concat().len();
+    let kept = format!("/data/t-0/00000000000000000000-at-{position}.log.removed");
+    assert_eq!(read(&disk, kept), Some(batches[2..].concat()));
+}
+
+#[test]
 fn a_loss_is_remembered_until_the_cluster_knows_of_it() {
     let disk = CrashFs::default();
     let (_broker, positions) = with_frames(&disk, 0, &[0, 1]);
