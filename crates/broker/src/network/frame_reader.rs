@@ -5,8 +5,8 @@
 //! towards the memory shared by all connections ([`RequestMemory`]). What was read before the length was known must be
 //! copied there. The next frame is likely to be long too, so only its first bytes are read until its length is known.
 //!
-//! A connection with a thread of its own gets a buffer for a producer's whole window of requests, so that one read takes
-//! them all and none is split between two buffers.
+//! A connection with a thread of its own gets a buffer of up to 128 KiB, so that one read takes a producer's whole window
+//! of requests. A long frame that arrives whole in that buffer is not charged, but the next one is.
 //!
 //! Once a request has begun to arrive, its next 64 KiB, or its end, must arrive within `ottla.receive.stall.ms`.
 
@@ -39,6 +39,8 @@ use long_request::LongRequest;
 
 /// Maximum size of the read buffer, and the longest frame that is not charged to the shared memory.
 const BUFFER_BYTES: usize = PROGRESS_BYTES;
+/// Maximum size of the read buffer with [`FrameReader::set_read_ahead`].
+const READ_AHEAD_BYTES: usize = 2 * BUFFER_BYTES;
 /// How much is read of a frame that follows a long one, until its length is known.
 const HEAD_BYTES: usize = 512;
 const LENGTH_BYTES: usize = 4;
@@ -62,7 +64,7 @@ pub struct FrameReader {
     expected: ExpectedBytes,
     /// A new buffer has room for at least this many requests like the latest one.
     read_ahead: usize,
-    /// Size of the latest request with its length field, up to 64 KiB.
+    /// Size of the latest request that came from the buffer, with its length field.
     latest: usize,
     /// The request being received, when it does not fit in the buffer. The buffer is empty in this case.
     long: Option<LongRequest>,
@@ -98,8 +100,7 @@ impl FrameReader {
         self.max_frame = bytes;
     }
 
-    /// Have one read take up to this many requests of the latest size, even if they exceed 64 KiB together. That memory is
-    /// not charged, so only a few connections may do this at a time.
+    /// Have one read take up to this many requests of the latest size, even if they exceed 64 KiB together.
     pub(super) fn set_read_ahead(&mut self, requests: usize) {
         self.read_ahead = requests;
     }
@@ -211,8 +212,8 @@ impl FrameReader {
         let mut bytes = self.buffer.split_to(LENGTH_BYTES + length).freeze();
         bytes.advance(LENGTH_BYTES);
         self.waiting_since = None;
-        self.was_long = false;
-        self.latest = (LENGTH_BYTES + length).min(BUFFER_BYTES);
+        self.latest = LENGTH_BYTES + length;
+        self.was_long = self.latest > BUFFER_BYTES;
         Frame {
             bytes,
             _charge: None,
@@ -239,7 +240,7 @@ impl FrameReader {
         self.buffer = BytesMut::new();
         let capacity = match self.was_long {
             true => HEAD_BYTES,
-            false => self.expected.get().max(self.read_ahead * self.latest),
+            false => (self.read_ahead * self.latest).clamp(self.expected.get(), READ_AHEAD_BYTES),
         };
         let buffer = poll_fn(|context| match stream.poll_read_ready(context) {
             Poll::Ready(ready) => Poll::Ready(ready.map(|()| BytesMut::with_capacity(capacity))),

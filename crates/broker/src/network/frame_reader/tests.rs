@@ -221,6 +221,22 @@ async fn with_read_ahead_a_buffer_takes_a_window_of_requests_and_a_long_one_is_s
 }
 
 #[tokio::test]
+async fn with_read_ahead_only_the_first_of_several_long_requests_can_escape_the_charge() {
+    let (mut client, mut server) = pair().await;
+    let limits = limits(1 << 20, 1 << 20);
+    let mut reader = reader(&limits);
+    reader.set_read_ahead(6);
+    for (index, size) in [60_000, 100_000, 100_000, 100_000].into_iter().enumerate() {
+        let bytes = frame(size, 0);
+        let (written, read) = tokio::join!(client.write_all(&bytes), reader.next(&mut server));
+        written.unwrap();
+        assert_eq!(read.as_ref().unwrap().as_ref().unwrap().bytes.len(), size);
+        assert!(index < 2 || limits.request_memory.used() > 0);
+        assert!(reader.buffer.capacity() < READ_AHEAD_BYTES);
+    }
+}
+
+#[tokio::test]
 async fn a_direct_read_needs_no_turn_of_the_runtime_and_leaves_the_rest_to_it() {
     use rustix::event::{PollFd, PollFlags, poll};
 
