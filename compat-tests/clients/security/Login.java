@@ -51,7 +51,6 @@ public class Login {
     }
 
     static String visit(String topic, String text, Properties settings) throws Exception {
-        settings.put("max.block.ms", "3000");
         // It reads tokens from no other addresses than these.
         System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls",
             settings.getProperty("sasl.oauthbearer.token.endpoint.url", ""));

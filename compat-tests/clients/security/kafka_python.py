@@ -12,8 +12,8 @@ except ImportError:
     from kafka.oauth.abstract import AbstractTokenProvider
 
 PATIENCE_MS = 10_000
-# For what is to fail. Version 2.0.2 knows the first of these, version 3 both.
-SHORT = {name: 2000 for name in ("max_block_ms", "bootstrap_timeout_ms") if name in KafkaProducer.DEFAULT_CONFIG}
+# How long a client waits for its first answer. Each version knows only some of these.
+FIRST_ANSWER = ("max_block_ms", "bootstrap_timeout_ms", "api_version_auto_timeout_ms")
 
 
 class TokenProvider(AbstractTokenProvider):  # type: ignore[misc]
@@ -28,12 +28,16 @@ class TokenProvider(AbstractTokenProvider):  # type: ignore[misc]
 def visit(topic: str, text: str, settings: dict[str, Any]) -> str:
     if token := settings.pop("token", None):
         settings["sasl_oauth_token_provider"] = TokenProvider(token)
-    producer = KafkaProducer(**settings, **SHORT)
+    patience_ms = settings.pop("patience_ms")
+
+    def timeouts(client: Any) -> dict[str, int]:
+        return {name: patience_ms for name in FIRST_ANSWER if name in client.DEFAULT_CONFIG}
+    producer = KafkaProducer(**settings, **timeouts(KafkaProducer))
     try:
         producer.send(topic, text.encode(), partition=0).get(timeout=PATIENCE_MS / 1000)
     finally:
         producer.close(timeout=1)
-    consumer = KafkaConsumer(**settings, group_id=None, consumer_timeout_ms=PATIENCE_MS)
+    consumer = KafkaConsumer(**settings, **timeouts(KafkaConsumer), group_id=None, consumer_timeout_ms=PATIENCE_MS)
     partition = TopicPartition(topic, 0)
     consumer.assign([partition])
     consumer.seek(partition, 0)

@@ -5,10 +5,11 @@ import json
 import os
 import re
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from harness import certificates, kcat, schema, session, tokens, tools, wire
@@ -19,7 +20,11 @@ from harness.suite import FAILED, PASSED, Result, lines_of
 HERE = Path(__file__).resolve().parent
 APACHE_KAFKA, JAVA_2_1 = tools.ROOT / "apache-kafka", tools.ROOT / "clients/java-2.1"
 USER = "alice"
-LIMIT_S = 120
+LIMIT_S = 240
+# How long a client waits for the broker. On a busy machine, it takes seconds to load its certificates.
+PATIENCE_MS = 15_000
+# Some clients report a refusal only when their time is up, so they get less of it at first.
+REFUSAL_PATIENCE_MS = 2000
 # Clients beside each other: most of their time is waiting.
 ABREAST = 4
 OAUTHBEARER = "OAUTHBEARER"
@@ -42,6 +47,7 @@ class Login:
     token: str = "good"
     # The kind of error that the client is to report; empty where the login is good.
     refusal: str = ""
+    patience_ms: int = PATIENCE_MS
 
 
 def logins() -> list[Login]:
@@ -56,7 +62,7 @@ def logins() -> list[Login]:
                   refusal="credentials") for mechanism in MECHANISMS[:2]]
     bad += [Login(f"{token}-token", "SASL_PLAINTEXT", "SASL_PLAINTEXT", OAUTHBEARER, token=token, refusal="token")
             for token in ("expired", "forged")]
-    return good + bad + [
+    bad += [
         Login("mechanism-not-enabled", "STORE", "SASL_SSL", "SCRAM-SHA-512", password=PASSWORDS["SCRAM-SHA-512"],
               refusal="mechanism"),
         Login("untrusted-authority", "SSL", "SSL", trusts="stranger", refusal="authority"),
@@ -65,6 +71,7 @@ def logins() -> list[Login]:
         Login("tls-on-plaintext-port", "PLAINTEXT", "SSL", refusal="no-tls-there"),
         Login("no-login-on-sasl-port", "SASL_PLAINTEXT", "PLAINTEXT", refusal="no-login"),
     ]
+    return good + [replace(login, patience_ms=REFUSAL_PATIENCE_MS) for login in bad]
 
 
 LOGINS = logins()
@@ -126,7 +133,8 @@ def librdkafka(site: Site, login: Login) -> Settings:
 
 def java(site: Site, login: Login) -> Settings:
     """With PEM, which came with 2.7."""
-    found: Settings = {"bootstrap.servers": site.address(login.listener), "security.protocol": login.protocol}
+    found: Settings = {"bootstrap.servers": site.address(login.listener), "security.protocol": login.protocol,
+                       "max.block.ms": login.patience_ms}
     if authority := site.trusted(login):
         found |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": str(authority)}
     if login.certificate:
@@ -164,7 +172,7 @@ def go(site: Site, login: Login) -> Settings:
 
 
 def kafkajs(site: Site, login: Login) -> Settings:
-    found: Settings = {"brokers": [site.address(login.listener)]}
+    found: Settings = {"brokers": [site.address(login.listener)], "connectionTimeout": PATIENCE_MS}
     if authority := site.trusted(login):
         found["ssl"] = {"ca": str(authority), **dict(zip(("cert", "key"), map(str, site.pair(login) or ())))}
     if token := site.token(login):
@@ -185,7 +193,8 @@ def python_sasl(site: Site, login: Login) -> Settings:
 
 def kafka_python(site: Site, login: Login) -> Settings:
     files = (site.trusted(login), *(site.pair(login) or ()))
-    return python_sasl(site, login) | dict(zip(("ssl_cafile", "ssl_certfile", "ssl_keyfile"), map(str, filter(None, files))))
+    found = python_sasl(site, login) | {"patience_ms": login.patience_ms}
+    return found | dict(zip(("ssl_cafile", "ssl_certfile", "ssl_keyfile"), map(str, filter(None, files))))
 
 
 def aiokafka(site: Site, login: Login) -> Settings:
@@ -233,25 +242,35 @@ class Client:
     def run(self, context: Context, site: Site, wanted: set[str]) -> list[Result]:
         """A result for every wanted case."""
         todo = {f"{self.name}-{login.case}": login for login in self.logins() if f"{self.name}-{login.case}" in wanted}
+        return self.attempt(context, site, todo)
+
+    def attempt(self, context: Context, site: Site, todo: dict[str, Login]) -> list[Result]:
+        """A result for each login. A client that may have run out of its short time before the refusal gets the full time."""
         if not todo:
             return []
-        results, last = [], time.monotonic()
+        results, hurried, last = [], {}, time.monotonic()
         for report in (self.ask if self.command else by_kcat)(context, site, dict(todo)):
-            now = time.monotonic()
-            results.append(self.judge(todo.pop(report["case"]), report, now - last))
+            login, now = todo.pop(report["case"]), time.monotonic()
+            result = self.judge(login, report, now - last)
+            is_hurried = login.patience_ms < PATIENCE_MS and result.seconds * 1000 >= login.patience_ms / 2
+            if result.outcome == FAILED and "error" in report and is_hurried:
+                hurried[result.case] = replace(login, patience_ms=PATIENCE_MS)
+            else:
+                results.append(result)
             last = now
         late = "the program ended, or its time was up, before this case reported"
-        return results + [Result(case, FAILED, late) for case in todo]
+        return results + [Result(case, FAILED, late) for case in todo] + self.attempt(context, site, hurried)
 
     def ask(self, context: Context, site: Site, todo: dict[str, Login]) -> Iterator[dict[str, str]]:
         """What the program says came of each login."""
         command, environ = self.command()
         tasks = [{"case": case, "topic": context.topic(case), "settings": self.settings(site, login)}
                  for case, login in todo.items()]
-        file = context.temp() / f"{self.name}.json"
+        folder = Path(tempfile.mkdtemp(dir=context.temp()))
+        file = folder / "logins.json"
         file.write_text(json.dumps(tasks))
         if self.settings in (java, java_with_stores):
-            command.append(properties_files(context.temp() / self.name, tasks))
+            command.append(properties_files(folder / "properties", tasks))
         for line in lines_of(command, {**os.environ, **environ, "COMPAT_LOGINS": str(file)}, LIMIT_S, context):
             if line.startswith("{"):
                 yield json.loads(line)
@@ -283,13 +302,13 @@ def properties_files(folder: Path, tasks: list[dict]) -> Path:
 def by_kcat(context: Context, site: Site, todo: dict[str, Login]) -> Iterator[dict[str, str]]:
     """What kcat says for each login: a line in, and the partition out."""
     for case, login in todo.items():
-        settings = {**librdkafka(site, login), "message.timeout.ms": 3000}
+        settings = {**librdkafka(site, login), "message.timeout.ms": login.patience_ms}
         words = [tools.program("kcat", "kcat"), "-t", context.topic(case), "-p", "0",
                  *(word for key, value in settings.items() for word in ("-X", f"{key}={value}"))]
         done = subprocess.run([*words, "-P"], input=case, capture_output=True, text=True, timeout=30, check=False)
         if done.returncode == 0:
-            done = subprocess.run([*words, "-C", "-e", "-q"], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                                  timeout=30, check=False)
+            done = subprocess.run([*words, "-C", "-e", "-q", "-m", str(PATIENCE_MS // 1000)], stdin=subprocess.DEVNULL,
+                                  capture_output=True, text=True, timeout=30, check=False)
         yield {"case": case, **({"error": done.stderr} if done.returncode else {"read": done.stdout.rstrip("\n")})}
 
 
