@@ -56,6 +56,7 @@ mod mirrored;
 mod offline;
 pub mod pending_commits;
 mod producers;
+mod read_failure;
 pub(crate) mod record_count;
 pub(crate) mod remote_log;
 pub mod replica;

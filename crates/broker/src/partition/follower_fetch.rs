@@ -122,6 +122,6 @@ impl Partition {
         let read = self
             .without_blocking(move |partition, source| partition.read_for_follower(&query, source));
         read.await
-            .unwrap_or_else(|error| Err(crate::error_code::of_read(&error)))
+            .unwrap_or_else(|error| Err(self.report_read_failure(query.offset, &error)))
     }
 }

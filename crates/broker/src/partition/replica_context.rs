@@ -16,6 +16,7 @@ use crate::metadata::image::ClusterImage;
 use crate::partition::Partition;
 use crate::partition::leader_state::IsrProposal;
 use crate::partition::throttling::ReplicationQuotas;
+use crate::telemetry::log::Repeats;
 use crate::telemetry::sample::ReplicationSample;
 
 /// What all partitions with several replicas need.
@@ -32,6 +33,7 @@ pub struct ReplicaContext {
     isr_shrinks: AtomicU64,
     isr_expands: AtomicU64,
     failed_isr_updates: AtomicU64,
+    read_failures: Repeats,
 }
 
 /// What the partitions want from other brokers.
@@ -78,6 +80,7 @@ impl ReplicaContext {
             isr_shrinks: AtomicU64::new(0),
             isr_expands: AtomicU64::new(0),
             failed_isr_updates: AtomicU64::new(0),
+            read_failures: Repeats::new(60_000),
         };
         (context, received)
     }
@@ -99,6 +102,11 @@ impl ReplicaContext {
 
     pub(super) fn now(&self) -> Duration {
         self.clock.monotonic()
+    }
+
+    /// Whether a failed read may be logged now, and how many were not since the last one.
+    pub(super) fn may_log_read_failure(&self) -> Option<u64> {
+        self.read_failures.pass(self.clock.now())
     }
 
     /// The number of changes of ISRs so far.

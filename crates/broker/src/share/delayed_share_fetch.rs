@@ -296,7 +296,7 @@ impl SharePartitionManager {
             whole_first_batch,
         };
         let batches = partition.fetch_batches(params, Offset(range.to)).await;
-        let batches = batches.map_err(|error| error_code::of_read(&error));
+        let batches = batches.map_err(|error| partition.report_read_failure(params.from, &error));
         let retry = batches.as_ref().ok().and_then(FetchedBatches::retry_after);
         let retry_at = retry.map(|retry| now + retry);
         attempt.next_timeout = attempt.next_timeout.into_iter().chain(retry_at).min();

@@ -306,7 +306,8 @@ impl Fetch<'_> {
             return Err(ResponseError::UnsupportedCompressionType);
         }
         let visible = partition.visible(self.broker.clock().as_ref()).await;
-        let Visible { offsets, next_due } = visible.map_err(|error| error_code::of_read(&error))?;
+        let failed = |error| partition.report_read_failure(Offset(wanted.fetch_offset), &error);
+        let Visible { offsets, next_due } = visible.map_err(failed)?;
         let status = || PartitionStatus::new(wanted.partition, offsets);
         if let Some(preferred) = self.preferred_read_replica(partition, wanted) {
             let mut status = status();
@@ -331,7 +332,7 @@ impl Fetch<'_> {
             Err(_) if partition.is_remote(params.from) => {
                 return Box::pin(self.read_remote(partition, params, status())).await;
             }
-            Err(error) => return Err(error_code::of_read(&error)),
+            Err(error) => return Err(failed(error)),
         };
         let mut status = status();
         status.aborted = records.aborted.take();

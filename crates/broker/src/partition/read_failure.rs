@@ -1,0 +1,22 @@
+//! Logs why a fetch could not read a log. The client gets only an error code, and most clients retry without a word.
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Offset;
+use ottla_storage::error::ReadError;
+
+use crate::error_code;
+use crate::partition::Partition;
+use crate::partition::role::Role;
+
+impl Partition {
+    /// The error code for a fetch at `offset` that has failed. Damage and errors of the disk are also logged.
+    pub(crate) fn report_read_failure(&self, offset: Offset, error: &ReadError) -> ResponseError {
+        // The files of a replica that was just deleted are missing on purpose.
+        let is_expected = matches!(error, ReadError::OffsetOutOfRange { .. })
+            || self.assignment().role == Role::None;
+        if !is_expected && let Some(suppressed) = self.context().may_log_read_failure() {
+            tracing::error!(partition = %self.id, %offset, %error, suppressed, "cannot read the log for a fetch");
+        }
+        error_code::of_read(error)
+    }
+}
