@@ -37,12 +37,20 @@ pub fn verify(fs: &dyn Fs, dir: &Path, only: Option<&TopicPartition>) -> Vec<Fin
                 ..finding(Severity::Error, what)
             });
         }
-        for (partition, bytes) in replay.missing(fs)? {
-            if only.is_none_or(|only| *only == partition) {
+        for missing in replay.missing(fs)? {
+            let (partition, bytes) = (missing.partition, missing.bytes);
+            if only.is_some_and(|only| *only != partition) {
+                continue;
+            }
+            let what = format!(
+                "has {bytes} bytes of acknowledged records that {partition} lacks: start Ottla once, or run `ottla log repair --yes`, before Apache Kafka or an older Ottla opens the directory"
+            );
+            findings.push(finding(Severity::Warning, what));
+            if missing.is_segment_lost {
                 let what = format!(
-                    "has {bytes} bytes of acknowledged records that {partition} lacks: start Ottla once, or run `ottla log repair --yes`, before Apache Kafka or an older Ottla opens the directory"
+                    "has records for a segment of {partition} that is missing. They will be kept in a .removed file, but cannot be put back into the log"
                 );
-                findings.push(finding(Severity::Warning, what));
+                findings.push(finding(Severity::Error, what));
             }
         }
         io::Result::Ok(findings)

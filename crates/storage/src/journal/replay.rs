@@ -74,6 +74,14 @@ struct Piece {
     len: u32,
 }
 
+/// Batches of the journal that their segment lacks.
+pub(crate) struct MissingBatches {
+    pub(crate) partition: TopicPartition,
+    pub(crate) bytes: u64,
+    /// The whole segment is missing, so a replay cannot restore them.
+    pub(crate) is_segment_lost: bool,
+}
+
 /// What has become of the segment of some entries.
 enum Target {
     File(Arc<dyn File>),
@@ -207,8 +215,8 @@ impl Replay {
         self.segments.is_empty()
     }
 
-    /// The partitions whose segments lack batches of the journal, with the size of these in bytes.
-    pub(crate) fn missing(&self, fs: &dyn Fs) -> io::Result<Vec<(TopicPartition, u64)>> {
+    /// What the segments lack of the journal.
+    pub(crate) fn missing(&self, fs: &dyn Fs) -> io::Result<Vec<MissingBatches>> {
         let mut missing = Vec::new();
         let (mut bytes, mut found) = (Vec::new(), Vec::new());
         for segment in self.segments.values() {
@@ -229,7 +237,11 @@ impl Replay {
                 }
             }
             if size > 0 {
-                missing.push((segment.partition.clone(), size));
+                missing.push(MissingBatches {
+                    partition: segment.partition.clone(),
+                    bytes: size,
+                    is_segment_lost: file.is_none(),
+                });
             }
         }
         Ok(missing)

@@ -104,7 +104,9 @@ fn a_journal_of_an_earlier_release_does_not_state_its_size() {
 fn a_missing_last_segment_is_a_loss_and_its_entries_are_kept() {
     let (disk, batches) = after_power_failure();
     disk.remove_file(Path::new(SEGMENT)).unwrap();
-    assert_eq!(journal::verify(&disk, Path::new(DIR), None).len(), 1);
+    let findings = journal::verify(&disk, Path::new(DIR), None);
+    let severities = Vec::from_iter(findings.iter().map(|it| it.severity));
+    assert_eq!(severities, [Severity::Warning, Severity::Error]);
     assert!(restart(&disk, 1).manager.may_have_lost_records());
     let position = batches[..2].concat().len();
     let kept = format!("/data/t-0/00000000000000000000-at-{position}.log.removed");
