@@ -29,8 +29,6 @@ const VERSUS_COLUMNS: [(&str, Metric); 2] = [
     ("MB/s", Metric::Throughput),
 ];
 
-/// The heading of the section of [`Part::Floor`].
-const FLOOR: &str = "## The floor";
 /// The heading of the first section after those of [`Part::Defaults`].
 const AFTER_DEFAULTS: &str = "## Many partitions on disk";
 
@@ -152,10 +150,11 @@ pub(crate) fn write(
 
 /// Returns the page `text` with a part of its section replaced by that part of `section`.
 fn page(text: &str, part: Part, section: &str) -> Result<String> {
+    let floor = format!("## {}", defaults::FLOOR_TITLE);
     let [begin, end] = match part {
         Part::All => [BEGIN, END],
         Part::Defaults => [BEGIN, AFTER_DEFAULTS],
-        Part::Floor => [FLOOR, AFTER_DEFAULTS],
+        Part::Floor => [floor.as_str(), AFTER_DEFAULTS],
     };
     let rest = &section[section.find(begin).unwrap_or(0)..];
     let new = rest.split_inclusive(end).next().unwrap_or_default();
@@ -615,7 +614,7 @@ mod tests {
 
     #[test]
     fn a_part_leaves_the_other_sections() {
-        let text = |a, b, c| format!("{BEGIN} {a} {FLOOR} {b} {AFTER_DEFAULTS} {c} {END}");
+        let text = |a, b, c| format!("{BEGIN} {a} ## The floor {b} {AFTER_DEFAULTS} {c} {END}");
         let (old, new) = (text(1, 2, 3), text(4, 5, 6));
         assert_eq!(page(&old, Part::Floor, &new).unwrap(), text(1, 5, 3));
         assert_eq!(page(&old, Part::Defaults, &new).unwrap(), text(4, 5, 3));

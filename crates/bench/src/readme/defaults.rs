@@ -48,8 +48,10 @@ const WITH_KAFKA: [Comparison; 3] = [
     },
 ];
 
+pub(super) const FLOOR_TITLE: &str = "The floor";
+
 const WITH_FLOOR: Comparison = Comparison {
-    title: "The floor",
+    title: FLOOR_TITLE,
     conditions: "The floor is the least that a durable broker can do under these clients. One thread checks the CRCs, \
                  appends the batches, writes its receive buffer to a journal, and answers. Unless there is a consumer, \
                  it first waits up to 0.3 ms for each further request of the producer's five. Ottla has its defaults.",

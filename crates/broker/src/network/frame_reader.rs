@@ -37,7 +37,8 @@ mod long_request;
 pub use error::FrameError;
 use long_request::LongRequest;
 
-/// Maximum size of the read buffer, and the longest frame that is not charged to the shared memory.
+/// Maximum size of the read buffer, and the longest frame that is not charged to the shared memory. With read-ahead,
+/// [`READ_AHEAD_BYTES`] takes its place.
 const BUFFER_BYTES: usize = PROGRESS_BYTES;
 /// Maximum size of the read buffer with [`FrameReader::set_read_ahead`].
 const READ_AHEAD_BYTES: usize = 2 * BUFFER_BYTES;

@@ -19,6 +19,9 @@ const MIN_BLOCKS: usize = 16;
 /// Size of the smallest journal in bytes.
 pub(crate) const MIN_SIZE: u64 = (MIN_BLOCKS * BLOCKS[0]) as u64;
 
+// A journal of the default size writes its frames from one huge page.
+const _: () = assert!(MAX_FRAME == HUGE_PAGE);
+
 /// The size of the file for a journal of at most `bytes`: whole blocks, whichever size they have.
 pub(crate) fn file_size(bytes: u64) -> u64 {
     bytes - bytes % BLOCKS[BLOCKS.len() - 1] as u64
