@@ -10,6 +10,7 @@ mod commands;
 mod compaction;
 mod connections;
 mod controller_listener;
+mod damaged_logs;
 mod delay_topics;
 mod delegation_tokens;
 mod deposed_leader;

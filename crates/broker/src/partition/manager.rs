@@ -213,6 +213,7 @@ impl PartitionManager {
         let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
         manager.find_deletions(image, in_trash.collect());
         manager.find_trash(image);
+        manager.note_missing_logs(image);
         manager.note_returned_replicas(image);
         for topic in image.topics.iter() {
             let topic = Arc::new(manager.build(topic, image, None));

@@ -174,7 +174,7 @@ catalogue! {
     LogDirFull Gauge "ottla_log_dir_full" ["path"] "1 while the broker rejects produce requests because only ottla.disk.reserve.bytes of disk space are left";
     TopicTrashBytes Gauge "ottla_topic_trash_bytes" [] "Size of the deleted topics that the broker keeps for ottla.topic.trash.retention.ms, in bytes";
     LogDirRefused Counter "ottla_log_dir_full_refused_batches_total" ["path"] "Produced batches rejected because the disk is full";
-    LogDirRecordsLost Gauge "ottla_log_dir_records_lost" ["path"] "1 if the broker found at its last start that the data directory may have lost acknowledged records. Either the journal was damaged, or a log is shorter than what had been flushed to disk";
+    LogDirRecordsLost Gauge "ottla_log_dir_records_lost" ["path"] "1 if the broker found at its last start that the data directory may have lost acknowledged records. Either the journal was damaged, or a log is missing or shorter than what had been flushed to disk";
     JournalSize Gauge "ottla_journal_size_bytes" ["path"] "Size of the journal of a data directory, in bytes; 0 while it is not in use";
     JournalUsed Gauge "ottla_journal_used_bytes" ["path"] "Bytes in the journal whose records are not yet synced to disk in their segment files";
     JournalWrites Counter "ottla_journal_writes_total" ["path"] "Writes to the journal. One write serves all partitions that are waiting for a flush";

@@ -37,6 +37,7 @@ mod kept_tails;
 mod load;
 mod load_order;
 mod lost_records;
+pub(crate) mod missing_logs;
 mod missing_start;
 mod parallel;
 mod recovery_sync;

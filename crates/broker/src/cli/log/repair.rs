@@ -16,7 +16,7 @@ use ottla_storage::meta_properties;
 use serde_json::{Value, json};
 
 use super::super::exit::{Exit, fail};
-use super::verify::{check, finding_json, finding_text};
+use super::verify::{check, excuse_moved_logs, finding_json, finding_text};
 use super::{Target, warn_in_use};
 
 /// Number of logs to check in parallel.
@@ -38,7 +38,10 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
             }
         };
         let mut lines = Vec::from_iter(replay_journal(&target, yes)?);
-        let (report, meta) = check(&target, THREADS)?;
+        let (mut report, meta) = check(&target, THREADS)?;
+        if let Target::Data(dir) = &target {
+            excuse_moved_logs(dir, dirs, &mut report);
+        }
         let mut steps = plan(report.all_findings(), &OsFs, target.data_dir())?;
         if let (Target::Data(dir), Some(meta)) = (&target, meta) {
             let path = dir.join(meta_properties::FILE_NAME);

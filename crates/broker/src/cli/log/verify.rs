@@ -30,6 +30,7 @@ pub(super) fn run(dirs: &[PathBuf], threads: usize, json: bool) -> io::Result<Ex
         let (mut report, _) = check(&target, threads)?;
         if let Target::Data(dir) = &target {
             note_duplicates(dir, &mut report, &mut seen);
+            excuse_moved_logs(dir, dirs, &mut report);
         }
         sound &= report.is_sound();
         let text = match json {
@@ -39,6 +40,19 @@ pub(super) fn run(dirs: &[PathBuf], threads: usize, json: bool) -> io::Result<Ex
         stdout().lock().write_all(text.as_bytes())?;
     }
     Ok(if sound { Exit::Success } else { Exit::Failure })
+}
+
+/// A log that is missing in `dir` is no error if one of `dirs` has it, because an operator may have moved it there.
+pub(super) fn excuse_moved_logs(dir: &Path, dirs: &[PathBuf], report: &mut DirReport) {
+    for finding in &mut report.findings {
+        let name = finding.path.strip_prefix(dir).ok().and_then(Path::to_str);
+        let log = name.filter(|name| matches!(DirName::parse(name), DirName::Log(_)));
+        if log.is_some_and(|log| {
+            !dir.join(log).exists() && dirs.iter().any(|it| it.join(log).is_dir())
+        }) {
+            finding.severity = Severity::Warning;
+        }
+    }
 }
 
 /// A topic's partition may have one log in all data directories together. `seen` are those of the directories so far.

@@ -1,7 +1,8 @@
 //! Knows whether a data directory may lack records that were acknowledged.
 //!
 //! A replica that has flushed all that it acknowledged is as complete after a crash as after a clean stop, unless the disk
-//! has damaged what was flushed. The start notices that in the journal, and in a log that ends below what was durable.
+//! has damaged what was flushed. The start notices that in the journal, and in a log that is missing or ends below what was
+//! durable.
 
 use std::io;
 use std::path::PathBuf;
@@ -81,6 +82,14 @@ impl LogManager {
         }
     }
 
+    /// Remember that a data directory has lost records, also across a crash.
+    pub(super) fn note_lost_records(&self, dir: usize, reason: &str) -> io::Result<()> {
+        let (lost, path) = (&self.dirs[dir].lost_records, self.dirs[dir].log_dir.path());
+        let _one_at_a_time = lock(&lost.note);
+        lost.set();
+        lost_records::note(&*self.fs, path, reason)
+    }
+
     /// Compare the end of a log that was just opened with what was known to be durable. If it is lower, the loss is noted
     /// and the checkpointed recovery point is lowered.
     pub(super) fn check_complete(
@@ -99,16 +108,11 @@ impl LogManager {
         tracing::error!(%partition, %end, %durable, "the log ends below the offset up to which it was on disk: acknowledged records may be missing");
         let Dir {
             log_dir,
-            lost_records: lost,
             checkpoints,
             ..
         } = &self.dirs[dir];
         let reason = format!("{partition} was on disk up to offset {durable}, but ends at {end}");
-        let noted = {
-            let _one_at_a_time = lock(&lost.note);
-            lost.set();
-            lost_records::note(&*self.fs, log_dir.path(), &reason)
-        };
+        let noted = self.note_lost_records(dir, &reason);
         // Otherwise the next recovery would take new batches at these offsets for flushed ones.
         let lowered = vec![(partition.clone(), log.recovery_point())];
         let lower = |()| {

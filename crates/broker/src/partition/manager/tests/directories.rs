@@ -141,6 +141,19 @@ fn records_that_a_killed_broker_had_not_flushed_are_on_disk_before_they_are_serv
 }
 
 #[test]
+fn the_checkpoint_of_a_deleted_topic_is_no_loss_for_a_new_one_of_that_name() {
+    let mut site = Site::new(directory(1));
+    let manager = site.start(&[1], 0);
+    append(&manager);
+    manager.logs().checkpoint().unwrap();
+    site.disk = site.disk.kill();
+    let deleted = format!("t-0.{}-delete", Uuid::from_u128(7).simple());
+    let renamed = (site.disk).rename(&path(1).join("t-0"), &path(1).join(deleted));
+    renamed.unwrap();
+    assert!(!site.start(&[1], 0).logs().may_have_lost_records());
+}
+
+#[test]
 fn many_recovered_logs_share_one_sync_unless_they_are_on_another_file_system() {
     let mut site = Site::new(directory(1));
     let records = Vec::from_iter((0..100).flat_map(|it| topic(&format!("u{it}"), 200 + it)));
