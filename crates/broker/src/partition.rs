@@ -28,6 +28,7 @@ use crate::partition::role::{Assignment, AtomicAssignment, Role};
 use crate::partition::topic_rules::TopicRules;
 use crate::partition::verification::{VerificationGuard, Verifications};
 use crate::partition::waiters::Waiters;
+use crate::telemetry::log::Repeats;
 use crate::telemetry::topic::OwnWrites;
 use crate::{computation, error_code};
 
@@ -185,6 +186,7 @@ pub struct Partition {
     waiters: Waiters,
     /// Locked only while the log's lock is held.
     verifications: Mutex<Verifications>,
+    read_failures: Repeats,
     flushed_offset: FlushedOffset,
     flusher: Arc<Flusher>,
     /// That of the log's data directory.
@@ -221,6 +223,7 @@ impl Partition {
             rules: ArcSwap::new(rules),
             waiters: Waiters::default(),
             verifications: Mutex::default(),
+            read_failures: Repeats::new(60_000),
             flushed_offset: FlushedOffset::new(flushed),
             flusher,
             space: ArcSwap::new(space),

@@ -2,11 +2,11 @@
 //! matches the logs in the directory. Nothing is written.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::fs::Fs;
-use ottla_storage::inspect::verify::dir::{DirReport, missing_logs};
+use ottla_storage::inspect::verify::dir::DirReport;
 use ottla_storage::inspect::verify::{Finding, LogReport, Remedy, Severity};
 use ottla_storage::meta_properties::{self, MetaProperties};
 use ottla_storage::partition_metadata;
@@ -200,7 +200,8 @@ fn check_topics(
         findings.push((dir.join(partition.to_string()), what));
     }
     let findings = findings.into_iter().map(|finding| (severity, finding));
-    let missing = missing(fs, dir, image, report.meta.as_ref())?;
+    let missing = missing(fs, dir, image, report.meta.as_ref())?.into_iter();
+    let missing = missing.map(|finding| (Severity::Warning, finding));
     for (severity, (path, what)) in findings.chain(missing).collect::<Vec<_>>() {
         report.add(Finding {
             severity,
@@ -214,40 +215,27 @@ fn check_topics(
 }
 
 /// Partitions of this broker without a log in this data directory. Those that the metadata assigns to another
-/// directory are left out. It is an error if the log had records, and no other replica has them.
+/// directory are left out.
 fn missing(
     fs: &dyn Fs,
     dir: &Path,
     image: &MetadataImage,
     meta: Option<&MetaProperties>,
-) -> io::Result<Vec<(Severity, (PathBuf, String))>> {
+) -> io::Result<Vec<(std::path::PathBuf, String)>> {
     let mut missing = Vec::new();
     let Some(meta) = meta else {
         return Ok(missing);
     };
-    let had_records = missing_logs(fs, dir)?;
     for topic in image.topics.iter() {
         for (index, partition) in topic.partitions() {
-            let id = TopicPartition {
-                topic: topic.name().to_string(),
-                partition: index,
-            };
-            let path = dir.join(id.to_string());
+            let path = dir.join(format!("{}-{index}", topic.name()));
             let is_elsewhere = partition.directory(meta.node_id).is_some_and(|id| {
                 ![DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST].contains(&id)
                     && Some(id) != meta.directory_id
             });
             if partition.is_replica(meta.node_id) && !is_elsewhere && fs.stat(&path)?.is_none() {
                 let what = "the partition is in the metadata, but has no directory here";
-                missing.push(match had_records.get(&id) {
-                    Some(end) if partition.replicas.len() == 1 => {
-                        let what = format!(
-                            "{what}. Its records up to offset {end} are lost, unless you have moved it to another data directory"
-                        );
-                        (Severity::Error, (path, what))
-                    }
-                    _ => (Severity::Warning, (path, what.to_owned())),
-                });
+                missing.push((path, what.to_owned()));
             }
         }
     }

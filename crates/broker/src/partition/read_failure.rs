@@ -14,7 +14,9 @@ impl Partition {
         // The files of a replica that was just deleted are missing on purpose.
         let is_expected = matches!(error, ReadError::OffsetOutOfRange { .. })
             || self.assignment().role == Role::None;
-        if !is_expected && let Some(suppressed) = self.context().may_log_read_failure() {
+        if !is_expected
+            && let Some(suppressed) = self.read_failures.pass(self.context().wall_time())
+        {
             tracing::error!(partition = %self.id, %offset, %error, suppressed, "cannot read the log for a fetch");
         }
         error_code::of_read(error)

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Timestamp};
 use tokio::sync::mpsc;
 
 use crate::clock::{Clock, SystemClock};
@@ -16,7 +16,6 @@ use crate::metadata::image::ClusterImage;
 use crate::partition::Partition;
 use crate::partition::leader_state::IsrProposal;
 use crate::partition::throttling::ReplicationQuotas;
-use crate::telemetry::log::Repeats;
 use crate::telemetry::sample::ReplicationSample;
 
 /// What all partitions with several replicas need.
@@ -33,7 +32,6 @@ pub struct ReplicaContext {
     isr_shrinks: AtomicU64,
     isr_expands: AtomicU64,
     failed_isr_updates: AtomicU64,
-    read_failures: Repeats,
 }
 
 /// What the partitions want from other brokers.
@@ -80,7 +78,6 @@ impl ReplicaContext {
             isr_shrinks: AtomicU64::new(0),
             isr_expands: AtomicU64::new(0),
             failed_isr_updates: AtomicU64::new(0),
-            read_failures: Repeats::new(60_000),
         };
         (context, received)
     }
@@ -104,9 +101,8 @@ impl ReplicaContext {
         self.clock.monotonic()
     }
 
-    /// Whether a failed read may be logged now, and how many were not since the last one.
-    pub(super) fn may_log_read_failure(&self) -> Option<u64> {
-        self.read_failures.pass(self.clock.now())
+    pub(super) fn wall_time(&self) -> Timestamp {
+        self.clock.now()
     }
 
     /// The number of changes of ISRs so far.

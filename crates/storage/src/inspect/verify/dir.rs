@@ -19,7 +19,6 @@ use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
 use crate::log_dir::log_manager::check_targets;
-use crate::log_dir::log_manager::missing_logs::{PartitionDirs, with_records};
 use crate::log_dir::meta_properties::{self, MetaProperties};
 use crate::log_dir::{CLEAN_SHUTDOWN_FILE, DirName, LOCK_FILE};
 
@@ -127,19 +126,6 @@ pub fn opening_of(fs: &dyn Fs, dir: &Path, partition: &TopicPartition) -> io::Re
         recovery_point: offset_of(&recovery_points, partition),
         log_start_offset: offset_of(&starts, partition),
     })
-}
-
-/// The logs that had records in the data directory `dir` at its last checkpoint, and have no directory in it now. They are
-/// returned with their recovery points.
-pub fn missing_logs(fs: &dyn Fs, dir: &Path) -> io::Result<BTreeMap<TopicPartition, Offset>> {
-    let mut ignored = DirReport::default();
-    let recovery_points = read_offsets(fs, dir, RECOVERY_POINT_FILE, &mut ignored);
-    let starts = read_offsets(fs, dir, LOG_START_FILE, &mut ignored);
-    let present = PartitionDirs::list(fs, [dir])?;
-    let missing = with_records(&recovery_points, &starts)
-        .filter(|(partition, _)| !present.contains(partition))
-        .map(|(partition, point)| (partition.clone(), *point));
-    Ok(missing.collect())
 }
 
 fn offset_of(offsets: &Offsets, partition: &TopicPartition) -> Offset {
