@@ -91,12 +91,15 @@ fn replay_journal(target: &Target, yes: bool) -> io::Result<Option<String>> {
         )));
     }
     let is_needed = findings.iter().any(|it| it.severity == Severity::Warning);
-    Ok(is_needed.then(|| {
-        format!(
-            "{}: its batches are written to their segments, which may make other repairs unnecessary",
-            path.display()
-        )
-    }))
+    let what = match findings.iter().any(|it| it.severity == Severity::Error) {
+        true => {
+            "the batches whose segment is missing are kept in a .removed file, and the others are written to their segments"
+        }
+        false => {
+            "its batches are written to their segments, which may make other repairs unnecessary"
+        }
+    };
+    Ok(is_needed.then(|| format!("{}: {what}", path.display())))
 }
 
 fn lock(data: &Path) -> Result<Box<dyn LockGuard>, (Exit, String)> {
