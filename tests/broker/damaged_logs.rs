@@ -73,7 +73,8 @@ async fn a_fetch_that_finds_damage_is_logged_once() {
 async fn a_missing_directory_is_a_loss_if_its_log_had_records() {
     let mut node = stopped_node().await;
     for (partition, had_records) in [("t-1", false), ("t-0", true)] {
-        fs::remove_dir_all(node.data_dir().join(partition)).unwrap();
+        let dir = node.data_dir().join(partition);
+        fs::rename(&dir, dir.with_extension("bak")).unwrap();
         assert_eq!(is_sound(&[&node.data_dir()]), !had_records);
         node.start();
         node.ready();

@@ -47,6 +47,7 @@ mod directories;
 mod kept_markers;
 mod kept_tails;
 mod lost_metadata;
+mod missing_logs;
 mod moves;
 mod open_logs;
 mod replicas;

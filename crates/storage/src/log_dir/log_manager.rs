@@ -54,6 +54,7 @@ pub use journal::{Journal, JournalStats};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
 use lost_records::LostRecords;
+pub use missing_logs::MissingLog;
 use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
 pub(crate) use shared_dirs::check_targets;

@@ -10,7 +10,7 @@ use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog}
 use uuid::Uuid;
 
 use super::PartitionManager;
-use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
+use crate::metadata::image::{PartitionRegistration, TopicImage};
 use crate::partition::Partition;
 use crate::partition::load_progress;
 use crate::partition::offline::Cause;
@@ -19,22 +19,6 @@ use crate::partition::topic::{Slot, Topic};
 use crate::partition::topic_rules::TopicRules;
 
 impl PartitionManager {
-    /// Report lost records if the log of a partition's only replica is missing. Other replicas are copied from their leader.
-    pub(super) fn note_missing_logs(&self, image: &MetadataImage) {
-        // The log may be in a data directory that has failed.
-        if self.dirs.any_lost() {
-            return;
-        }
-        let is_only_replica = |id: &TopicPartition| {
-            let topic = image.topics.by_name(&id.topic);
-            let registration = topic.and_then(|topic| topic.partition(id.partition));
-            registration.is_some_and(|it| it.replicas == [self.config.node_id()])
-        };
-        if let Err(error) = self.logs.note_missing_logs(&is_only_replica) {
-            tracing::warn!(%error, "cannot note which logs are missing");
-        }
-    }
-
     /// Open the logs that were found at startup and are not open yet. Returns once all have been tried, or when the log
     /// manager is closed.
     pub fn load(&self) {
@@ -171,7 +155,8 @@ impl PartitionManager {
                 Ok(true) => return slot,
                 Ok(false) => {
                     tracing::warn!(partition = %id, "no log found for the partition in any of log.dirs, creating an empty one");
-                    self.create_partition(&id, topic.id(), rules)
+                    let created = self.create_partition(&id, topic.id(), rules);
+                    created.inspect(|new| self.note_missing_dir(new, registration))
                 }
                 Err(cause) => Err(cause),
             },

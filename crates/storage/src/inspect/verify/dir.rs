@@ -19,6 +19,7 @@ use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
 use crate::log_dir::log_manager::check_targets;
+use crate::log_dir::log_manager::missing_logs::{PartitionDirs, had_records};
 use crate::log_dir::meta_properties::{self, MetaProperties};
 use crate::log_dir::{CLEAN_SHUTDOWN_FILE, DirName, LOCK_FILE};
 
@@ -102,13 +103,23 @@ pub fn verify_dir(fs: &dyn Fs, dir: &Path, threads: usize) -> io::Result<DirRepo
         log_start_offset: offset_of(&starts, partition),
     });
     let logs: Vec<(TopicPartition, Opening)> = logs.iter().cloned().zip(openings).collect();
-    for partition in recovery_points.keys() {
+    let mut present = PartitionDirs::default();
+    entries.iter().for_each(|entry| present.add(&entry.name));
+    for (partition, point) in &recovery_points {
         if logs
             .binary_search_by_key(&partition, |(log, _)| log)
             .is_err()
         {
             let path = dir.join(partition.to_string());
-            report.add_warning(path, "has checkpointed offsets, but no directory");
+            let what = "has checkpointed offsets, but no directory";
+            if had_records(partition, *point, &starts) && !present.contains(partition) {
+                let what = format!(
+                    "{what}: its records up to offset {point} are missing, unless it was moved to another data directory"
+                );
+                report.add_error(path, what);
+            } else {
+                report.add_warning(path, what);
+            }
         }
     }
     report.logs = verify_logs(fs, dir, &logs, threads);

@@ -82,8 +82,13 @@ impl LogManager {
         }
     }
 
-    /// Remember that a data directory has lost records, also across a crash.
-    pub(super) fn note_lost_records(&self, dir: usize, reason: &str) -> io::Result<()> {
+    /// Make [`Self::has_found_loss_in`] true, for a loss that says nothing about the other logs in the data directory.
+    pub fn show_loss_in(&self, dir: usize) {
+        (self.dirs[dir].lost_records.was_found).store(true, Ordering::Release);
+    }
+
+    /// Remember that the data directory with this index has lost records, also across a crash.
+    pub fn note_lost_records(&self, dir: usize, reason: &str) -> io::Result<()> {
         let (lost, path) = (&self.dirs[dir].lost_records, self.dirs[dir].log_dir.path());
         let _one_at_a_time = lock(&lost.note);
         lost.set();

@@ -210,6 +210,9 @@ impl LogManager {
             *pending_deletes = later;
             due
         };
+        if !due.is_empty() {
+            self.forget_deleted_logs();
+        }
         let remove = |log: PendingDelete| match self.remove_log(&log.path) {
             // On NFS, a deleted file that is still open remains in the directory under another name until it is closed.
             Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {

@@ -154,6 +154,39 @@ fn the_checkpoint_of_a_deleted_topic_is_no_loss_for_a_new_one_of_that_name() {
 }
 
 #[test]
+fn a_deleted_log_is_never_missing_whenever_the_power_fails() {
+    let site = Site::new(directory(1));
+    let manager = site.start(&[1], 0);
+    append(&manager);
+    manager.logs().checkpoint().unwrap();
+    let (image, logs) = (site.image.clone(), manager.logs());
+    let check = move |disk: &CrashFs| {
+        let (disk, image) = (disk.crash(0, 50), image.clone());
+        let after = Site { disk, image }.start(&[1], 0);
+        assert!(!after.logs().may_have_lost_records());
+    };
+    site.disk.observe(Box::new(check.clone()));
+    let id = logs.list()[0].topic_partition().clone();
+    logs.delete(&id, Timestamp(0)).unwrap();
+    logs.housekeeping(Timestamp(i64::MAX)).unwrap();
+    site.disk.observe(Box::new(|_| {}));
+    site.disk.sync_dir(&path(1)).unwrap();
+    let left = site.disk.list(&path(1)).unwrap();
+    assert!(left.iter().all(|entry| !entry.name.starts_with("t-0")));
+    check(&site.disk);
+}
+
+#[test]
+fn a_replaced_disk_is_a_loss_but_a_new_partition_and_a_failed_disk_are_not() {
+    let site = Site::new(directory(1));
+    let first = site.start(&[1], 0);
+    assert!(!first.logs().may_have_lost_records());
+    append(&first);
+    assert!(!site.start(&[2], 1).logs().may_have_lost_records());
+    assert!(site.start(&[2], 0).logs().may_have_lost_records());
+}
+
+#[test]
 fn many_recovered_logs_share_one_sync_unless_they_are_on_another_file_system() {
     let mut site = Site::new(directory(1));
     let records = Vec::from_iter((0..100).flat_map(|it| topic(&format!("u{it}"), 200 + it)));
