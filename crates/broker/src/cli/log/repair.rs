@@ -16,7 +16,7 @@ use ottla_storage::meta_properties;
 use serde_json::{Value, json};
 
 use super::super::exit::{Exit, fail};
-use super::verify::{check, excuse_moved_logs, finding_json, finding_text};
+use super::verify::{check, excuse_missing_logs, finding_json, finding_text};
 use super::{Target, warn_in_use};
 
 /// Number of logs to check in parallel.
@@ -40,7 +40,8 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
         let mut lines = Vec::from_iter(replay_journal(&target, yes)?);
         let (mut report, meta) = check(&target, THREADS)?;
         if let Target::Data(dir) = &target {
-            excuse_moved_logs(dir, dirs, &mut report);
+            // There is nothing to repair: the next start reports the loss, and begins an empty log.
+            excuse_missing_logs(dir, &mut report, |_| true);
         }
         let mut steps = plan(report.all_findings(), &OsFs, target.data_dir())?;
         if let (Target::Data(dir), Some(meta)) = (&target, meta) {

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use super::super::exit::Exit;
 use super::counted::with_progress;
 use super::{Target, warn_in_use};
+use crate::metadata::format::METADATA_DIR;
 use crate::metadata::offline;
 
 /// Checks one directory after the other and prints a report for each.
@@ -30,7 +31,8 @@ pub(super) fn run(dirs: &[PathBuf], threads: usize, json: bool) -> io::Result<Ex
         let (mut report, _) = check(&target, threads)?;
         if let Target::Data(dir) = &target {
             note_duplicates(dir, &mut report, &mut seen);
-            excuse_moved_logs(dir, dirs, &mut report);
+            let was_moved = |log: &str| dirs.iter().any(|other| other.join(log).is_dir());
+            excuse_missing_logs(dir, &mut report, was_moved);
         }
         sound &= report.is_sound();
         let text = match json {
@@ -42,14 +44,19 @@ pub(super) fn run(dirs: &[PathBuf], threads: usize, json: bool) -> io::Result<Ex
     Ok(if sound { Exit::Success } else { Exit::Failure })
 }
 
-/// A log that is missing in `dir` is no error if one of `dirs` has it, because an operator may have moved it there.
-pub(super) fn excuse_moved_logs(dir: &Path, dirs: &[PathBuf], report: &mut DirReport) {
+/// Turn the errors about missing logs of `dir` into warnings, if `is_excused` returns true for the name of the log.
+pub(super) fn excuse_missing_logs(
+    dir: &Path,
+    report: &mut DirReport,
+    is_excused: impl Fn(&str) -> bool,
+) {
     for finding in &mut report.findings {
         let name = finding.path.strip_prefix(dir).ok().and_then(Path::to_str);
-        let log = name.filter(|name| matches!(DirName::parse(name), DirName::Log(_)));
-        if log.is_some_and(|log| {
-            !dir.join(log).exists() && dirs.iter().any(|it| it.join(log).is_dir())
-        }) {
+        // Without its metadata log, a broker does not start.
+        let log = name.filter(|name| {
+            *name != METADATA_DIR && matches!(DirName::parse(name), DirName::Log(_))
+        });
+        if log.is_some_and(|log| !dir.join(log).exists() && is_excused(log)) {
             finding.severity = Severity::Warning;
         }
     }
