@@ -40,8 +40,9 @@ fn is_sound(dirs: &[&Path]) -> bool {
 fn reports_lost_records(node: &Node) -> bool {
     eventually(|| {
         let page = node.get("/metrics");
-        let gauge = (page.lines()).find(|line| line.starts_with("ottla_log_dir_records_lost"));
-        gauge.map(|line| line.ends_with(" 1")).ok_or(page.clone())
+        let gauges = (page.lines()).filter(|line| line.starts_with("ottla_log_dir_records_lost"));
+        let of_any_dir = gauges.map(|line| line.ends_with(" 1")).max();
+        of_any_dir.ok_or(page.clone())
     })
 }
 
