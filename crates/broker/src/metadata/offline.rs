@@ -15,7 +15,7 @@ use super::format::{BOOTSTRAP_FILE, METADATA_DIR, read_bootstrap};
 use super::image::MetadataImage;
 use super::quorum::Identity;
 use super::random_id::new_id;
-use super::record::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
+use super::record::is_directory_id;
 use super::topic_name::CLUSTER_METADATA;
 use super::voter::voter_state::VoterState;
 use log::OfflineLog;
@@ -229,10 +229,9 @@ fn missing(
     for topic in image.topics.iter() {
         for (index, partition) in topic.partitions() {
             let path = dir.join(format!("{}-{index}", topic.name()));
-            let is_elsewhere = partition.directory(meta.node_id).is_some_and(|id| {
-                ![DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST].contains(&id)
-                    && Some(id) != meta.directory_id
-            });
+            let is_elsewhere = partition
+                .directory(meta.node_id)
+                .is_some_and(|id| is_directory_id(id) && Some(id) != meta.directory_id);
             if partition.is_replica(meta.node_id) && !is_elsewhere && fs.stat(&path)?.is_none() {
                 let what = "the partition is in the metadata, but has no directory here";
                 missing.push((path, what.to_owned()));

@@ -5,7 +5,7 @@ use ottla_protocol::ids::Offset;
 
 use super::PartitionManager;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::metadata::record::{DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
+use crate::metadata::record::is_directory_id;
 use crate::partition::Partition;
 
 impl PartitionManager {
@@ -33,10 +33,7 @@ impl PartitionManager {
 
     /// Report a log that was just created, if the metadata have it in a data directory that this broker no longer has.
     pub(super) fn note_missing_dir(&self, new: &Partition, registration: &PartitionRegistration) {
-        let is_gone = |id| {
-            ![DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, DIRECTORY_LOST].contains(&id)
-                && self.directory_ids().all(|own| own != Some(id))
-        };
+        let is_gone = |id| is_directory_id(id) && self.directory_ids().all(|own| own != Some(id));
         let directory = registration.directory(self.config.node_id());
         // A log that was taken back from the trash has its records.
         let is_empty = new.reader().log_end_offset() == Offset(0);
