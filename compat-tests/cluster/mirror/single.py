@@ -148,6 +148,21 @@ def promote_waits_for_consumers_and_topics(context: Context) -> None:
 
 
 @SUITE.case
+def the_last_part_of_a_move_names_consumers_of_earlier_parts(context: Context) -> None:
+    """An application that was started against the source again would miss all new records."""
+    source, mirror = mirrored(context, "orders")
+    source.create("payments")
+    mirror.ottla("mirror", "start", "old", "payments")
+    mirror.ottla("mirror", "promote", "old", "orders")
+    source.commit("billing", "orders", 3)
+    member = subprocess.Popen([tools.program("kcat", "kcat"), "-b", source.bootstrap, "-G", "billing", "-q", "orders"],
+                              stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    context.on_close(member.kill)
+    eventually(lambda: source.committed("billing", "orders")[0], len(FIRST), "the offset of the consumer")
+    eventually(lambda: "group billing still has members" in mirror.refused("mirror", "promote", "old", "--dry-run"), True, "the group")
+
+
+@SUITE.case
 def settings_are_copied_or_named(context: Context) -> None:
     """The own configs of topics and groups are copied. `plan` names the defaults that differ."""
     source = one_node(context, {"log.index.interval.bytes": "8192", "offsets.retention.minutes": "99999", "min.insync.replicas": "2"})

@@ -26,6 +26,8 @@ struct Group {
     is_read_alone: bool,
     /// Whether it has offsets in any topic.
     has_offsets: bool,
+    /// Whether one of these topics may stay at the source.
+    uses_ignored_topic: bool,
     /// Those in the topics that are promoted.
     offsets: GroupOffsets,
     error: Option<ResponseError>,
@@ -38,7 +40,9 @@ pub(super) struct GroupChecks<'a> {
     source: &'a Client,
     selected: Regex,
     ignored: Option<&'a Regex>,
-    /// No topics are named, so a group without offsets, such as the workers of Kafka Connect, has to leave too.
+    ignored_topics: Option<&'a Regex>,
+    /// No topics are named, so other groups have to leave too: those on topics that were promoted earlier, and those
+    /// without offsets, such as the workers of Kafka Connect.
     moves_all: bool,
     there: Groups,
     watched_since: Option<Duration>,
@@ -57,6 +61,7 @@ impl<'a> GroupChecks<'a> {
             source,
             selected,
             ignored: args.ignore_groups.as_ref(),
+            ignored_topics: args.ignore_topics.as_ref(),
             moves_all: args.selection.topics.is_empty(),
             there: Groups::new(),
             watched_since: None,
@@ -97,6 +102,10 @@ impl<'a> GroupChecks<'a> {
             match answers.remove(&listed.id)? {
                 Ok(mut fetched) => {
                     group.has_offsets = !fetched.offsets.is_empty();
+                    let stays =
+                        |topic: &str| self.ignored_topics.is_some_and(|it| it.is_match(topic));
+                    group.uses_ignored_topic =
+                        fetched.offsets.keys().any(|(topic, _)| stays(topic));
                     fetched
                         .errors
                         .retain(|partition, _| end(ends, partition).is_some());
@@ -184,7 +193,8 @@ impl<'a> GroupChecks<'a> {
                     (_, Some(error), _) if !there.offsets.is_empty() => unreadable(error, "here"),
                     (.., Some(it)) if it.cause <= Cause::NotSelected => (true, it.to_string()),
                     _ if there.has_members
-                        && (!there.offsets.is_empty() || self.moves_all && !there.has_offsets) =>
+                        && (!there.offsets.is_empty()
+                            || self.moves_all && !there.uses_ignored_topic) =>
                     {
                         (false, "still has members at the source".to_owned())
                     }
