@@ -57,7 +57,7 @@ pub enum Problem {
     NotOttla(Peer),
     /// Two nodes have data of different clusters.
     #[error(
-        "node {} belongs to cluster {}, but node {} to cluster {}. Clusters are never merged: correct controller.quorum.voters, or give the node that does not belong here empty data directories",
+        "node {} belongs to cluster {}, but node {} to cluster {}. Clusters are never merged: correct controller.quorum.voters. Give a node empty data directories only if you need nothing of its cluster",
         one.0, one.1, other.0, other.1
     )]
     TwoClusters {

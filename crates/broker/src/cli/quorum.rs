@@ -201,7 +201,7 @@ fn recover(args: &ConfigArgs, execute: bool) -> Exit {
                 "It starts a new quorum. Changes of the metadata that it lacks are lost, acknowledged ones too.\n\n\
                  1. Stop all other nodes of the cluster, and run `ottla quorum leave` on each. The lost ones must not return \
                  as they were.\n\
-                 2. Start this node, and then the others. Lost voters come back with empty disks."
+                 2. Start this node, and then the others. Lost voters may come back with empty disks, without the records that only they had."
             }
         };
         Ok(format!("node {} has {has}\n{next}\n", config.node_id()))

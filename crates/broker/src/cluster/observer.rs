@@ -454,7 +454,7 @@ impl Observer {
         Fault::Passing(match error {
             ResponseError::InconsistentClusterId => format!(
                 "the controllers belong to another cluster than this broker's data directories, whose cluster.id is {}: \
-                 correct controller.quorum.bootstrap.servers, or use empty directories",
+                 correct controller.quorum.bootstrap.servers. If the controllers have lost their data, keep these directories",
                 &*self.with.reader.cluster_id
             ),
             ResponseError::ClusterAuthorizationFailed => {

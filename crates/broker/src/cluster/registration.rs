@@ -19,7 +19,7 @@ pub(super) fn explain(
     match error {
         ResponseError::InconsistentClusterId => format!(
             "the controllers belong to another cluster than this broker's data directories, whose cluster.id is {}: \
-             correct controller.quorum.bootstrap.servers, or use empty directories",
+             correct controller.quorum.bootstrap.servers. If the controllers have lost their data, keep these directories",
             &*request.cluster_id
         ),
         ResponseError::DuplicateBrokerRegistration => format!(

@@ -28,7 +28,7 @@ pub(super) enum Stop {
     )]
     Compacted(Offset),
     #[error(
-        "the mirror was behind for longer than delete.retention.ms, so the marker that ends an open transaction may be gone from offset {0} on. Delete the mirror, and start it again"
+        "the mirror was behind for longer than delete.retention.ms, so the marker that ends an open transaction may be gone from offset {0} on. Save what the source no longer has, delete the mirror, and start it again"
     )]
     MarkerGone(Offset),
     #[error("the source has a message in the format of Kafka before 0.11 at offset {0}")]

@@ -372,7 +372,7 @@ async fn check_continuation(
                 "a transaction is open at offset {open} of partition {index}"
             ));
         } else if here.end > Offset(0) && source_start > here.end {
-            faults.push(format!("the source has deleted the offsets that follow partition {index}; delete the topic here to copy it anew"));
+            faults.push(format!("the source has deleted the offsets that follow partition {index}; to copy it anew, save what you need of the topic here, and delete it"));
         } else if !here.is_empty() && compared.proven_end < here.end {
             faults.push(format!("the offsets {} to {} of partition {index} cannot be compared, because the source has deleted or compacted them", compared.proven_end.max(here.start), here.end.plus(-1)));
         }

@@ -89,7 +89,7 @@ pub(super) fn run(
     );
     for old in old {
         text += &format!(
-            "the former content is in {old}: remove it when the broker runs as it should\n"
+            "the former content is in {old}: remove it when you no longer need the records since the backup\n"
         );
     }
     Ok(print(&text))
