@@ -129,7 +129,7 @@ tests:
           - exp_labels: {job: kafka, cluster_id: A, severity: warning}
             exp_annotations:
               summary: 2 clusters use the cluster id A
-              description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. Format one of them with another cluster id."
+              description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. A new cluster id needs empty data directories, so copy the topics of that cluster first."
   - name: a broker is down, whatever its job is called
     interval: 1m
     input_series:
@@ -390,6 +390,31 @@ tests:
             exp_annotations:
               summary: a cannot copy topics, configs or group offsets from old
               description: New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason.
+  - name: slow and hung disks
+    interval: 1m
+    input_series:
+      - series: 'ottla_log_dir_slow{job="ottla", instance="a", path="/data"}'
+        values: 0 1x9
+      - series: 'ottla_log_dir_hung{job="ottla", instance="b", path="/data"}'
+        values: 0 1x9
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: OttlaDiskSlow
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: OttlaDiskSlow
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: a, path: /data, severity: warning}
+            exp_annotations:
+              summary: The disk of /data on a is far slower than the others
+              description: The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk.
+      - eval_time: 1m
+        alertname: OttlaDiskHung
+        exp_alerts:
+          - exp_labels: {job: ottla, instance: b, path: /data, severity: critical}
+            exp_annotations:
+              summary: The disk of /data on b hangs
+              description: The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk.
   - name: a wrong clock
     interval: 1m
     input_series:

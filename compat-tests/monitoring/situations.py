@@ -35,6 +35,8 @@ HERE = Path(__file__).resolve().parent
 NOT_LIVE = {
     "OttlaWorkersSaturated": "needs more load than a client on the same machine can make reliably",
     "OttlaClockWrong": "needs a node with another clock",
+    "OttlaDiskHung": "needs a node with a disk of its own",
+    "OttlaDiskSlow": "needs a node with a disk of its own",
     "OttlaMirrorBehind": "needs a lag of five minutes",
 }
 MAX_CONNECTIONS = 200

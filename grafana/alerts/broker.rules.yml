@@ -28,7 +28,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} clusters use the cluster id {{ $labels.cluster_id }}"
-          description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. Format one of them with another cluster id."
+          description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. A new cluster id needs empty data directories, so copy the topics of that cluster first."
       - alert: OttlaOfflinePartitions
         expr: max by (job, cluster_id) (ottla_cluster_offline_partitions * on (job, instance) group_left (cluster_id) ottla_cluster_info) > 0
         for: 1m
@@ -96,6 +96,19 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged"
           description: "The broker has not been able to mend them. `ottla cluster status` names the partitions and the offsets."
+      - alert: OttlaDiskHung
+        expr: ottla_log_dir_hung == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} hangs"
+          description: "The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk."
+      - alert: OttlaDiskSlow
+        expr: ottla_log_dir_slow == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} is far slower than the others"
+          description: "The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk."
       - alert: OttlaClockWrong
         expr: abs(ottla_clock_error_seconds) > 0
         for: 1m

@@ -84,6 +84,11 @@ impl Broker {
         lease.has_expired(self.clock().monotonic())
     }
 
+    /// Whether the broker sends its clients away, because one of its disks hangs.
+    pub(crate) fn has_stepped_aside(&self) -> bool {
+        self.metadata().broker_epoch.lease().is_given_up()
+    }
+
     /// The clock.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.clock

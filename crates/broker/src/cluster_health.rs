@@ -85,6 +85,8 @@ fn of_broker(broker: &BrokerState, has_replicas: bool, findings: &mut Vec<Findin
     let mut problem = |text, advice| findings.push(Finding::new(Severity::Problem, text, advice));
     match &broker.standing {
         Standing::Running | Standing::Cordoned => {}
+        // It has told the others why it has left.
+        Standing::Down if !broker.problems.is_empty() => {}
         Standing::Down if has_replicas => problem(
             format!("broker {id} is not running"),
             "Start it. If its process runs, it cannot reach the controllers.",

@@ -42,6 +42,7 @@ pub(crate) mod damage;
 pub mod decompressed_limit;
 pub mod delayed_fetch;
 pub mod delivery_delay;
+pub(crate) mod disk_health;
 pub mod disk_space;
 pub mod fetch_session;
 pub mod flushed_offset;
@@ -71,6 +72,7 @@ pub mod replication;
 pub mod retention;
 mod returning_follower;
 pub mod role;
+pub(crate) mod slow_brokers;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod throttling;

@@ -31,6 +31,7 @@ use voter::RunningVoter;
 mod backup;
 mod data_dirs;
 mod directory_states;
+mod disk_watch;
 mod election_metrics;
 mod embedded_controller;
 mod exposure;
@@ -247,6 +248,11 @@ impl RunningBroker {
         broker.parts().mirrors.start(&broker.telemetry);
         if let Some(other_brokers) = other_brokers.clone() {
             startup::start_replication(&broker, other_brokers);
+        }
+        if let Some(membership) = membership.clone()
+            && let Err(error) = disk_watch::start(&broker, opening.fs, membership, &network)
+        {
+            tracing::error!(%error, "cannot start the threads that notice slow and hung disks");
         }
         let topics = StartupTopics::register(&broker);
         let (loading, loaded) = load(&broker, membership);

@@ -102,6 +102,9 @@ pub struct Examined {
 pub fn examine(logs: &LogManager, log: &PartitionLog, offset: Offset) -> io::Result<Examined> {
     let mut walk = Walk::new(log, offset)?;
     let damage = damage_in(&mut walk, compacted_below(logs, log))?;
+    if damage.is_empty() {
+        log.forget_lost(walk.segment.base()..walk.end);
+    }
     Ok(Examined {
         from: walk.segment.base(),
         below: (!walk.is_active).then_some(walk.end),
@@ -109,7 +112,7 @@ pub fn examine(logs: &LogManager, log: &PartitionLog, offset: Offset) -> io::Res
     })
 }
 
-/// The damage that `walk` comes across. Gaps below `compacted_below` are none.
+/// The damage that `walk` comes across. In a log that was compacted earlier, gaps below `compacted_below` are none.
 fn damage_in(walk: &mut Walk<'_>, compacted_below: Offset) -> io::Result<Vec<Damage>> {
     let (base, mut found) = (walk.segment.base(), Vec::new());
     if walk.lacks_an_index {
@@ -121,10 +124,12 @@ fn damage_in(walk: &mut Walk<'_>, compacted_below: Offset) -> io::Result<Vec<Dam
             Part::Batch(..) => {}
             Part::Damage(damage) if damage.kind == DamageKind::Gap => {
                 gaps += 1;
-                if gaps <= MAX_GAPS && damage.from >= compacted_below {
+                if gaps <= MAX_GAPS && (walk.is_compacted || damage.from >= compacted_below) {
                     found.push(damage);
                 }
             }
+            // It covers the whole segment.
+            Part::Damage(damage) if damage.kind == DamageKind::MissingFile => found = vec![damage],
             Part::Damage(damage) => found.push(damage),
         }
     }
@@ -145,15 +150,21 @@ fn compacted_below(logs: &LogManager, log: &PartitionLog) -> Offset {
     offset.unwrap_or(Offset(0))
 }
 
-/// The gap at the start of a log whose first segments are missing. This needs no I/O.
-pub fn gap_at_start(log: &PartitionLog) -> Option<Damage> {
+/// The gaps in a log that was just opened, as far as they can be found quickly: the first segments of any log, and all that
+/// a compacted one has lost.
+pub fn gaps_at_start(log: &PartitionLog) -> Vec<Damage> {
+    let gap = |offsets| Damage::new(DamageKind::Gap, offsets, 0);
+    if log.lock().config().compact {
+        log.find_lost_ranges();
+        return log.lost_ranges().into_iter().map(gap).collect();
+    }
     let set = log.reader().segment_set();
     let [first, next, ..] = set.all() else {
-        return None;
+        return Vec::new();
     };
     let offsets = log.reader().local_start_offset()..next.base();
-    let is_gap = first.size() == 0 && !offsets.is_empty() && !log.lock().config().compact;
-    is_gap.then(|| Damage::new(DamageKind::Gap, offsets, 0))
+    let is_gap = first.size() == 0 && !offsets.is_empty();
+    Vec::from_iter(is_gap.then(|| gap(offsets)))
 }
 
 /// The base offsets of the segments that may have lost records while the log was closed.

@@ -5,6 +5,7 @@
 //! asked for its cluster id before it carries any other request.
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::{FetchRequest, MetadataRequest};
 
@@ -15,12 +16,27 @@ use super::error::ClientError;
 const METADATA: i16 = 12;
 /// The newest version of Fetch that is used here. Requests have the cluster id from version 12 on.
 const FETCH: i16 = 13;
+/// Number of other brokers that an error names.
+const NAMED_BROKERS: usize = 3;
 
 impl Connection {
-    /// The cluster id of the broker, or `None` if it has none. Every user may ask for it.
+    /// The cluster id of the broker, or `None` if it has none. Every user may ask for it. Fails if the broker has
+    /// stepped aside, and so serves no other request.
     pub(super) async fn cluster_id(&self) -> Result<Option<String>, ClientError> {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
         let response = self.call(&request, METADATA).await?;
+        let is_ottla = self.version::<OttlaHealthRequest>(0).is_ok();
+        if is_ottla && response.controller_id.0 < 0 && !response.brokers.is_empty() {
+            let others = response.brokers.iter().take(NAMED_BROKERS);
+            let others: Vec<_> = others
+                .map(|it| format!("{}:{}", &*it.host, it.port))
+                .collect();
+            return Err(ClientError::NotAvailable(format!(
+                "the broker at {} has left its cluster, because a disk hangs. Other brokers are at {}",
+                self.endpoint(),
+                others.join(",")
+            )));
+        }
         Ok(response.cluster_id.map(|id| id.to_string()))
     }
 

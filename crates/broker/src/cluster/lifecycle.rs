@@ -70,7 +70,7 @@ pub(super) enum Event {
     CaughtUp,
     /// The broker was unfenced.
     Unfenced,
-    /// The controller has fenced a broker that was running.
+    /// The controller has fenced a broker that was running, and had not asked for that.
     Fenced,
     /// The controller does not know this registration any more: another process has taken its id, or an administrator has
     /// removed it.
@@ -88,6 +88,7 @@ pub(super) struct Lifecycle {
     is_registered: bool,
     is_fenced: bool,
     is_ready: bool,
+    steps_aside: bool,
     failures: u32,
     /// When the next message is due.
     due: Duration,
@@ -103,6 +104,7 @@ impl Lifecycle {
             is_registered: false,
             is_fenced: true,
             is_ready: false,
+            steps_aside: false,
             failures: 0,
             due: Duration::ZERO,
         }
@@ -128,7 +130,7 @@ impl Lifecycle {
         match self.is_registered {
             false => Message::Register,
             true => Message::Heartbeat {
-                want_fence: !self.is_ready,
+                want_fence: !self.is_ready || self.steps_aside,
                 want_shut_down: self.phase == Phase::PendingControlledShutdown,
             },
         }
@@ -137,6 +139,12 @@ impl Lifecycle {
     /// All logs are open and all listeners accept connections: ask to be unfenced.
     pub(super) fn set_ready(&mut self, now: Duration) {
         self.is_ready = true;
+        self.send_at_once(now);
+    }
+
+    /// Ask to be fenced for the time being, or to be unfenced again.
+    pub(super) fn step_aside(&mut self, steps_aside: bool, now: Duration) {
+        self.steps_aside = steps_aside;
         self.send_at_once(now);
     }
 
@@ -215,7 +223,7 @@ impl Lifecycle {
             Phase::Recovery if self.is_ready => (None, FENCED),
             Phase::Recovery => (None, self.interval),
             Phase::Running => match (was_fenced, status.is_fenced) {
-                (false, true) => (Some(Event::Fenced), FENCED),
+                (false, true) => ((!self.steps_aside).then_some(Event::Fenced), FENCED),
                 (true, false) => (Some(Event::Unfenced), self.interval),
                 (true, true) => (None, FENCED),
                 (false, false) => (None, self.interval),

@@ -65,7 +65,9 @@ pub enum JoinError {
     #[error("{0}")]
     Config(String),
     /// The local copy of the metadata log cannot be opened.
-    #[error("{0}; the controllers have the metadata, so {1} can be removed")]
+    #[error(
+        "{0}; if the controllers of this cluster have a leader, move {1} away, and this broker copies the metadata from them"
+    )]
     Log(MetadataLogError, PathBuf),
     /// The node has been the controller of its own cluster.
     #[error(transparent)]
@@ -411,6 +413,12 @@ impl Membership {
     pub(crate) fn report_logs(&self, read: ReadLogs) {
         // It is set once.
         let _ = self.logs.set(read);
+    }
+
+    /// Ask to be fenced and serve no clients, or end that.
+    pub(crate) fn step_aside(&self, steps_aside: bool) {
+        self.epoch.lease().set_given_up(steps_aside);
+        self.lifecycle.step_aside(steps_aside);
     }
 
     /// Register again, because the registration lacks something that the cluster now needs.

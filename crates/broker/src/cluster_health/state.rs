@@ -91,6 +91,16 @@ pub(crate) struct PartitionState {
 pub(crate) struct DefaultReplicas([usize; 4]);
 
 impl ClusterState {
+    /// Give the brokers that are fenced the problems that they have told the others.
+    pub(crate) fn explain_absences(&mut self, told: impl IntoIterator<Item = (i32, String)>) {
+        for (id, problem) in told {
+            let is_absent = |it: &&mut BrokerState| it.id == id && it.standing == Standing::Down;
+            if let Some(broker) = self.brokers.iter_mut().find(is_absent) {
+                broker.problems.push(problem);
+            }
+        }
+    }
+
     /// If `__remote_log_metadata` has few replicas: their number, and the topics that have more.
     pub(crate) fn better_than_tier_map(&self) -> Option<(usize, Vec<&TopicState>)> {
         let map = self.topics.iter().find(|topic| topic.name == TIER_MAP)?;

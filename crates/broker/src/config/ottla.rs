@@ -94,6 +94,11 @@ config_keys! {
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
     }
     without_field {
+        /// A broker leaves its cluster while a write to one of its disks has waited for this many ms. 0 turns this off.
+        Long "ottla.disk.hang.ms" = 7000, ClusterWide, AtLeast(0), Applied;
+        /// A disk counts as slow if a flush usually takes more than this many ms, and ten times as long as on most other
+        /// brokers. Its broker then leaves the ISRs that can do without it. 0 turns this off.
+        Long "ottla.disk.slow.ms" = 50, ClusterWide, AtLeast(0), Applied;
         /// What happens to expired records, in topics that do not set the config of the same name: `grace`, `strict` or
         /// `kafka`.
         String "ottla.retention.mode" = "grace", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied;

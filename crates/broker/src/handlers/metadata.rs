@@ -3,6 +3,8 @@
 //! Versions 0-13. An unknown topic is auto-created, if both client and broker allow it, before the response is sent.
 //! Clients therefore need no second request to find the leader, unlike with Kafka.
 //!
+//! A broker that has stepped aside leaves itself out, whatever its metadata say, and names no controller.
+//!
 //! * v0: an empty list requests all topics; from v1 on null does, and an empty list requests none.
 //! * v4: the client specifies whether topics may be auto-created. Before v4 they always may.
 //! * v8-10: authorized operations of the cluster; v8+ of topics.
@@ -61,8 +63,10 @@ impl Handler for Metadata {
             Ok(requested) => requested,
             Err(error) => return refused(&request, version, error),
         };
-        let may_create =
-            metadata.config.node.auto_create_topics_enable && request.allow_auto_topic_creation;
+        let is_aside = broker.has_stepped_aside();
+        let may_create = metadata.config.node.auto_create_topics_enable
+            && request.allow_auto_topic_creation
+            && !is_aside;
         let mut denied = match &mut requested {
             RequestedTopics::Some(topics) => remove_denied(broker, context, topics, may_create),
             RequestedTopics::All => Vec::new(),
@@ -74,7 +78,8 @@ impl Handler for Metadata {
             _ => Vec::new(),
         };
         let image = metadata.cache.image();
-        let nodes = nodes(metadata, &image, context.connection, false);
+        let mut nodes = nodes(metadata, &image, context.connection, false);
+        nodes.retain(|node| !is_aside || node.id != metadata.node_id());
         let view = View {
             image: &image,
             nodes: &nodes,
@@ -111,7 +116,8 @@ impl Handler for Metadata {
         let controller = nodes
             .iter()
             .find(|node| node.id == metadata.node_id())
-            .or(nodes.first());
+            .or(nodes.first())
+            .filter(|_| !is_aside);
         let cluster_operations = match (version, request.include_cluster_authorized_operations) {
             (8..=10, true) => authorized_operations::on_cluster(broker, context),
             _ => authorized_operations::NOT_REQUESTED,

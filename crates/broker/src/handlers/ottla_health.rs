@@ -1,13 +1,14 @@
 //! OttlaHealth, version 0: asks for this broker's clock and the state of its replicas, which needs Describe or ClusterAction
-//! on the cluster. Starting a scrub needs Alter, and naming suspect offsets needs ClusterAction.
+//! on the cluster. Starting a scrub needs Alter, and naming suspect offsets or a slow disk needs ClusterAction.
 
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_health::{OttlaHealthRequest, OttlaHealthResponse};
+use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, OttlaHealthResponse};
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -32,7 +33,8 @@ impl Handler for OttlaHealth {
         let is_broker =
             broker.authorize_quietly(context, Operation::ClusterAction, Resource::Cluster);
         let is_allowed = (is_broker || may(Operation::Describe))
-            && (request.suspects.is_empty() || may(Operation::ClusterAction))
+            && (request.suspects.is_empty() && request.disk_reports.is_empty()
+                || may(Operation::ClusterAction))
             && (!request.starts_scrub || may(Operation::Alter));
         if !is_allowed {
             return OttlaHealthResponse {
@@ -48,11 +50,22 @@ impl Handler for OttlaHealth {
                 partition.suspect(suspect.offset);
             }
         }
+        let (slow, image) = (
+            &partitions.replica_context().slow_brokers,
+            broker.metadata().image(),
+        );
+        for DiskReport { broker_id, problem } in &request.disk_reports {
+            if image.cluster.broker(*broker_id).is_some() {
+                let problem = (!problem.is_empty()).then_some(problem.as_str());
+                slow.report(*broker_id, problem, broker.clock().monotonic());
+            }
+        }
         if request.starts_scrub {
             partitions.start_scrub();
         }
         let (health, scrub) = (partitions.replica_health(), partitions.scrub_progress());
-        let now = broker.now();
+        let (now, times) = (broker.now(), lock(partitions.disk_health()).times());
+        let reports = slow.problems().into_iter();
         OttlaHealthResponse {
             error_code: 0,
             now_ms: now.0,
@@ -64,6 +77,11 @@ impl Handler for OttlaHealth {
             since_scrub_ms: scrub
                 .last_pass
                 .map_or(-1, |last| now.0.saturating_sub(last.0).max(0)),
+            flush_us: times.map_or(-1, |it| it.typical.as_micros() as i64),
+            stalled_ms: times.map_or(0, |it| it.waiting.as_millis() as i64),
+            slow_brokers: reports
+                .map(|(broker_id, problem)| DiskReport { broker_id, problem })
+                .collect(),
         }
     }
 }

@@ -3,15 +3,15 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
-
 use super::scheduler;
 use crate::broker::Broker;
 use crate::client::Brokers;
 use crate::computation::spawn;
+use crate::lock::lock;
+use crate::partition::disk_health::Ailment;
 use crate::partition::manager::PartitionManager;
 use crate::replica::health_exchange::HealthExchange;
-use crate::replica::repair::Repair;
+use crate::replica::repair::{Repair, fetch_from};
 use crate::telemetry::catalogue::PrivateName;
 use crate::telemetry::{Collect, Page};
 
@@ -32,8 +32,7 @@ pub(crate) fn start(broker: &Arc<Broker>, brokers: Option<Arc<Brokers>>) {
         partitions: Arc::clone(partitions),
         metadata: Arc::clone(metadata),
         own_id,
-        brokers: brokers.clone(),
-        runtime: Handle::current(),
+        fetch: fetch_from(brokers.clone(), shutdown.clone()),
         shutdown: shutdown.clone(),
     };
     scheduler::every("repair", PERIOD, shutdown, move || repair.run());
@@ -43,6 +42,7 @@ pub(crate) fn start(broker: &Arc<Broker>, brokers: Option<Arc<Brokers>>) {
         metadata: Arc::clone(metadata),
         own_id,
         brokers,
+        clock: Arc::clone(broker.clock()),
     };
     let (shutdown, busy) = (shutdown.clone(), shutdown.busy());
     spawn::task(async move {
@@ -72,5 +72,11 @@ impl Collect for HealthMetrics {
             health.mended_segments.cast_signed(),
         );
         page.labelled(PrivateName::ClockError, &[], clock_error);
+        for (path, ailment) in lock(partitions.disk_health()).ailments() {
+            let (path, is_hung) = (path.to_string_lossy(), ailment == Some(Ailment::Hung));
+            let is_slow = ailment.is_some() && !is_hung;
+            page.labelled(PrivateName::LogDirHung, &[&path], is_hung.into());
+            page.labelled(PrivateName::LogDirSlow, &[&path], is_slow.into());
+        }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_protocol::ids::BrokerId;
@@ -30,9 +30,19 @@ pub(crate) struct Lease {
     watched_until_ms: AtomicU64,
     /// Until when each broker counts as a follower of this one.
     followed_until: Mutex<HashMap<BrokerId, Duration>>,
+    is_given_up: AtomicBool,
 }
 
 impl Lease {
+    /// Set while the broker has stepped aside, because a disk hangs. Its metadata may then be of any age.
+    pub(crate) fn set_given_up(&self, is_given_up: bool) {
+        self.is_given_up.store(is_given_up, Ordering::SeqCst);
+    }
+
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_given_up.load(Ordering::SeqCst)
+    }
+
     /// Something that repeats after `interval` at the latest has shown at `now` that the broker is part of the cluster.
     fn renew(&self, now: Duration, interval: Duration) {
         let end = (now + 2 * interval).as_millis() as u64;

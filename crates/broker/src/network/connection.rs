@@ -27,7 +27,7 @@ use crate::broker::Broker;
 use crate::computation::relay;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
-use crate::network::connection_handle::{ConnectionHandle, Eviction};
+use crate::network::connection_handle::{ConnectionHandle, Eviction, LentSocket};
 use crate::network::drop_behind::{DropBehind, Stale};
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
@@ -68,6 +68,8 @@ enum Closed {
     Idle,
     #[error("the broker is shutting down")]
     Shutdown,
+    #[error("the broker has stepped aside, because a disk hangs")]
+    SteppedAside,
     #[error(transparent)]
     Evicted(#[from] Eviction),
     #[error(transparent)]
@@ -89,7 +91,9 @@ impl Closed {
     /// another reason.
     fn refusal(&self) -> Option<&'static str> {
         match self {
-            Self::ByClient | Self::Idle | Self::Shutdown | Self::Send(_) => None,
+            Self::ByClient | Self::Idle | Self::Shutdown | Self::SteppedAside | Self::Send(_) => {
+                None
+            }
             Self::Frame(FrameError::Io(_) | FrameError::Truncated { .. }) => None,
             Self::Frame(FrameError::Foreign(_)) => Some("foreign_protocol"),
             Self::Frame(FrameError::Stalled { .. }) | Self::Evicted(Eviction::SlowRequest) => {
@@ -112,6 +116,8 @@ pub struct Connection {
     broker: Arc<Broker>,
     network: Arc<NetworkResources>,
     handle: Arc<ConnectionHandle>,
+    /// Declared before `stream`, so that it is dropped first.
+    lent: LentSocket,
     stream: Transport,
     context: ConnectionContext,
     /// Set when the client has authenticated with SASL.
@@ -195,6 +201,7 @@ impl Connection {
             metrics,
             broker,
             network,
+            lent: LentSocket::new(&handle, &stream),
             handle,
             stream,
             context,
@@ -258,7 +265,7 @@ impl Connection {
         }
         let last: &[u8] = match closed {
             Closed::Frame(FrameError::Foreign(ForeignProtocol::Http)) => HTTP_RESPONSE,
-            Closed::Unauthenticated(_) => &[],
+            Closed::Unauthenticated(_) | Closed::SteppedAside => &[],
             _ => return,
         };
         if let Transport::Tcp(socket) = &self.stream {
@@ -377,6 +384,11 @@ impl Connection {
         let api = handlers::find_for(&self.broker, prefix).inspect_err(|_| {
             self.refused_client = api::client_id(&frame.bytes).map(str::to_owned);
         })?;
+        // The client may learn where the other brokers are, and then has to leave.
+        let is_last = self.broker.has_stepped_aside() && api.key != ApiKey::ApiVersions as i16;
+        if is_last && api.key != ApiKey::Metadata as i16 {
+            return Err(Closed::SteppedAside);
+        }
         if api.key != ApiKey::Produce as i16 {
             self.answer_all_parked().await?;
             relay::return_to_runtime().await;
@@ -426,7 +438,10 @@ impl Connection {
         }
         // A thread of its own is only for a connection that goes on producing.
         self.flush_share.is_sole &= self.muted_until.is_none() && !self.parked.is_empty();
-        Ok(())
+        match is_last {
+            true => Err(Closed::SteppedAside),
+            false => Ok(()),
+        }
     }
 
     async fn answer_all_parked(&mut self) -> Result<(), Closed> {

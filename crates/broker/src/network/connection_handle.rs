@@ -1,13 +1,16 @@
 //! Lets other parts of the broker see when a connection was last used, and close it.
 
 use std::future::poll_fn;
-use std::sync::OnceLock;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
+use nix::sys::socket;
 use tokio::time::{Duration, Instant};
 
+use crate::lock::lock;
 use crate::shutdown::Shutdown;
 
 /// Why the broker closes a connection that is still in use.
@@ -49,6 +52,30 @@ pub struct ConnectionHandle {
     client: OnceLock<ClientName>,
     eviction: OnceLock<Eviction>,
     task: AtomicWaker,
+    /// The connection's own descriptor, because a copy would halve the number of possible connections.
+    socket: Mutex<Option<RawFd>>,
+}
+
+/// Lets [`ConnectionHandle::cut`] reach a socket. It must be dropped or moved on before that socket is closed.
+#[derive(Debug)]
+pub(super) struct LentSocket(Arc<ConnectionHandle>);
+
+impl LentSocket {
+    pub(super) fn new(handle: &Arc<ConnectionHandle>, socket: &impl AsFd) -> Self {
+        let lent = Self(Arc::clone(handle));
+        lent.move_to(socket);
+        lent
+    }
+
+    pub(super) fn move_to(&self, socket: &impl AsFd) {
+        *lock(&self.0.socket) = Some(socket.as_fd().as_raw_fd());
+    }
+}
+
+impl Drop for LentSocket {
+    fn drop(&mut self) {
+        *lock(&self.0.socket) = None;
+    }
 }
 
 impl ConnectionHandle {
@@ -60,6 +87,7 @@ impl ConnectionHandle {
             client: OnceLock::new(),
             eviction: OnceLock::new(),
             task: AtomicWaker::new(),
+            socket: Mutex::new(None),
         }
     }
 
@@ -97,6 +125,14 @@ impl ConnectionHandle {
     pub fn evict(&self, reason: Eviction) {
         if self.eviction.set(reason).is_ok() {
             self.task.wake();
+        }
+    }
+
+    /// End the connection for its client now, also if its task is stuck.
+    pub(super) fn cut(&self) {
+        if let Some(descriptor) = *lock(&self.socket) {
+            // It fails only if the client has gone already.
+            let _ = socket::shutdown(descriptor, socket::Shutdown::Both);
         }
     }
 
@@ -139,7 +175,21 @@ impl ConnectionHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
+
+    #[test]
+    fn a_socket_is_cut_only_while_it_is_lent() {
+        use std::io::{Read, Write};
+        let handle = Arc::new(ConnectionHandle::new(Instant::now()));
+        let (mut server, mut client) = std::os::unix::net::UnixStream::pair().unwrap();
+        drop(LentSocket::new(&handle, &server));
+        handle.cut();
+        server.write_all(b"open").unwrap();
+        let _lent = LentSocket::new(&handle, &server);
+        handle.cut();
+        let mut received = String::new();
+        client.read_to_string(&mut received).unwrap();
+        assert_eq!(received, "open");
+    }
 
     #[tokio::test]
     async fn the_first_reason_reaches_the_waiting_task() {

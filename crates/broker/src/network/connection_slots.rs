@@ -151,6 +151,12 @@ impl ConnectionSlots {
         counts.open.values().for_each(|open| open.handle.wake());
     }
 
+    /// End all connections for their clients now.
+    pub(crate) fn cut_all(&self) {
+        let counts = self.lock();
+        counts.open.values().for_each(|open| open.handle.cut());
+    }
+
     /// What wakes the connections for other threads. `None` if there are no descriptors for it yet.
     pub(super) fn relay(&self) -> Option<Arc<Relay>> {
         if self.relay.get().is_none() {

@@ -8,16 +8,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use ottla_protocol::ids::{BrokerId, Offset};
-use ottla_storage::scrub::{Damage, DamageKind, Examined, gap_at_start};
+use ottla_storage::scrub::{Damage, DamageKind, Examined, gaps_at_start};
 
 use crate::lock::lock;
+use crate::metadata::topic_name::is_internal;
 use crate::partition::Partition;
 
 /// Maximum number of suspect offsets in a partition. The scrubber finds what is left out.
 const MAX_SUSPECTS: usize = 1024;
 /// A segment that was found to be whole is not examined again for this long, however many reads fail.
 const TRUST_TIME: Duration = Duration::from_secs(30);
-/// A leader steps down even if it is mended sooner than this, because its coordinator may have failed to load.
+/// The leader of an internal topic steps down even if it is mended sooner than this, because its coordinator may have
+/// failed to load.
 const STEP_DOWN_TIME: Duration = Duration::from_secs(5);
 /// The pause after the first failed attempt to mend a segment. It doubles, because each attempt reads the segment.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
@@ -150,14 +152,12 @@ impl Partition {
         }
     }
 
-    /// Note that the first segments of a log that was just opened are missing, before it gets readers.
-    pub(super) fn note_gap_at_start(&self) {
-        if let Some(gap) = gap_at_start(&self.log) {
-            self.change_damage(|state| {
-                state
-                    .known
-                    .insert(gap.from, Known::new(gap, Outlook::Unknown))
-            });
+    /// Note what is missing from a log that was just opened, before it gets readers.
+    pub(super) fn note_gaps_at_start(&self) {
+        for gap in gaps_at_start(&self.log) {
+            tracing::warn!(partition = %self.id, "{gap}: asking the other replicas for them");
+            let known = Known::new(gap, Outlook::Unknown);
+            self.change_damage(|state| state.known.insert(gap.from, known));
             self.context().add_suspect(&self.id);
         }
     }
@@ -166,7 +166,10 @@ impl Partition {
         let mut state = lock(&self.damage);
         let stepped_down = state.known.values().any(Known::is_reason_to_step_down);
         let result = change(&mut state);
-        if !stepped_down && state.known.values().any(Known::is_reason_to_step_down) {
+        if !stepped_down
+            && is_internal(&self.id.topic)
+            && state.known.values().any(Known::is_reason_to_step_down)
+        {
             state.steps_down_until = Some(self.context().now() + STEP_DOWN_TIME);
         }
         self.reader()
@@ -207,6 +210,7 @@ impl Partition {
                 && outlook == Outlook::NoCopy
             {
                 state.known.retain(|from, _| !offsets.contains(from));
+                self.log.forget_lost(offsets.clone());
             }
         });
         self.waiters.wake_all();

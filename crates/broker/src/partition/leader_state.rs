@@ -1,8 +1,8 @@
 //! What the leader of a partition decides about its replicas: who is in sync, and up to where records are committed
 //! (`Partition.scala`). Pure: everything else that a decision depends on is in [`DecisionInputs`].
 //!
-//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `expand_isr`, `shrink_isr` and
-//! `min_insync_replicas`.
+//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `expand_isr`, `shrink_isr`,
+//! `slow_followers` and `min_insync_replicas`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,6 +20,7 @@ mod expand_isr;
 mod high_watermark;
 mod min_insync_replicas;
 mod shrink_isr;
+pub(super) mod slow_followers;
 
 /// The leader's view of a replicated partition: its ISR and the progress of each follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ pub struct LeaderState {
     followers: BTreeMap<BrokerId, Replica>,
     /// Followers that have reported that they cannot write.
     unwritable: Vec<BrokerId>,
+    /// Followers that are kept out of the ISR, because they are slow.
+    spared: Vec<BrokerId>,
     isr: InSyncReplicas,
     /// The records below this offset are in the leader's log, and on its disk if they have to be.
     locally_durable_end: Offset,
@@ -108,6 +111,7 @@ impl LeaderState {
             epoch_start: offsets.epoch_start,
             followers: BTreeMap::new(),
             unwritable: Vec::new(),
+            spared: Vec::new(),
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
             locally_durable_end: offsets.locally_durable_end,
             high_watermark: offsets.high_watermark,

@@ -32,6 +32,7 @@ use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, 
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::topic_name;
 use crate::partition::cluster_clock::ClusterClock;
+use crate::partition::disk_health::DiskHealth;
 use crate::partition::flusher::Flusher;
 use crate::partition::kept_tail::KeptTails;
 use crate::partition::log_dirs::{Fatal, LogDirs};
@@ -77,6 +78,7 @@ pub struct PartitionManager {
     config: Arc<BrokerConfig>,
     pub(super) clock: Arc<dyn Clock>,
     cluster_clock: Arc<ClusterClock>,
+    disk_health: Arc<Mutex<DiskHealth>>,
     telemetry: Arc<Telemetry>,
     fs: Arc<dyn Fs>,
     logs: LogManager,
@@ -198,6 +200,7 @@ impl PartitionManager {
             lost_metadata: lost_metadata::find(&*fs, &config)?,
             tier: tiering::open(&config, image, &(Arc::clone(&cluster_clock) as _)),
             cluster_clock,
+            disk_health: Arc::default(),
             scrubber: Scrubber::default(),
             config,
             clock,

@@ -19,6 +19,7 @@ use crate::lock::lock;
 use crate::metadata::image::ClusterImage;
 use crate::partition::Partition;
 use crate::partition::leader_state::IsrProposal;
+use crate::partition::slow_brokers::SlowBrokers;
 use crate::partition::throttling::ReplicationQuotas;
 use crate::telemetry::sample::ReplicationSample;
 
@@ -43,6 +44,7 @@ pub struct ReplicaContext {
     /// Where leaders have sent corrupt batches, until they are told.
     corrupt_fetches: Mutex<CorruptFetches>,
     pub(crate) mended_segments: AtomicU64,
+    pub(crate) slow_brokers: SlowBrokers,
     /// How often the leader of a replica on this broker was seen to delete records.
     pub(crate) deletions: AtomicU64,
 }
@@ -94,6 +96,7 @@ impl ReplicaContext {
             suspects: Mutex::default(),
             corrupt_fetches: Mutex::default(),
             mended_segments: AtomicU64::new(0),
+            slow_brokers: SlowBrokers::default(),
             deletions: AtomicU64::new(0),
         };
         (context, received)

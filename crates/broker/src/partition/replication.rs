@@ -110,7 +110,7 @@ impl Partition {
             && (self.lock_leader().as_ref()).is_some_and(|leader| leader.is_behind_previous())
     }
 
-    fn min_isr(&self) -> usize {
+    pub(super) fn min_isr(&self) -> usize {
         usize::try_from(self.rules().min_in_sync_replicas).unwrap_or(usize::MAX)
     }
 
@@ -295,6 +295,7 @@ impl Partition {
             let leader = leader.as_mut();
             let leader = leader.ok_or(ResponseError::NotLeaderOrFollower)?;
             leader.fetched(follower, fetch, &cluster)?;
+            self.spare_slow_followers(leader);
             let proposal = leader.expand(follower, &cluster);
             (
                 proposal,
@@ -326,11 +327,18 @@ impl Partition {
         }
         let cluster = self.context().cluster();
         let inputs = self.decision_inputs(&cluster);
-        let proposal = (self.lock_leader().as_mut()).and_then(|leader| leader.shrink(&inputs));
+        let proposal = (self.lock_leader().as_mut()).and_then(|leader| {
+            self.spare_slow_followers(leader);
+            leader.shrink(&inputs)
+        });
         if let Some(proposal) = &proposal {
-            tracing::info!(partition = %self.id, isr = ?proposal.isr, "removing replicas from the ISR that are not caught up");
+            tracing::info!(partition = %self.id, isr = ?proposal.isr, "removing replicas from the ISR that are not caught up, or have a slow disk");
         }
         self.submit(proposal);
+    }
+
+    fn spare_slow_followers(&self, leader: &mut LeaderState) {
+        leader.spare(&self.context().slow_brokers.ids(), self.min_isr());
     }
 
     fn submit(self: &Arc<Self>, proposal: Option<IsrProposal>) {

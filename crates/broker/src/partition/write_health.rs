@@ -16,6 +16,7 @@ use ottla_storage::error::AppendError;
 use crate::lock::lock;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::partition::Partition;
+use crate::partition::leader_state::slow_followers::are_enough;
 use crate::partition::role::Role;
 
 /// A replica counts as writable once the cause of a refused write has not been seen for this long.
@@ -38,6 +39,8 @@ pub(super) enum WriteHealth {
     },
     /// The log can be written, but some of its records cannot be read (`damage.rs`). It may stay in the ISR.
     Damaged,
+    /// The disk is slow, and enough other replicas are in sync. Its leader takes it out of the ISR.
+    Slow,
     /// The log is offline after a failed write. It can be read.
     Failed,
     /// The log could not be opened.
@@ -80,7 +83,7 @@ impl WriteHealth {
             Self::Writable => return DirectoryReport::Own,
             Self::Refusing { is_ahead, .. } if leads => !is_ahead,
             Self::Refusing { is_stuck, .. } => !is_marked || is_in_sync && is_stuck,
-            Self::Damaged => leads,
+            Self::Damaged | Self::Slow => leads,
             Self::Failed => !is_marked || is_in_sync,
             Self::Closed => {
                 is_in_sync || !is_marked && partition.eligible_leader_replicas.contains(&broker)
@@ -191,6 +194,7 @@ impl Partition {
         let Some(write) = refused.filter(|write| write.confirmed_at.is_some()) else {
             return match self.is_damaged() {
                 true => WriteHealth::Damaged,
+                false if self.can_be_spared(partition) => WriteHealth::Slow,
                 false => WriteHealth::Writable,
             };
         };
@@ -203,6 +207,13 @@ impl Partition {
             && write.position == self.write_position()
             && (write.left_at).is_none_or(|at| now.saturating_sub(at) >= LEAVE_INTERVAL);
         WriteHealth::Refusing { is_ahead, is_stuck }
+    }
+
+    /// Whether this broker is slow, and the partition can do without all its slow replicas.
+    fn can_be_spared(&self, partition: &PartitionRegistration) -> bool {
+        let slow = self.context().slow_brokers.ids();
+        let others = partition.isr.iter().filter(|id| !slow.contains(id));
+        slow.contains(&self.context().broker()) && are_enough(others.count(), self.min_isr())
     }
 
     /// The replica asks to leave the ISR, although it is marked already.
@@ -253,10 +264,10 @@ mod tests {
     #[test]
     fn a_replica_gives_way_only_to_one_that_can_take_over() {
         use DirectoryReport::{Lost, Own, Unchanged};
-        use WriteHealth::{Closed, Damaged, Failed, Writable};
+        use WriteHealth::{Closed, Damaged, Failed, Slow, Writable};
         let refusing = |is_ahead, is_stuck| WriteHealth::Refusing { is_ahead, is_stuck };
         let full = refusing(false, false);
-        let table: [(WriteHealth, &[i32], &[i32], DirectoryReport); 24] = [
+        let table: [(WriteHealth, &[i32], &[i32], DirectoryReport); 26] = [
             // It leads.
             (Writable, &[1, 2], &[], Own),
             (full, &[1, 2], &[], Lost),
@@ -269,7 +280,9 @@ mod tests {
             (Closed, &[1], &[], Unchanged),
             (Damaged, &[1, 2], &[], Lost),
             (Damaged, &[1, 2, 3], &[2, 3], Own),
+            (Slow, &[1, 2, 3], &[], Lost),
             // It follows.
+            (Slow, &[2, 3, 1], &[], Unchanged),
             (Damaged, &[2, 1], &[], Unchanged),
             (Damaged, &[2, 1], &[1], Unchanged),
             (Writable, &[2], &[1], Own),

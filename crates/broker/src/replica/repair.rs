@@ -40,10 +40,28 @@ pub(crate) struct Repair {
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) own_id: BrokerId,
-    /// `None` on a single node.
-    pub(crate) brokers: Option<Arc<Brokers>>,
-    pub(crate) runtime: Handle,
+    pub(crate) fetch: Fetch,
     pub(crate) shutdown: Shutdown,
+}
+
+/// Sends a fetch of one partition to another broker, and blocks. `None` if there is no answer.
+pub(crate) type Fetch = Box<dyn Fn(BrokerId, &FetchRequest) -> Option<PartitionData> + Send + Sync>;
+
+/// Fetches over the connections to `brokers`, which a single node does not have. Call this within the runtime.
+pub(crate) fn fetch_from(brokers: Option<Arc<Brokers>>, shutdown: Shutdown) -> Fetch {
+    let runtime = Handle::current();
+    Box::new(move |broker, request| {
+        let answer = brokers
+            .as_ref()?
+            .call(broker, Lane::Status, request, FETCH_VERSION);
+        let response = spawn::block_on(&runtime, async {
+            tokio::select! {
+                answer = tokio::time::timeout(FETCH_TIMEOUT, answer) => answer.ok()?.ok(),
+                () = shutdown.requested() => None,
+            }
+        });
+        response?.responses.pop()?.partitions.pop()
+    })
 }
 
 impl Repair {
@@ -128,6 +146,10 @@ impl Repair {
             self.partitions.cluster_clock().deletion_time(),
         );
         let (mends, first) = (log.mends(), examined.damage[0]);
+        let is_lost = || log.lost_ranges().iter().any(|it| it.contains(&first.from));
+        // After a copy, the rest of a range is usually an ordinary gap.
+        let is_whole_loss =
+            is_lost() && partition.damage().iter().all(|it| it.1 != Outlook::Mending);
         let outlook = match mend(
             self.partitions.logs(),
             log,
@@ -166,6 +188,9 @@ impl Repair {
             Outlook::Waiting if has_only_gaps && !is_at_start && is_shared() => Outlook::NoCopy,
             outlook => outlook,
         };
+        if is_whole_loss && has_only_gaps && outlook == Outlook::NoCopy {
+            tracing::error!(partition = %partition.id, "{first}, and no replica has them. The log goes on without them; a backup may have them");
+        }
         partition.set_outlook(examined, outlook);
         partition.postpone_mend(offsets_of(examined));
     }
@@ -230,15 +255,7 @@ impl OtherReplicas<'_> {
             .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(1)
             .with_topics(vec![topic]);
-        let (brokers, shutdown) = (self.repair.brokers.as_ref()?, &self.repair.shutdown);
-        let response = spawn::block_on(&self.repair.runtime, async {
-            let answer = brokers.call(broker, Lane::Status, &request, FETCH_VERSION);
-            tokio::select! {
-                answer = tokio::time::timeout(FETCH_TIMEOUT, answer) => answer.ok()?.ok(),
-                () = shutdown.requested() => None,
-            }
-        });
-        response?.responses.pop()?.partitions.pop()
+        (self.repair.fetch)(broker, &request)
     }
 }
 
@@ -249,8 +266,12 @@ impl Replicas for OtherReplicas<'_> {
 
     fn fetch(&self, replica: usize, from: Offset) -> Fetched {
         let answer = self.ask(self.brokers[replica], from);
-        let Some(data) = answer.filter(|data| data.error_code == 0) else {
-            return Fetched::Unavailable;
+        let data = match answer {
+            Some(data) if data.error_code == 0 => data,
+            Some(data) if data.error_code == ResponseError::KafkaStorageError.code() => {
+                return Fetched::Damaged;
+            }
+            _ => return Fetched::Unavailable,
         };
         let aborted = data.aborted_transactions.unwrap_or_default().into_iter();
         let mut aborted: Vec<_> = aborted

@@ -1,6 +1,6 @@
 //! Whole clusters in a deterministic simulation: three replicas of a partition, the controller, and a network that loses,
-//! delays and repeats messages. The brokers run on the simulated file system of the storage crate. Their disks fill up, and
-//! they are killed and lose power at any time, also in the middle of a write; with `ottla.flush.on.acks.all`, which half of
+//! delays and repeats messages. The brokers run on the simulated file system of the storage crate. Their disks fill up, are slow
+//! or hang, and they are killed and lose power at any time, also in the middle of a write; with `ottla.flush.on.acks.all`, which half of
 //! the seeds have, also all at once. Each seed is another history.
 //!
 //! The controller is the real one: brokers send heartbeats, are fenced when these are missing, also while they run, and shut

@@ -131,6 +131,13 @@ fn add_brokers(
         });
     }
     verdict::add_reports(state, reports);
+    let slow = &cluster
+        .reader
+        .broker
+        .partitions()
+        .replica_context()
+        .slow_brokers;
+    state.explain_absences(slow.problems().into_iter().map(|(id, text)| (id.0, text)));
     let rows = state.brokers.iter().map(|broker| {
         let listener = registration(broker.id).and_then(|it| it.record().end_points.first());
         let told = reports.nodes().find(|(id, _)| *id == broker.id);

@@ -89,11 +89,11 @@ pub(super) fn find(facts: &BrokerFacts) -> Vec<NodeProblem> {
             "Clients wait for the partitions that are not open yet.",
         );
     }
-    // The verdict on the cluster names the replicas that have removed records.
+    // The verdict on the cluster names the replicas that have removed records, and `of_replicas` a hung disk.
     for (name, reason) in facts
         .findings
         .iter()
-        .filter(|(name, _)| *name != "replicas")
+        .filter(|(name, _)| !["replicas", "disks"].contains(name))
     {
         let (subject, advice) = finding(name);
         add(true, format!("{subject}: {reason}."), advice);

@@ -357,6 +357,8 @@ catalogue! {
     ConsumerGroupMissedOffsets Gauge "ottla_consumergroup_missed_offsets" ["consumergroup", "topic"] "Offsets that retention or DeleteRecords has deleted before the group committed them. The series is absent if there are none, and stays for a day after the group has moved on";
     DamagedReplicas Gauge "ottla_replicas_damaged" [] "Replicas on this broker with records that are corrupt or missing, and not mended yet";
     MendedSegments Counter "ottla_segments_mended_total" [] "Damaged segments that this broker has written anew";
+    LogDirSlow Gauge "ottla_log_dir_slow" ["path"] "1 while a broker of a cluster is avoided because the disk of this directory is far slower than the others, or recently was";
+    LogDirHung Gauge "ottla_log_dir_hung" ["path"] "1 while the disk of this directory does not answer a broker of a cluster";
     ClockError Gauge "ottla_clock_error_seconds" [] "How far the clock of this broker is ahead of most other brokers, or behind them if negative. It is 0 while the clocks agree within a minute";
 
     CopyBytes Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" | "kafka_server_brokertopicmetrics_remotecopybytespersec" [] "Size of the segments copied to the remote tier, in bytes";

@@ -1,7 +1,7 @@
 //! OttlaHealth, which Apache Kafka does not have: asks a broker for its clock, and for the state of its replicas. Brokers
 //! send it to each other, and `ottla cluster` sends it to all of them.
 
-use crate::ids::{Offset, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, Offset, PartitionIndex, TopicId};
 use crate::schema::{apis, messages};
 
 messages! {
@@ -11,6 +11,16 @@ messages! {
         starts_scrub: bool [0+],
         /// Places at which the broker has sent a follower a corrupt batch.
         suspects: Vec<SuspectOffset> [0+],
+        /// The broker that asks, if it has something to say about its disks.
+        disk_reports: Vec<DiskReport> [0+] tag 10,
+    }
+
+    /// What a broker says about its disks.
+    DiskReport {
+        /// The broker.
+        broker_id: BrokerId [0+],
+        /// Why commits should not wait for it, in words; empty if they may again.
+        problem: String [0+],
     }
 
     /// A place in a log.
@@ -29,7 +39,7 @@ messages! {
         error_code: i16 [0+],
         /// Its clock, in ms since the epoch.
         now_ms: i64 [0+],
-        /// Its damaged replicas and a wrong clock, in words.
+        /// Its damaged replicas, a slow disk and a wrong clock, in words.
         problems: Vec<String> [0+],
         /// Number of its replicas that are damaged.
         damaged_replicas: i64 [0+],
@@ -41,6 +51,12 @@ messages! {
         unscrubbed_bytes: i64 [0+] = -1,
         /// Time since the end of the last pass, ms; -1 if that is unknown.
         since_scrub_ms: i64 [0+] = -1,
+        /// The typical time of a flush on its slowest disk, µs; -1 if that is unknown.
+        flush_us: i64 [0+] tag 10 = -1,
+        /// How long the current flush on one of its disks has waited, ms.
+        stalled_ms: i64 [0+] tag 11,
+        /// The problems that brokers have told it. One whose disk hangs cannot be asked itself.
+        slow_brokers: Vec<DiskReport> [0+] tag 12,
     }
 }
 

@@ -13,6 +13,7 @@ use super::error::CleanError;
 use crate::checkpoint::{CLEANER_FILE, Offsets};
 use crate::error::ReadError;
 use crate::fs::Source;
+use crate::fs::{Fs, remove_if_exists, write_atomically};
 use crate::lock::lock;
 use crate::log::log_config::LogConfig;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
@@ -34,9 +35,11 @@ struct State {
     last_run: Option<Timestamp>,
 }
 
-/// End of the last run on a log. It does not apply to a new log with the same name.
+/// End of the last run on a log. It does not apply to a new log with the same name, nor after a mend: a copy from another
+/// replica may have records that this one had removed.
 struct CleanedLog {
     log: Weak<PartitionLog>,
+    mends: u64,
     dir: usize,
     upto: Offset,
 }
@@ -62,10 +65,17 @@ impl LogCleaner {
                 let Some(log) = logs.get(&partition).filter(|log| log.dir_index() == dir) else {
                     continue;
                 };
-                let log = Arc::downgrade(&log);
-                state
-                    .cleaned
-                    .insert(partition, CleanedLog { log, dir, upto });
+                if is_marked_as_dirty(&log) {
+                    continue;
+                }
+                let (log, mends) = (Arc::downgrade(&log), 0);
+                let cleaned = CleanedLog {
+                    log,
+                    mends,
+                    dir,
+                    upto,
+                };
+                state.cleaned.insert(partition, cleaned);
             }
         }
         Self {
@@ -130,8 +140,11 @@ impl LogCleaner {
             .and_then(|()| clean(log, target.cleanable, limits, now, &pace))
             .and_then(|cleaned| {
                 self.checkpoint(logs, log, cleaned.upto)?;
+                let (fs, path) = dirty_mark(log);
+                remove_if_exists(&*fs, &path)?;
                 Ok(cleaned)
             });
+        log.restore_segment_list();
         // The old files of a log that has moved are being deleted.
         let outcome = outcome.map_err(|error| match log.dir_index() == dir {
             true => error,
@@ -187,15 +200,16 @@ impl LogCleaner {
         let state = self.state();
         let cleaned = state.cleaned.get(log.topic_partition())?;
         let same = std::ptr::eq(cleaned.log.as_ptr(), Arc::as_ptr(log));
-        same.then_some(cleaned.upto)
+        (same && cleaned.mends == log.mends()).then_some(cleaned.upto)
     }
 
-    /// Whether the log is being cleaned or moved, or cannot be cleaned.
+    /// Whether the log is being cleaned or moved, lacks records, or cannot be cleaned.
     fn is_excluded(&self, log: &Arc<PartitionLog>) -> bool {
         let state = self.state();
         let partition = log.topic_partition();
         let uncleanable = state.uncleanable.get(partition);
         log.is_moving()
+            || !log.lost_ranges().is_empty()
             || state.in_progress.contains(partition)
             || uncleanable.is_some_and(|(known, mends)| {
                 std::ptr::eq(known.as_ptr(), Arc::as_ptr(log)) && *mends == log.mends()
@@ -240,6 +254,7 @@ impl LogCleaner {
         let dir = log.dir_index();
         let cleaned = CleanedLog {
             log: Arc::downgrade(log),
+            mends: log.mends(),
             dir,
             upto,
         };
@@ -280,6 +295,23 @@ impl State {
             log_dir.write_checkpoint(CLEANER_FILE, &offsets)
         })
     }
+}
+
+/// An empty file in the directory of a log whose entry in the cleaner's checkpoint does not count.
+fn dirty_mark(log: &PartitionLog) -> (Arc<dyn Fs>, PathBuf) {
+    let locked = log.lock();
+    (locked.fs(), locked.dir().join("ottla.dirty"))
+}
+
+fn is_marked_as_dirty(log: &PartitionLog) -> bool {
+    let (fs, path) = dirty_mark(log);
+    matches!(fs.stat(&path), Ok(Some(_)))
+}
+
+/// Have a log cleaned from its start also after a restart, because it is about to get records that it may have removed.
+pub(crate) fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
+    let (fs, path) = dirty_mark(log);
+    write_atomically(&*fs, &path, &[])
 }
 
 /// Flush a log and checkpoint its recovery point, so that recovery does not take an offset gap left by compaction for

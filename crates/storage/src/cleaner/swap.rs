@@ -49,7 +49,12 @@ pub(crate) fn replace_segments(
     let base = new.base();
     let pinned = pin(&log.lock(), old);
     let new = Arc::new(new);
-    let prepared = pinned.and_then(|()| Ok(to_swap(&**fs, &dir.get(), &new)?));
+    let prepared = pinned.and_then(|()| {
+        if !old.are_damaged {
+            log.remove_segment_list(&**fs, &dir.get())?;
+        }
+        Ok(to_swap(&**fs, &dir.get(), &new)?)
+    });
     if let Err(error) = prepared {
         undo(&**fs, &dir.get(), base, old);
         return Err(error);

@@ -42,6 +42,7 @@ mod missing_start;
 mod parallel;
 mod recovery_sync;
 mod removal;
+mod segment_list;
 mod shared_dirs;
 mod tiered;
 mod trash;
@@ -57,6 +58,7 @@ use lost_records::LostRecords;
 pub use missing_logs::MissingLog;
 use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
+use segment_list::SegmentList;
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
 use unopened::{Found, Unopened};
@@ -82,6 +84,8 @@ pub struct PartitionLog {
     rewriting: Mutex<()>,
     /// Number of segments that were mended.
     mends: AtomicU64,
+    /// Not held during I/O.
+    segment_list: Mutex<SegmentList>,
     /// The log is being copied to another data directory, so it is not compacted.
     is_moving: AtomicBool,
 }
@@ -107,6 +111,7 @@ impl PartitionLog {
             swapping: Mutex::new(()),
             rewriting: Mutex::new(()),
             mends: AtomicU64::new(0),
+            segment_list: Mutex::default(),
             is_moving: AtomicBool::new(false),
         }
     }

@@ -30,6 +30,8 @@ pub enum Fetched {
         /// The producer and the first offset of each aborted transaction that overlaps them.
         aborted: Vec<(ProducerId, Offset)>,
     },
+    /// Its own records at that offset are damaged or missing.
+    Damaged,
     /// It does not answer, or cannot read the records now.
     Unavailable,
 }
@@ -49,6 +51,8 @@ pub(super) struct Copies<'a> {
     pub(super) first: usize,
     /// Those of the damaged log. A batch of another epoch is not the one that the log had.
     pub(super) epochs: &'a LeaderEpochs,
+    /// Gaps are usual then. A replica that is damaged at such a place is not waited for, because it may wait for this one.
+    pub(super) is_compacted: bool,
     /// The offsets of the segment that were deleted. A batch can begin among them, and end after them.
     pub(super) deleted: Range<Offset>,
 }
@@ -111,7 +115,11 @@ impl Copies<'_> {
             let answer = self.replicas.fetch(replica, from);
             let first = match &answer {
                 Fetched::Batches { records, .. } => self.good_batches(records, from).next(),
-                Fetched::Unavailable => None,
+                Fetched::Damaged | Fetched::Unavailable => None,
+            };
+            let is_damaged = match &answer {
+                Fetched::Batches { records, .. } => !records.is_empty(),
+                other => *other == Fetched::Damaged,
             };
             // A compressed message of format v0 or v1 does not tell its first offset.
             let first = first.map(|(it, _)| {
@@ -122,7 +130,7 @@ impl Copies<'_> {
                 }
             });
             match first {
-                None => have_all_answered = false,
+                None => have_all_answered &= self.is_compacted && is_damaged,
                 Some(first) if first <= from => return (Some((from, answer)), true),
                 Some(first) if best.as_ref().is_none_or(|(known, _)| first < *known) => {
                     best = Some((first, answer));

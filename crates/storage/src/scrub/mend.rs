@@ -2,11 +2,15 @@
 //!
 //! The new segment takes the place of the old one in the same steps as after a compaction, so the damaged bytes stay until
 //! the good ones are on disk. Nothing is written unless each damaged batch of the segment has a copy.
+//!
+//! Each replica compacts by itself. A copy may lack a tombstone whose records this log still has, or have records whose
+//! tombstone is gone here. Then the segments that may have these are replaced by copies as well.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
 use ottla_protocol::record::BatchHeader;
 
 use super::copies::{Copies, Replicas, is_abort_marker};
@@ -15,7 +19,7 @@ use super::walk::{Part, Walk};
 use super::{compacted_below, damage_in};
 use crate::cleaner::output::{Output, remove_leftovers};
 use crate::cleaner::swap::{ReplacedSegments, replace_segments};
-use crate::cleaner::{CleanError, flush};
+use crate::cleaner::{CleanError, flush, mark_as_dirty};
 use crate::fs::Source;
 use crate::log::log_config::LogConfig;
 use crate::log::recovery::Indexer;
@@ -56,7 +60,8 @@ pub fn mend(
     }
     let mut walk = Walk::new(log, offset)?;
     let epochs = log.reader().leader_epochs();
-    let (base, start) = (walk.segment.base(), log.reader().local_start_offset());
+    let (start, is_compacted) = (log.reader().local_start_offset(), walk.is_compacted);
+    let base = log.reader().segment_set().from(start)[0].base();
     let mending = Mending {
         log,
         config: log.lock().config().clone(),
@@ -65,6 +70,7 @@ pub fn mend(
             replicas,
             first,
             epochs: &epochs,
+            is_compacted,
             deleted: base..start.max(base),
         },
         now,
@@ -72,13 +78,13 @@ pub fn mend(
     let (mut plan, mut outcome) = (Vec::new(), Mended::NoCopy);
     for damage in damage_in(&mut walk, mending.compacted_below)? {
         match mending.find_copy(&damage, replicas.count())? {
-            Ok(first) => plan.push((damage, first)),
+            Ok((first, fit)) => plan.push((damage, first, fit)),
             Err(lack) if damage.kind != DamageKind::Gap => return Ok(lack),
             Err(Mended::NoCopyYet) => outcome = Mended::NoCopyYet,
             Err(_) => {}
         }
     }
-    let Some((first, _)) = plan.first().copied() else {
+    let Some((first, ..)) = plan.first().copied() else {
         return Ok(outcome);
     };
     if !pace(0) {
@@ -90,10 +96,14 @@ pub fn mend(
     }
     // The journal names positions in the old segment, and recovery must not take a gap for the end of the log.
     flush(logs, log)?;
+    if plan.iter().any(|(.., fit)| *fit == Fit::WithOtherSegments) {
+        mending.replace_around(walk.segment.base(), pace)?;
+        return Ok(Mended::Changed);
+    }
     // Missing segments get files of their own, because together they may be larger than a segment can be.
     let is_after_segment = |it: &Damage| it.kind == DamageKind::Gap && it.below == walk.end;
     if walk.segment.size() > 0 {
-        plan.retain(|(damage, _)| !is_after_segment(damage));
+        plan.retain(|(damage, ..)| !is_after_segment(damage));
     }
     match plan.is_empty() {
         true => {
@@ -103,6 +113,14 @@ pub fn mend(
         false => mending.rewrite(&mut walk, &plan, pace)?,
     }
     Ok(Mended::Changed)
+}
+
+/// Whether a copy can stand in for damaged batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fit {
+    Alone,
+    /// It may be compacted further than the rest of this log, or less far.
+    WithOtherSegments,
 }
 
 struct Mending<'a, C> {
@@ -120,54 +138,85 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         &self,
         damage: &Damage,
         count: usize,
-    ) -> Result<Result<usize, Mended>, CleanError> {
+    ) -> Result<Result<(usize, Fit), Mended>, CleanError> {
         if damage.kind == DamageKind::MissingIndex {
-            return Ok(Ok(0));
+            return Ok(Ok((0, Fit::Alone)));
         }
-        let mut lack = Mended::NoCopy;
+        let mut best = Err(Mended::NoCopy);
         for first in 0..count {
             let mut received = 0;
             let is_certain = (self.copies)(first).fetch(damage, &mut |batch| {
                 received += batch.bytes.len() as u64;
                 Ok(damage.kind != DamageKind::Gap)
             })?;
-            if self.fits(damage, received, is_certain) {
-                return Ok(Ok(first));
-            }
-            if !is_certain {
-                lack = Mended::NoCopyYet;
+            match self.fit(damage, received, is_certain) {
+                Some(Fit::Alone) => return Ok(Ok((first, Fit::Alone))),
+                Some(fit) => best = Ok((first, fit)),
+                None if !is_certain => best = best.or(Err(Mended::NoCopyYet)),
+                None => {}
             }
             // Only the replicas of a compacted topic have different batches.
             if !self.config.compact {
                 break;
             }
         }
-        Ok(Err(lack))
+        Ok(best)
     }
 
-    /// Whether `received` bytes of other replicas can stand in for the damaged ones.
-    fn fits(&self, damage: &Damage, received: u64, is_certain: bool) -> bool {
-        if damage.kind == DamageKind::Gap {
-            return received > 0;
+    /// How `received` bytes of other replicas can stand in for the damaged ones.
+    fn fit(&self, damage: &Damage, received: u64, is_certain: bool) -> Option<Fit> {
+        let is_gap = damage.kind == DamageKind::Gap;
+        if damage.bytes > 0 && received == damage.bytes {
+            return Some(Fit::Alone);
         }
-        // The other replica has compacted more. That must not have removed a tombstone or a marker whose earlier records
-        // this log still has: either they are gone here too, or it is too early for a removal.
+        if !self.config.compact {
+            let fits = damage.bytes == 0 && received > 0 && (is_gap || is_certain);
+            return fits.then_some(Fit::Alone);
+        }
+        // A smaller copy does no harm if the records before its tombstones and markers are gone here too, or if it is too
+        // early for their removal.
         let horizon = self.now.0.saturating_sub(self.config.delete_retention_ms);
-        let is_safe = damage.below <= self.compacted_below
+        let may_be_smaller = damage.below <= self.compacted_below
             || damage.after.is_none_or(|after| after.0 > horizon);
-        match (damage.bytes, self.config.compact) {
-            (0, false) => is_certain && received > 0,
-            (0, true) => is_certain && is_safe,
-            (bytes, false) => received == bytes,
-            (bytes, true) => received == bytes || is_certain && is_safe && received < bytes,
+        let may_have_more = match damage.bytes {
+            0 => received > 0 && damage.from < self.compacted_below,
+            bytes => received > bytes,
+        };
+        match may_be_smaller && !may_have_more {
+            true if is_gap => (received > 0).then_some(Fit::Alone),
+            true => is_certain.then_some(Fit::Alone),
+            false => is_certain.then_some(Fit::WithOtherSegments),
         }
+    }
+
+    /// Replace the segment at `damaged`, all earlier ones and all that were compacted by the batches of the other replicas.
+    /// In this order no record outlasts its tombstone if it is interrupted, and the damage is there until the end.
+    fn replace_around(
+        &self,
+        damaged: Offset,
+        pace: &dyn Fn(u64) -> bool,
+    ) -> Result<(), CleanError> {
+        mark_as_dirty(self.log)?;
+        let set = self.log.reader().segment_set();
+        let closed = set.from(self.log.reader().local_start_offset()).windows(2);
+        let bases = closed.map(|pair| pair[0].base());
+        let later = (bases.clone()).filter(|base| damaged < *base && *base < self.compacted_below);
+        for base in later.rev().chain(bases.filter(|base| *base <= damaged)) {
+            let mut walk = Walk::new(self.log, base)?;
+            walk.discard();
+            if let Some(Part::Damage(damage)) = walk.next() {
+                self.rewrite(&mut walk, &[(damage, 0, Fit::WithOtherSegments)], pace)?;
+            }
+            self.log.forget_lost(base..walk.end);
+        }
+        Ok(())
     }
 
     /// Replace the segment. `plan` has the damage to mend, each with the replica to ask first.
     fn rewrite(
         &self,
         walk: &mut Walk<'_>,
-        plan: &[(Damage, usize)],
+        plan: &[(Damage, usize, Fit)],
         pace: &dyn Fn(u64) -> bool,
     ) -> Result<(), CleanError> {
         let (fs, dir) = {
@@ -178,7 +227,7 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         let (old, base) = (Arc::clone(&walk.segment), walk.segment.base());
         let written = Output::create(&fs, &dir, base, CHUNK, &pace)
             .and_then(|output| self.write(walk, plan, output));
-        let new = written.inspect_err(|_| {
+        let (new, copied) = written.inspect_err(|_| {
             // Files that cannot be deleted now are deleted by the next attempt or the next start.
             let _ = remove_leftovers(&*fs, &dir.get(), base);
         })?;
@@ -189,20 +238,23 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         };
         replace_segments(self.log, &fs, &dir, new, &old)?;
         self.log.count_mend();
+        (copied.into_iter()).for_each(|offsets| self.log.forget_lost(offsets));
         Ok(())
     }
 
+    /// Returns the new segment, and the offsets that were copied.
     fn write(
         &self,
         walk: &mut Walk<'_>,
-        plan: &[(Damage, usize)],
+        plan: &[(Damage, usize, Fit)],
         output: Output<'_>,
-    ) -> Result<Segment, CleanError> {
+    ) -> Result<(Segment, Vec<Range<Offset>>), CleanError> {
         let mut writer = Writer {
             output,
             indexer: Indexer::new(self.config.index_interval_bytes, 0),
             known: BTreeMap::new(),
             aborted: Vec::new(),
+            open: BTreeMap::new(),
         };
         let read = walk.segment.txn_index.for_each(Source::Disk, |txn| {
             writer.known.insert(txn.last_offset, txn);
@@ -211,7 +263,7 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         // If all batches come from other replicas, so do the aborted transactions.
         if plan
             .iter()
-            .all(|(it, _)| it.kind != DamageKind::MissingFile)
+            .all(|(it, ..)| it.kind != DamageKind::MissingFile)
         {
             read?;
         }
@@ -220,6 +272,7 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
             0 => u64::from(self.config.segment_bytes),
             _ => u64::MAX,
         };
+        let mut copied = Vec::new();
         walk.rewind();
         while let Some(part) = walk.next() {
             let damage = match part {
@@ -229,28 +282,33 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
                 }
                 Part::Damage(damage) => damage,
             };
-            let Some((_, first)) = plan.iter().find(|(planned, _)| *planned == damage) else {
+            let Some((_, first, fit)) = plan.iter().find(|(planned, ..)| *planned == damage) else {
                 match damage.kind {
                     DamageKind::Gap => continue,
                     _ => return Err(CleanError::GivenUp),
                 }
             };
-            let mut received = 0;
+            let (mut received, mut next) = (0, damage.from);
             let is_certain = (self.copies)(*first).fetch(&damage, &mut |batch| {
                 let size = received + batch.bytes.len() as u64;
-                if received > 0 && size > limit {
+                if received > 0 && size > limit && *fit == Fit::Alone {
                     return Ok(false);
                 }
-                received = size;
+                (received, next) = (size, batch.header.next_offset());
                 writer.push(&batch.header, batch.bytes, batch.aborted_from)?;
                 Ok(true)
             })?;
-            if !self.fits(&damage, received, is_certain) {
+            let fits = match fit {
+                Fit::Alone => self.fit(&damage, received, is_certain) == Some(Fit::Alone),
+                Fit::WithOtherSegments => is_certain,
+            };
+            if !fits {
                 return Err(CleanError::GivenUp);
             }
+            copied.push(damage.from..next);
         }
         writer.indexer.finish(writer.output.segment())?;
-        writer.output.finish(&writer.aborted)
+        Ok((writer.output.finish(&writer.aborted)?, copied))
     }
 }
 
@@ -261,6 +319,8 @@ struct Writer<'a> {
     /// The old transaction index, by the offsets of the markers.
     known: BTreeMap<Offset, AbortedTxn>,
     aborted: Vec<AbortedTxn>,
+    /// The first offset of each open transaction in this segment, in case that the other replicas have no index either.
+    open: BTreeMap<ProducerId, Offset>,
 }
 
 impl Writer<'_> {
@@ -273,8 +333,13 @@ impl Writer<'_> {
     ) -> Result<(), CleanError> {
         let written = self.output.push(header, &[bytes])?;
         self.indexer.add(self.output.segment(), &written)?;
+        if header.is_transactional() && !header.is_control() {
+            (self.open.entry(header.producer_id())).or_insert(header.base_offset());
+            return Ok(());
+        }
+        let began = self.open.remove(&header.producer_id());
         if is_abort_marker(header, bytes) {
-            let copied = aborted_from.map(|first_offset| AbortedTxn {
+            let copied = aborted_from.or(began).map(|first_offset| AbortedTxn {
                 producer_id: header.producer_id(),
                 first_offset,
                 last_offset: header.base_offset(),

@@ -83,7 +83,9 @@ fn a_replica_whose_first_segment_is_missing_keeps_its_start_offset() {
         let open = |_: &TopicPartition, id| Disposition::Open(small_config(), id);
         manager.load(&|_| true, &open, &|_, _| {}, Timestamp(0));
         let log = manager.get(&partition).unwrap();
-        let gap = ottla_storage::scrub::gap_at_start(&log).map(|gap| gap.from..gap.below);
+        let gap = ottla_storage::scrub::gaps_at_start(&log)
+            .pop()
+            .map(|gap| gap.from..gap.below);
         (log.reader().log_start_offset(), gap)
     };
     let (as_replica, alone) = (opened(std::slice::from_ref(&partition)), opened(&[]));

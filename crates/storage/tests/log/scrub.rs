@@ -6,10 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::testing::{Random, seeds};
+use ottla_storage::cleaner::LogCleaner;
 use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::fs::{OpenMode, write_all_at};
+use ottla_storage::fs::{OpenMode, write_all_at, write_atomically};
 use ottla_storage::scrub::{
-    DamageKind, Fetched, Mended, Replicas, examine, mend, scrub, suspects_at_start,
+    DamageKind, Fetched, Mended, Replicas, examine, gaps_at_start, mend, scrub, suspects_at_start,
     with_missing_files,
 };
 use ottla_storage::{
@@ -28,13 +29,17 @@ struct Replica {
 
 impl Replica {
     fn open(fs: Arc<dyn Fs>, root: &Path) -> Self {
+        Self::open_with(fs, root, small_config())
+    }
+
+    fn open_with(fs: Arc<dyn Fs>, root: &Path, config: LogConfig) -> Self {
         let dirs = vec![LogDir::open(Arc::clone(&fs), root).unwrap()];
         let manager = LogManager::find(Arc::clone(&fs), dirs, 1, Timestamp(0)).unwrap();
         manager.set_replicated([tp("t", 0)].into());
-        let open = |_: &_, id| Disposition::Open(small_config(), id);
+        let open = |_: &_, id| Disposition::Open(config.clone(), id);
         let report = manager.load(&|_| true, &open, &|_, _| {}, Timestamp(0));
         assert!(report.failed.is_empty(), "{:?}", report.failed);
-        let log = manager.create(&tp("t", 0), None, small_config(), Timestamp(0));
+        let log = manager.create(&tp("t", 0), None, config.clone(), Timestamp(0));
         Self {
             fs,
             root: root.to_owned(),
@@ -68,9 +73,10 @@ impl Replica {
     }
 
     fn restarted(self) -> Self {
+        let config = self.log.lock().config().clone();
         self.manager.close(1).unwrap();
         drop((self.manager, self.log));
-        Self::open(self.fs, &self.root)
+        Self::open_with(self.fs, &self.root, config)
     }
 
     fn bases(&self) -> Vec<Offset> {
@@ -278,6 +284,11 @@ fn only_the_records_above_the_log_start_are_needed() {
 
 /// A replica of a compacted topic with one batch of one record at each of these offsets. Their timestamps are 5.
 fn compacted(offsets: &[i64], delete_retention_ms: i64) -> Replica {
+    compacted_in(&[offsets], delete_retention_ms)
+}
+
+/// The same with several segments.
+fn compacted_in(segments: &[&[i64]], delete_retention_ms: i64) -> Replica {
     let replica = Replica::open(Arc::new(CrashFs::default()), Path::new("/data"));
     let mut log = replica.log.lock();
     log.set_config(LogConfig {
@@ -285,31 +296,101 @@ fn compacted(offsets: &[i64], delete_retention_ms: i64) -> Replica {
         delete_retention_ms,
         ..small_config()
     });
-    for offset in offsets {
-        let mut bytes = batch(&mut Random(1), 1, 50, 5).to_bytes().to_vec();
-        bytes[..8].copy_from_slice(&offset.to_be_bytes());
-        bytes[12..16].fill(0);
-        (log.append_as_follower(&bytes, LeaderEpoch(0), Timestamp(5))).unwrap();
+    for offsets in segments {
+        for offset in *offsets {
+            let mut bytes = batch(&mut Random(1), 1, 50, 5).to_bytes().to_vec();
+            bytes[..8].copy_from_slice(&offset.to_be_bytes());
+            bytes[12..16].fill(0);
+            (log.append_as_follower(&bytes, LeaderEpoch(0), Timestamp(5))).unwrap();
+        }
+        log.roll(Timestamp(5)).unwrap();
     }
-    log.roll(Timestamp(5)).unwrap();
     drop(log);
+    replica.manager.checkpoint().unwrap();
     replica
 }
 
 #[test]
-fn a_copy_that_was_compacted_further_fits_only_while_no_tombstone_can_be_gone() {
-    for (delete_retention_ms, expected) in [(1_000, Mended::Changed), (1, Mended::NoCopy)] {
-        let (one, other) = (
-            compacted(&[0, 1, 2], delete_retention_ms),
-            compacted(&[0, 2], 1),
-        );
+fn a_copy_that_was_compacted_further_replaces_earlier_records_if_a_tombstone_can_be_gone() {
+    for (delete_retention_ms, expected) in [(1_000, &[0, 1, 2, 4][..]), (1, &[0, 2, 4])] {
+        let one = compacted_in(&[&[0, 1], &[2, 3, 4]], delete_retention_ms);
+        let other = compacted(&[0, 2, 4], 1);
         let size = one.content().0[0].len() as u64;
-        one.flip(Offset(0), size + 70, 0);
-        assert_eq!(one.mend(Offset(0), &[&other]), expected);
-        assert_eq!(
-            one.content() == other.content(),
-            expected == Mended::Changed
-        );
+        one.flip(Offset(2), size + 70, 0);
+        one.heal(&[&other]);
+        assert!(one.content() == compacted(expected, 1).content());
+    }
+}
+
+#[test]
+fn a_copy_that_was_compacted_less_comes_with_the_tombstones_that_are_gone_here() {
+    let one = compacted_in(&[&[0, 2], &[3, 5], &[6]], 1_000);
+    let (same, less) = (
+        compacted(&[0, 2, 3, 5, 6], 1),
+        compacted(&[0, 1, 2, 3, 4, 5, 6], 1),
+    );
+    let checkpoint = one.root.join("cleaner-offset-checkpoint");
+    write_atomically(&*one.fs, &checkpoint, b"0\n1\nt 0 6\n").unwrap();
+    one.remove(Offset(0));
+    one.heal(&[&same, &less]);
+    assert!(one.content() == less.content());
+    let one = one.restarted();
+    assert_eq!(LogCleaner::new(&one.manager).cleaned_up_to(&one.log), None);
+}
+
+#[test]
+fn a_compacted_log_gets_back_the_segments_that_it_has_lost_during_a_stop() {
+    let segments: [&[i64]; 4] = [&[0, 2], &[5, 6, 9], &[12], &[20, 21]];
+    for lost in [&[0][..], &[5], &[5, 12], &[0, 20], &[]] {
+        let [one, other] = [(); 2].map(|()| compacted_in(&segments, 1_000));
+        one.log.save_segment_list().unwrap();
+        let bases = one.bases();
+        for first in lost {
+            one.remove(*bases.iter().rfind(|base| base.0 <= *first).unwrap());
+        }
+        let one = one.restarted();
+        assert_eq!(gaps_at_start(&one.log).is_empty(), lost.is_empty());
+        // What is lost is remembered until it is back.
+        one.log.save_segment_list().unwrap();
+        let one = one.restarted();
+        gaps_at_start(&one.log);
+        for _ in 0..10 {
+            if let Some(range) = one.log.lost_ranges().first()
+                && one.mend(range.start, &[&other]) == Mended::NoCopy
+            {
+                one.log.forget_lost(range.clone());
+            }
+        }
+        assert!(one.content() == other.content(), "{lost:?}");
+        assert_eq!(one.suspects(), []);
+    }
+}
+
+#[test]
+fn a_transaction_index_that_was_removed_during_a_stop_is_written_again() {
+    for others_lack_it in [false, true] {
+        let [one, other] = [(); 2].map(|()| Replica::simulated(3));
+        let whole = one.content();
+        let without_indexes = |replica: Replica| {
+            for base in replica.bases() {
+                let _may_not_exist = replica.fs.remove_file(&replica.path(base, "txnindex"));
+            }
+            replica.restarted()
+        };
+        let one = without_indexes(one);
+        let other = if others_lack_it {
+            without_indexes(other)
+        } else {
+            other
+        };
+        let before = one.content().1.len();
+        // Also if each step of the scrubber reads only one batch.
+        let mut steps = (0..one.log.reader().log_end_offset().0).map(Offset);
+        assert!(steps.any(|from| scrub(&one.log, from, 1).unwrap().suspect.is_some()));
+        one.heal(&[&other]);
+        let (batches, aborted) = one.content();
+        assert!(batches == whole.0 && aborted.len() > before);
+        assert!(others_lack_it || aborted.iter().all(|it| whole.1.contains(it)));
     }
 }
 

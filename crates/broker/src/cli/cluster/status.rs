@@ -38,6 +38,8 @@ struct Status {
     cluster: ClusterState,
     brokers: Table,
     has_stale_throttles: bool,
+    /// What brokers have told the others about their disks.
+    slow_brokers: BTreeMap<i32, String>,
 }
 
 pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandError> {
@@ -50,6 +52,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
         cluster: ClusterState::default(),
         brokers: Table::new(false, columns),
         has_stale_throttles: false,
+        slow_brokers: BTreeMap::new(),
     };
     let quorum = describe_quorum(client, &metadata).await;
     status.cluster.controllers = match status.allowed(quorum, "the controllers") {
@@ -190,6 +193,7 @@ impl Status {
             ]);
             self.cluster.brokers.push(broker);
         }
+        (self.cluster).explain_absences(std::mem::take(&mut self.slow_brokers));
         if self.cluster.brokers.len() > 1
             && let Err(error) = self.add_default_replicas(client).await
         {
@@ -220,7 +224,11 @@ impl Status {
             }
         }
         match scrub::ask(client, id, false).await {
-            Ok(health) => broker.problems = health.problems,
+            Ok(health) => {
+                broker.problems = health.problems;
+                let reports = health.slow_brokers.into_iter();
+                (self.slow_brokers).extend(reports.map(|it| (it.broker_id.0, it.problem)));
+            }
             // Apache Kafka and earlier releases do not look for damage.
             Err(ClientError::Unsupported { .. }) => {}
             Err(error) => {

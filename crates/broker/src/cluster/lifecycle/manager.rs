@@ -44,6 +44,7 @@ pub type ReadDirectories = Arc<dyn Fn() -> DirectoryStates + Send + Sync>;
 enum Command {
     Ready(ReadDirectories),
     RegisterAgain,
+    StepAside(bool),
     ShutDown,
 }
 
@@ -107,6 +108,11 @@ impl LifecycleManager {
         let _ = self.commands.send(Command::RegisterAgain);
     }
 
+    /// Ask to be fenced, or to be unfenced again.
+    pub(in crate::cluster) fn step_aside(&self, steps_aside: bool) {
+        let _ = self.commands.send(Command::StepAside(steps_aside));
+    }
+
     /// Move the leaderships away from this broker. Resolves when the controller allows it to end, or does not answer.
     pub(in crate::cluster) async fn shut_down(&self) {
         let _ = self.commands.send(Command::ShutDown);
@@ -156,6 +162,7 @@ impl Session {
                 self.lifecycle.set_ready(now);
             }
             Command::RegisterAgain => self.lifecycle.register_again(now),
+            Command::StepAside(steps_aside) => self.lifecycle.step_aside(steps_aside, now),
             Command::ShutDown => {
                 self.lifecycle.begin_shutdown(now);
             }

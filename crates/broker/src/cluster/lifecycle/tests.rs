@@ -199,3 +199,36 @@ fn a_lost_registration_is_no_obstacle_to_the_end() {
     let event = step(&mut broker, &mut controller, MS, false, true);
     assert_eq!(event, Some(Event::ShutDown));
 }
+
+#[test]
+fn a_broker_that_steps_aside_asks_to_be_fenced_at_once() {
+    let (mut lifecycle, now) = (Lifecycle::new(INTERVAL, SESSION), 5 * MS);
+    let status = |is_fenced| Status {
+        is_caught_up: true,
+        is_fenced,
+        should_shut_down: false,
+    };
+    let heartbeat = |want_fence| Message::Heartbeat {
+        want_fence,
+        want_shut_down: false,
+    };
+    lifecycle.registered(now);
+    lifecycle.set_ready(now);
+    lifecycle.answered(now, status(true));
+    lifecycle.answered(now, status(false));
+    lifecycle.step_aside(true, now);
+    assert_eq!(
+        (lifecycle.due(), lifecycle.message()),
+        (now, heartbeat(true))
+    );
+    assert_eq!(lifecycle.answered(now, status(true)), None);
+    lifecycle.step_aside(false, now);
+    assert_eq!(
+        (lifecycle.due(), lifecycle.message()),
+        (now, heartbeat(false))
+    );
+    assert_eq!(
+        lifecycle.answered(now, status(false)),
+        Some(Event::Unfenced)
+    );
+}

@@ -92,7 +92,9 @@ impl Connection {
 
     /// Has the current runtime watch the socket, instead of the one that did so far.
     fn register(&mut self, socket: OwnedFd) -> io::Result<()> {
-        *self.stream.socket_mut() = tokio::net::TcpStream::from_std(socket.into())?;
+        let socket = tokio::net::TcpStream::from_std(socket.into())?;
+        self.lent.move_to(&socket);
+        *self.stream.socket_mut() = socket;
         Ok(())
     }
 

@@ -22,6 +22,7 @@ impl LeaderState {
             && (replica.end >= self.locally_durable_end || !self.unwritable.contains(&follower));
         let may_join = !self.isr.is_changing()
             && !self.isr.committed().contains(&follower)
+            && !self.spared.contains(&follower)
             && is_in_sync
             && is_eligible(replica, cluster, follower);
         may_join.then(|| self.propose(IsrChange::Expand(follower), cluster))

@@ -36,6 +36,7 @@ impl LeaderState {
                 || follower.is_caught_up(inputs.leader_end, inputs.now, inputs.max_lag)
                     && is_eligible(follower, inputs.cluster, broker)
                     && !self.unwritable.contains(&broker)
+                    && !self.spared.contains(&broker)
         };
         let mut end = self.locally_durable_end.min(inputs.leader_end);
         for (broker, follower) in &self.followers {

@@ -10,7 +10,7 @@ use super::{DecisionInputs, IsrProposal, LeaderState};
 use crate::partition::in_sync_replicas::IsrChange;
 
 impl LeaderState {
-    /// Propose that the followers that are not caught up leave the ISR.
+    /// Propose that the followers that are not caught up leave the ISR, or else those that are spared.
     pub(in crate::partition) fn shrink(
         &mut self,
         inputs: &DecisionInputs<'_>,
@@ -26,7 +26,10 @@ impl LeaderState {
                 })
         };
         let members = self.isr.committed().iter().copied();
-        let behind: Vec<BrokerId> = members.filter(is_behind).collect();
+        let mut behind: Vec<BrokerId> = members.clone().filter(is_behind).collect();
+        if behind.is_empty() {
+            behind.extend(members.filter(|broker| self.spared.contains(broker)));
+        }
         (!behind.is_empty()).then(|| self.propose(IsrChange::Shrink(behind), inputs.cluster))
     }
 }

@@ -326,3 +326,30 @@ fn the_low_watermark_is_that_of_all_live_replicas() {
     world.fence(TWO);
     assert_eq!(low(&world), 3);
 }
+
+#[test]
+fn a_slow_follower_is_out_of_the_isr_while_two_others_are_in_it() {
+    let mut world = World::new(&[ONE, TWO, THREE]);
+    assert!(world.fetch(TWO, 10) && world.fetch(THREE, 10));
+    for (slow, min_isr) in [(&[THREE][..], 3), (&[TWO, THREE], 1), (&[ONE, THREE], 1)] {
+        world.state.spare(slow, min_isr);
+        assert_eq!(world.shrink(), None, "{slow:?}");
+    }
+    world.state.spare(&[THREE], 1);
+    let proposal = world.shrink().unwrap();
+    world.accept(&proposal);
+    assert_eq!(world.state.isr().committed(), [ONE, TWO]);
+    assert_eq!(world.expand(THREE), None);
+    world.append(5);
+    world.fetch(TWO, 15);
+    assert_eq!(world.advance(), 15);
+
+    // The other follower fails.
+    world.append(5);
+    world.now += 2 * LAG;
+    let proposal = world.shrink().unwrap();
+    world.accept(&proposal);
+    world.fetch(THREE, 20);
+    world.state.spare(&[THREE], 1);
+    assert!(world.expand(THREE).is_some());
+}

@@ -99,11 +99,15 @@ impl PartitionManager {
             }
         } else if let Some(suppressed) = GIVING_WAY.pass(self.now()) {
             let partition = format!("{}-{index}", topic.name);
-            match topic.replica(index).is_ok_and(|it| it.is_damaged()) {
-                true => {
+            let replica = topic.replica(index).ok().zip(registration);
+            match replica.map(|(replica, known)| replica.write_health(known)) {
+                Some(WriteHealth::Slow) => {
+                    tracing::info!(%partition, suppressed, "handing over the leadership, because a disk is slow")
+                }
+                Some(WriteHealth::Damaged) => {
                     tracing::warn!(%partition, suppressed, "the replica is damaged: other replicas lead until it is mended")
                 }
-                false => {
+                _ => {
                     tracing::warn!(%partition, suppressed, "cannot write the replica: it leaves the ISR, and other replicas lead until it can be written again")
                 }
             }

@@ -1,16 +1,18 @@
-//! What is wrong with the replicas and the clock of this broker. `ottla cluster status`, the status page and the metrics all
+//! What is wrong with the replicas, the disks and the clock of this broker. `ottla cluster status`, the status page and the metrics all
 //! take it from here.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::TopicPartition;
 use ottla_storage::scrub::Damage;
 
 use super::PartitionManager;
+use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::cluster_clock::ClusterClock;
 use crate::partition::damage::Outlook;
+use crate::partition::disk_health::DiskHealth;
 use crate::partition::replica_context::ReplicaContext;
 
 /// Number of damaged replicas that are described.
@@ -30,6 +32,11 @@ impl PartitionManager {
     /// This broker's clock, checked against the others.
     pub(crate) fn cluster_clock(&self) -> &Arc<ClusterClock> {
         &self.cluster_clock
+    }
+
+    /// The speed of this broker's disks, which is only measured in a cluster.
+    pub(crate) fn disk_health(&self) -> &Arc<Mutex<DiskHealth>> {
+        &self.disk_health
     }
 
     /// What the partitions share.
@@ -56,6 +63,7 @@ impl PartitionManager {
                 damaged.len() - LISTED
             ));
         }
+        problems.extend(lock(&self.disk_health).problem());
         let clock_error_ms = self.cluster_clock.error_ms();
         problems.extend(clock_error_ms.map(describe_clock));
         ReplicaHealth {
@@ -73,16 +81,14 @@ fn describe(partition: &TopicPartition, damage: &[(Damage, Outlook)]) -> String 
         0 => String::new(),
         more => format!(", and it has {more} more such places"),
     };
-    let ways_out = "you can restore the partition from a backup, or give up these records with `ottla log repair` on the stopped broker";
+    let ways_out = "you can read these records from a backup with `ottla restore --topic`, or give them up with `ottla log repair` on the stopped broker";
     let outlook = match outlook {
         Outlook::Unknown | Outlook::Mending => "It is being mended".to_owned(),
         Outlook::Waiting => format!(
             "No replica that answers has a good copy. Start the other replicas; if all are running, {ways_out}"
         ),
         Outlook::NoCopy => {
-            format!(
-                "No replica has a copy that fits, so nothing was changed. If the leader has no damage, stop this broker and remove its directory of the partition; otherwise {ways_out}"
-            )
+            format!("No replica has a good copy, so nothing was changed; {ways_out}")
         }
     };
     format!("the replica of {partition} is damaged: {first}{more}. {outlook}")

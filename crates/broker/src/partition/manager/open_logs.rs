@@ -242,7 +242,7 @@ impl PartitionManager {
                 let topic_id = partition.topic_id;
                 if slot.has_other_replicas() {
                     partition.continue_from(self.logs.high_watermark(partition.log()));
-                    partition.note_gap_at_start();
+                    partition.note_gaps_at_start();
                 } else if self.is_loaded() || !self.logs.has_recovery_sync(partition.log()) {
                     partition.flush_recovered();
                 }

@@ -53,15 +53,25 @@ impl PartitionManager {
         (self.with_other_replicas().iter()).for_each(|partition| partition.shrink_isr());
     }
 
-    /// Have replicas that cannot be written reported to the controller, and those that can be written again. To be called
-    /// every second.
+    /// Have replicas that cannot be written reported to the controller, and those that can be written again. Slow ones
+    /// give way. To be called every second.
     pub fn check_replicas(&self) {
         self.note_lost_records();
         self.save_incomplete_replicas();
         self.check_kept_tails();
+        let slow = &self.replicas.slow_brokers;
+        let (have_changed, slow) = (slow.check(self.clock.monotonic()), slow.ids().to_vec());
+        let is_slow = slow.contains(&self.config.node_id());
         for topic in self.topics() {
-            let mut is_due = topic.has_offline_replica();
+            let mut is_due = topic.has_offline_replica() || have_changed || is_slow;
             for partition in topic.with_other_replicas() {
+                if !slow.is_empty() {
+                    partition.shrink_isr();
+                }
+                if have_changed {
+                    // A follower that has recovered joins the ISR at its next fetch, also if there are no new records.
+                    partition.waiters().wake_all();
+                }
                 is_due |= partition.check_write_health();
                 if partition.log().failure().is_some() {
                     // Within a fetch session the leader would go on seeing the last offset that was reported.

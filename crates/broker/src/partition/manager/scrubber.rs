@@ -112,6 +112,7 @@ impl PartitionManager {
         if !self.scrubber.has_begun.swap(true, Ordering::Relaxed) {
             self.begin_scrubbing(is_stopping);
         }
+        self.save_segment_lists();
         let layers = image.configs.layers(&self.config, &());
         if self.is_pass_due(broker_number("ottla.scrub.interval.ms", &layers)) {
             self.start_scrub();
@@ -157,6 +158,23 @@ impl PartitionManager {
             suspects
                 .into_iter()
                 .for_each(|offset| partition.suspect(offset));
+        }
+    }
+
+    /// Let the next start find the segments that compacted logs have lost.
+    fn save_segment_lists(&self) {
+        for topic in self.compacted_topics() {
+            for partition in topic.with_other_replicas() {
+                let log = partition.log();
+                // It is tried again in a second. Appends notice a disk that is full or has failed.
+                if log.failure().is_none()
+                    && let Err(error) = log.save_segment_list()
+                {
+                    tracing::debug!(partition = %partition.id, %error, "cannot save the list of segments");
+                }
+                let lost = log.lost_ranges().into_iter();
+                lost.for_each(|offsets| partition.suspect(offsets.start));
+            }
         }
     }
 

@@ -221,6 +221,19 @@ impl Metadata {
         self.run(|controller| controller.broker_heartbeat(&request, &heartbeats, now))
     }
 
+    /// The heartbeat of a broker that steps aside.
+    pub(super) fn ask_to_be_fenced(&mut self, broker: BrokerId, applied: usize, now: Duration) {
+        let request = BrokerHeartbeatRequest {
+            broker_id: broker.0,
+            broker_epoch: self.epoch(broker),
+            current_metadata_offset: applied as i64 - 1,
+            want_fence: true,
+            ..Default::default()
+        };
+        let heartbeats = Arc::clone(&self.heartbeats);
+        self.run(|controller| controller.broker_heartbeat(&request, &heartbeats, now));
+    }
+
     /// Fence the brokers whose sessions have expired.
     pub(super) fn fence_stale_brokers(&mut self, now: Duration) {
         let heartbeats = Arc::clone(&self.heartbeats);

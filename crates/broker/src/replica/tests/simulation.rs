@@ -19,6 +19,7 @@ use crate::metadata::record::DIRECTORY_LOST;
 use crate::partition::Partition;
 use crate::partition::pending_commits::PendingCommits;
 
+mod damage;
 mod failures;
 mod scenarios;
 
@@ -106,6 +107,8 @@ pub(crate) struct Simulation {
     exposed: Option<BrokerId>,
     /// No message is lost and no broker fails any more.
     is_healing: bool,
+    /// Some records cannot be read, so the logs are not checked.
+    is_damaged: bool,
     /// What has happened, for a failed test.
     history: Vec<String>,
 }
@@ -182,6 +185,7 @@ impl Simulation {
             unacknowledged: Vec::new(),
             exposed: None,
             is_healing: false,
+            is_damaged: false,
             history: Vec::new(),
         }
     }
@@ -255,7 +259,9 @@ impl Simulation {
         let event = self.random.below(200);
         match event {
             0..30 => self.produce(any),
-            30..90 => self.deliver(),
+            30..87 => self.deliver(),
+            87..89 => self.report_slow_disk(any),
+            89 => self.step_aside(any),
             90..124 => self.send(any),
             124..138 => self.learn(any),
             138..144 => {
@@ -364,6 +370,27 @@ impl Simulation {
         if let Some(node) = self.node(id) {
             node.disk.set_available(is_full.then_some(0));
             node.manager.check_dirs().unwrap();
+        }
+    }
+
+    /// A broker has a slow disk for a while. Not each of the others hears of it.
+    fn report_slow_disk(&mut self, slow: BrokerId) {
+        let now = self.clock.monotonic();
+        for id in BROKERS {
+            if self.random.chance(80)
+                && let Some(node) = self.node(id)
+            {
+                let brokers = &node.manager.replica_context().slow_brokers;
+                brokers.report(slow, Some("slow"), now);
+                self.check_disk(id);
+            }
+        }
+    }
+
+    /// The disk of a broker hangs, so it asks to be fenced. What it was doing ends later.
+    fn step_aside(&mut self, id: BrokerId) {
+        if let Some(applied) = self.running(id).map(|node| node.applied) {
+            (self.metadata).ask_to_be_fenced(id, applied, self.clock.monotonic());
         }
     }
 
@@ -587,7 +614,10 @@ impl Simulation {
         };
         let before = leader_epoch(node);
         node.apply_metadata(&self.metadata, count);
-        if let Some(partition) = node.led().filter(|_| leader_epoch(node) != before) {
+        if let Some(partition) = node
+            .led()
+            .filter(|_| leader_epoch(node) != before && !self.is_damaged)
+        {
             self.checker.check_leader(&partition);
         }
         self.heartbeat(id, false);
@@ -634,7 +664,9 @@ impl Simulation {
         // Its partitions open only with the metadata of its registration, which has taken all leaderships away from it.
         let clock = Arc::clone(&self.clock);
         let node = Node::start(id, disk, epoch, clock, &self.metadata, self.setup);
-        check_epochs(&node.partition().unwrap());
+        if !self.is_damaged {
+            check_epochs(&node.partition().unwrap());
+        }
         self.brokers[id.0 as usize - 1] = Broker::Up(Box::new(node));
     }
 

@@ -314,10 +314,7 @@ impl LogManager {
         if id.is_none() {
             self.check_present(tp, dir)?;
         }
-        // Compaction replaces the first segment in several steps.
-        if !config.compact {
-            self.keep_start(tp, &path, &opening)?;
-        }
+        self.keep_start(tp, &path, &opening)?;
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;

@@ -13,6 +13,7 @@ use super::{LogManager, Opening};
 use crate::error::OpenError;
 use crate::lock::lock;
 use crate::log::leader_epoch::LeaderEpochs;
+use crate::log::recovery::files::SWAP_SUFFIX;
 use crate::segment::{LOG_SUFFIX, create_empty_files, file_name, parse_offset};
 
 impl LogManager {
@@ -35,6 +36,10 @@ impl LogManager {
         // What cannot be read here is reported when the log is opened.
         let entries = self.fs.list(dir).unwrap_or_default();
         let names = entries.iter().map(|entry| &entry.name);
+        // Compaction and mending replace the first segment in several steps, which the start completes.
+        if names.clone().any(|name| name.ends_with(SWAP_SUFFIX)) {
+            return Ok(());
+        }
         let bases = names.filter_map(|name| parse_offset(name.strip_suffix(LOG_SUFFIX)?));
         let Some(first) = bases.min().filter(|base| *base > opening.log_start_offset) else {
             return Ok(());

@@ -129,7 +129,7 @@ impl Simulation {
         disk.crash(self.random.bits(), percent)
     }
 
-    fn take_down(&mut self, id: BrokerId, disk: CrashFs, clean: Option<i64>) {
+    pub(super) fn take_down(&mut self, id: BrokerId, disk: CrashFs, clean: Option<i64>) {
         // Its connections are closed.
         self.unacknowledged.retain(|(leader, _)| *leader != id);
         self.network.retain(|message| !matches!(message, Message::Fetched { to, .. } | Message::AlteredPartition { to, .. } if *to == id));
