@@ -85,10 +85,11 @@ class Client:
         session.ok("InitProducerId", answer["error_code"])
         return answer["producer_id"], answer["producer_epoch"]
 
-    def create(self, topic: str, assignment: list[list[int]]) -> None:
+    def create(self, topic: str, assignment: list[list[int]], configs: dict[str, str] | None = None) -> None:
         """Creates a topic, unless an earlier attempt has."""
         [answer] = self.call_any(schema.CREATE_TOPICS, 5, {"timeout_ms": REQUEST_MS, "topics": [{
             "name": topic, "num_partitions": -1, "replication_factor": -1,
+            "configs": [{"name": name, "value": value} for name, value in (configs or {}).items()],
             "assignments": [{"partition_index": index, "broker_ids": brokers} for index, brokers in enumerate(assignment)]}]})["topics"]
         if answer["error_code"] != TOPIC_EXISTS:
             session.ok(f"CreateTopics {topic}", answer["error_code"], answer["error_message"])

@@ -6,9 +6,11 @@ So nothing is left behind, even after kill -9 of the test.
 """
 
 import contextlib
+import fcntl
 import os
 import random
 import select
+import struct
 import subprocess
 import sys
 import uuid
@@ -22,6 +24,8 @@ FILE_SYSTEMS = ("ext4", "xfs")
 # XFS needs 300 MB. Only what is written takes memory.
 SIZE = 512 << 20
 PATIENCE_S = 120
+# The ioctl that tells where a block of a file is.
+FIBMAP = 1
 
 
 def mkfs(file_system: str, identity: uuid.UUID) -> list[str]:
@@ -112,6 +116,17 @@ class Disk:
             with open(self.view / "unrelated", "ab", buffering=0) as unrelated:
                 unrelated.write(b".")
                 os.fsync(unrelated.fileno())
+
+    def behave(self, order: Order) -> None:
+        """Lets the drive be slow, hang or work."""
+        self.drive.stdin.write(order)
+
+    def spoil(self, descriptor: int, position: int) -> None:
+        """Makes the block at this position of a synced file unreadable, and takes the file out of the page cache."""
+        [block] = struct.unpack("i", fcntl.ioctl(descriptor, FIBMAP, struct.pack("i", position // drive.BLOCK)))
+        assert block, "the file has no block there"
+        self.drive.stdin.write(Order.SPOIL + struct.pack("<Q", block))
+        os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
     def begin_cut(self) -> None:
         """Lets the power fail within the next moments."""

@@ -19,6 +19,7 @@ import uuid
 
 BLOCK, SECTOR = 4096, 512
 MAX_WRITE = 1 << 16
+SLOW_FLUSH_S = 0.3
 
 
 class Order(bytes, enum.Enum):
@@ -30,6 +31,10 @@ class Order(bytes, enum.Enum):
     DRAIN = b"d"
     # The power is back as soon as the loop device has closed the file.
     RESTORE = b"r"
+    # Each flush takes 0.3 s, or the drive answers nothing, until it is told to work again.
+    SLOW, HANG, WORK = b"s", b"h", b"w"
+    # The block whose number follows in eight bytes cannot be read until it is written.
+    SPOIL = b"b"
 
 
 class Opcode(enum.IntEnum):
@@ -117,11 +122,13 @@ class Server:
         # The power fails at that time, or earlier during a flush, when the cache is fullest.
         self.cut_at: float | None = None
         self.flushes_before_cut = 0
+        self.behaviour = Order.WORK
+        self.unreadable: set[int] = set()
 
     def run(self) -> None:
         while True:
             timeout = None if self.cut_at is None else max(0.0, self.cut_at - time.monotonic())
-            ready, _, _ = select.select([sys.stdin, self.fuse], [], [], timeout)
+            ready, _, _ = select.select([sys.stdin] if self.behaviour is Order.HANG else [sys.stdin, self.fuse], [], [], timeout)
             if sys.stdin in ready:
                 self.follow(next_order())
             elif self.cut_at is not None and time.monotonic() >= self.cut_at:
@@ -140,6 +147,10 @@ class Server:
             self.cut_at = time.monotonic() + self.medium.chance.choice([0, 0.05, 0.05, 0.05])
             self.flushes_before_cut = self.medium.chance.randrange(3)
         self.is_restoring = order is Order.RESTORE
+        if order is Order.SPOIL:
+            self.unreadable.update(struct.unpack("<Q", os.read(sys.stdin.fileno(), 8)))
+        elif order in (Order.SLOW, Order.HANG, Order.WORK):
+            self.behaviour = order
 
     def cut(self) -> None:
         self.cut_at = None
@@ -154,12 +165,24 @@ class Server:
         _length, opcode, unique = struct.unpack_from("<IIQ", request)
         if opcode in (Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT):
             return
-        body = self.answer(opcode, request)
-        header = struct.pack("<IiQ", 16 + len(body or b""), -errno.ENOSYS if body is None else 0, unique)
+        is_unreadable = self.hits_unreadable(opcode, request)
+        body = None if is_unreadable else self.answer(opcode, request)
+        error = errno.EIO if is_unreadable else errno.ENOSYS
+        header = struct.pack("<IiQ", 16 + len(body or b""), -error if body is None else 0, unique)
         try:
             os.writev(self.fuse, [header, body or b""])
         except FileNotFoundError:  # Nobody waits for the answer any more.
             pass
+
+    def hits_unreadable(self, opcode: int, request: bytes) -> bool:
+        """Whether a read has to fail. A write mends the blocks that it touches."""
+        if not self.unreadable or opcode not in (Opcode.READ, Opcode.WRITE):
+            return False
+        _handle, position, size = struct.unpack_from("<QQI", request, 40)
+        hit = self.unreadable.intersection(range(position // BLOCK, -(-(position + size) // BLOCK)))
+        if opcode == Opcode.WRITE:
+            self.unreadable -= hit
+        return bool(hit) and opcode == Opcode.READ
 
     def answer(self, opcode: int, request: bytes) -> bytes | None:
         """The body of the response, or None for a request that is not supported. A request has a header of 40 bytes."""
@@ -177,6 +200,8 @@ class Server:
                     self.flushes_before_cut -= 1
                     if self.flushes_before_cut < 0:
                         self.cut()
+                if self.behaviour is Order.SLOW:
+                    time.sleep(SLOW_FLUSH_S)
                 medium.flush()
                 return b""
             case Opcode.OPEN:
