@@ -9,12 +9,14 @@ COPY . .
 ARG OTTLA_GIT_REV
 ENV OTTLA_GIT_REV=$OTTLA_GIT_REV
 RUN cargo build --release --locked -p ottla-broker
-# All users can write to /tmp, because Apache Kafka's Compose files keep the data in /tmp/kraft-combined-logs.
-RUN mkdir -p /rootfs/var/lib/kafka/data /rootfs/tmp \
+# The image runs as any user. Apache Kafka's Compose files keep the data in /tmp/kraft-combined-logs.
+RUN mkdir -p /rootfs/var/lib/kafka/data /rootfs/tmp /rootfs/usr/bin \
  && chmod 1777 /rootfs/tmp \
+ && chmod 777 /rootfs/var/lib/kafka/data \
  && chown -R 1000:1000 /rootfs/var/lib/kafka
 # The root certificates are for object stores and identity providers.
 RUN cp target/release/ottla /rootfs/ottla \
+ && ln -s /ottla /rootfs/usr/bin/ottla \
  && install -D -m 644 /etc/ssl/certs/ca-certificates.crt /rootfs/etc/ssl/certs/ca-certificates.crt
 
 FROM debian:bookworm-slim AS drop-in-files
@@ -32,8 +34,11 @@ WORKDIR /home/appuser
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin \
     LANG=C.UTF-8 \
     KAFKA_HOME=/opt/kafka \
+    OTTLA_IN_CONTAINER=true \
     OTTLA_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
     OTTLA_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 \
+    OTTLA_DEFAULT_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL,PLAINTEXT_HOST:PLAINTEXT,PLAINTEXT_LOCAL:PLAINTEXT \
+    OTTLA_DEFAULT_CONTROLLER_LISTENER_NAMES=CONTROLLER \
     OTTLA_DEFAULT_LOG_DIR=/var/lib/kafka/data \
     OTTLA_DEFAULT_OTTLA_LOG_KAFKA_START_LINES=true
 VOLUME /var/lib/kafka/data
@@ -49,7 +54,9 @@ USER 1000:1000
 # Defaults, which a mounted server.properties and environment variables override. The variables can be those for the
 # images of Apache Kafka, Confluent or Bitnami. Clients outside of the container connect to localhost:9092; for any
 # other name set KAFKA_ADVERTISED_LISTENERS.
-ENV OTTLA_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
+ENV PATH=/usr/bin \
+    OTTLA_IN_CONTAINER=true \
+    OTTLA_DEFAULT_LISTENERS=PLAINTEXT://:9092 \
     OTTLA_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092 \
     OTTLA_DEFAULT_LOG_DIR=/var/lib/kafka/data \
     OTTLA_DEFAULT_OTTLA_HTTP_LISTENER=:9404

@@ -104,3 +104,20 @@ fn a_follower_does_not_fetch_from_another_cluster_at_the_address_of_its_leader()
     )]);
     nodes[0].says("belongs to another cluster: its cluster id is");
 }
+
+#[test]
+fn a_command_refuses_bootstrap_servers_of_different_clusters() {
+    let id = "ottla.cluster.id=c2FtZS1pZC1ldmVyeXdoZQ".to_owned();
+    let first = single(std::slice::from_ref(&id));
+    let mut others = [single(&[]), single(&[id, "node.id=2".to_owned()])];
+    let causes = ["their cluster ids are", "knows only broker"];
+    for (other, cause) in others.iter_mut().zip(causes) {
+        let line = format!("topic list -b {}", other.address);
+        // A server that is slow to answer is passed over.
+        let error = eventually(|| first.ask(&line, "").err().ok_or("it works".to_owned()));
+        let is_explained = error.contains("different clusters") && error.contains(cause);
+        assert!(is_explained, "{error}");
+        other.stop();
+        first.ask(&line, "").unwrap();
+    }
+}

@@ -103,8 +103,15 @@ CONFLUENT = {
          **{name: value.replace(",", ", ") + "\n" for name, value in WITH_CONTROLLER.items()}},
         command=("bash", "-c", "/tmp/edit && /etc/confluent/docker/run"), files={"/tmp/edit": f"#!/bin/sh\n{EDITS}"}),
     "authorizer-of-zookeeper": Project(
-        {**ALONE, **ZOOKEEPER, **WITH_CONTROLLER, **variables(authorizer_class_name="kafka.security.authorizer.AclAuthorizer")},
-        refusal="use org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        {**ALONE, **ZOOKEEPER, **WITH_CONTROLLER,
+         **variables(authorizer_class_name="kafka.security.authorizer.AclAuthorizer", allow_everyone_if_no_acl_found="true")},
+        volumes=[DATA], check="kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:ann --operation Read --topic t"),
+    "one-of-three-brokers-with-zookeeper": Project(
+        {**ZOOKEEPER, **variables(offsets_topic_replication_factor=3, advertised_listeners="PLAINTEXT://kafka1:9092")},
+        refusal="KAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka1:9491,2@kafka2:9492,3@kafka3:9493"),
+    "confluent-local-without-settings": Project({}, check="kafka-topics --bootstrap-server localhost:29092 --list"),
+    "confluent-local-without-protocols": Project(
+        variables(listeners="PLAINTEXT://kafka:29092,CONTROLLER://kafka:29093,PLAINTEXT_HOST://0.0.0.0:9092"), check="ottla healthcheck"),
     "node-zero-and-a-uuid": Project(
         {**ALONE, **JMX, **WITH_CONTROLLER, "CLUSTER_ID": "3f1c2a9e-7b54-4d08-a6e1-5c9d0b7f2e41",
          **variables(broker_id=0, process_roles="broker,controller", controller_quorum_voters="0@kafka:29093",
@@ -231,4 +238,19 @@ WURSTMEISTER = {
         volumes=["/kafka"], check="netstat -tln | grep 9092 || exit 1"),
 }
 
-PROJECTS = CONFLUENT | APACHE | BITNAMI | WURSTMEISTER
+REDPANDA = {
+    "redpanda-with-two-listeners": Project(
+        {}, command=("redpanda", "start", "--kafka-addr internal://0.0.0.0:9092,external://0.0.0.0:19092", "--mode dev-container", "--smp", "1",
+                     "--advertise-kafka-addr internal://kafka:9092,external://localhost:19092", "--pandaproxy-addr=0.0.0.0:8082",
+                     "--schema-registry-addr internal://0.0.0.0:8081,external://0.0.0.0:18081", "--set redpanda.default_topic_partitions=2"),
+        check="rpk cluster health | grep -E 'Healthy:.+true' && curl -f kafka:8081/subjects && curl -f localhost:18081/subjects",
+        second=("rpk", "topic", "create", "trades", "-c", "retention.ms=3600000", "-X", "brokers=kafka:9092"), topics={"trades": 2},
+        volumes=["/var/lib/redpanda/data"], bootstrap="localhost:19092"),
+    "redpanda-with-its-defaults": Project(
+        {}, command=("redpanda start", "--overprovisioned", "--check=false", "--node-id 0"),
+        check="curl -f localhost:9644/v1/status/ready && rpk cluster info | grep '^0 *localhost'"),
+    "redpanda-with-logins": Project({}, command=("redpanda", "start", "--set", "redpanda.enable_sasl=true"), refusal="--set enable_sasl"),
+    "redpanda-with-seeds": Project({}, command=("redpanda", "start", "--seeds=redpanda-0:33145"), refusal="KAFKA_CONTROLLER_QUORUM_VOTERS"),
+}
+
+PROJECTS = CONFLUENT | APACHE | BITNAMI | WURSTMEISTER | REDPANDA

@@ -17,6 +17,7 @@ mod config;
 mod configs;
 mod connect;
 mod consume;
+mod container;
 mod data_owner;
 mod ephemeral;
 mod escapes;
@@ -220,8 +221,8 @@ struct ServeArgs {
     /// With --ephemeral: run a cluster of N processes on the loopback address. Its topics have three replicas
     #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(3..=9))]
     nodes: Option<u8>,
-    /// Also run a schema registry, on 127.0.0.1:8081 or with --ephemeral on a free port. For another address, set
-    /// ottla.schema.registry.listener instead
+    /// Also run a schema registry, on 127.0.0.1:8081, in a container on :8081, or with --ephemeral on a free port.
+    /// For another address, set ottla.schema.registry.listener instead
     #[arg(long)]
     schema_registry: bool,
     /// Stop when standard input is closed, so that the broker does not outlive the program that started it
@@ -255,10 +256,10 @@ fn execute(cli: Cli) -> Exit {
     match cli.command.unwrap_or(Command::Serve(cli.serve)) {
         Command::Serve(mut args) => {
             if args.schema_registry {
-                let port = if args.ephemeral { 0 } else { 8081 };
+                let address = container::registry_address(args.ephemeral);
                 args.config.overrides.insert(
                     0,
-                    format!("{}=127.0.0.1:{port}", crate::config::schema_registry::KEY),
+                    format!("{}={address}", crate::config::schema_registry::KEY),
                 );
             }
             match args.nodes {

@@ -29,6 +29,7 @@ pub(crate) mod record_counts;
 mod retry;
 pub(crate) mod schema_decoder;
 pub(crate) mod schema_registry;
+mod socket;
 
 pub use brokers::{Brokers, Lane};
 pub use cluster::{Client, PATIENCE, topic_name};

@@ -111,6 +111,10 @@ fn of_broker(broker: &BrokerState, has_replicas: bool, findings: &mut Vec<Findin
     for text in &broker.problems {
         problem(format!("broker {id}: {text}"), "");
     }
+    for text in &broker.warnings {
+        let text = format!("broker {id}: {text}");
+        findings.push(Finding::new(Severity::Warning, text, ""));
+    }
     for KeptTails { kind, named, count } in &broker.kept_tails {
         let (severity, what) = match kind {
             TailKind::Committed => (Severity::Problem, "committed records"),

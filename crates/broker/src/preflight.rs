@@ -1,11 +1,16 @@
-//! Checks before the broker starts: volatile file systems, nearly full disks, and container volumes that are not used.
+//! Checks before the broker starts: volatile file systems, nearly full disks, and container volumes that are not used or
+//! cannot be written.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use ottla_storage::log_dir::LOCK_FILE;
 use ottla_storage::meta_properties;
 use ottla_storage::platform::{self, FileSystem as Kind};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use rustix::process::{getegid, geteuid};
 
 use crate::config::{BrokerConfig, Origin};
 
@@ -54,6 +59,29 @@ fn file_system_warnings(dir: &Path, fs: FileSystem) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// What to do if this process cannot write to the data directory `dir`, which may not exist yet.
+pub(crate) fn access_advice(dir: &Path) -> Option<String> {
+    let lock = std::path::absolute(dir).ok()?.join(LOCK_FILE);
+    let existing = lock.ancestors().filter(|path| path.exists());
+    // The files of a directory that everybody can write may still be those of another user.
+    let mut nearest = existing.take(if lock.exists() { 2 } else { 1 });
+    let (path, error) = nearest.find_map(|it| Some((it, access(it, Access::WRITE_OK).err()?)))?;
+    let shown = if path == lock { dir } else { path }.display();
+    if error == Errno::ROFS {
+        return Some(format!(
+            "{shown} is mounted read-only: mount a writable volume on the data directory"
+        ));
+    }
+    let owner = path.metadata().ok()?;
+    let (owner, group) = (owner.uid(), owner.gid());
+    let (user, own_group) = (geteuid().as_raw(), getegid().as_raw());
+    Some(format!(
+        "The broker runs as user {user}, but {shown} belongs to user {owner}: run `chown -R {user}:{own_group}` on the data \
+         directory or its volume. A container can instead run as that owner, in Compose with `user: \"{owner}:{group}\"`, and \
+         a pod can have `fsGroup: {own_group}`"
+    ))
 }
 
 /// Refuses to create a new cluster elsewhere while the default data directory of the container image holds one: a

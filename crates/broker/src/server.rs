@@ -28,7 +28,9 @@ use startup::Recovered;
 use startup_topics::StartupTopics;
 use voter::RunningVoter;
 
+mod acl_authorizer;
 mod backup;
+mod catch_up;
 mod data_dirs;
 mod directory_states;
 mod disk_watch;
@@ -135,6 +137,7 @@ impl RunningBroker {
     ) -> Result<Self, StartError> {
         telemetry.set_state(BrokerState::Starting);
         formation::check_bootstrap_server(&config).await?;
+        acl_authorizer::check(&*fs, &config)?;
         let (listeners, controller_listeners) = bind_listeners(&config).await?;
         let bound = [
             bound_addresses(&listeners)?,
@@ -243,6 +246,7 @@ impl RunningBroker {
         certificates.watch(&broker.shutdown);
         network.signing_keys.watch(&broker.shutdown).await;
         warnings::register(&broker);
+        catch_up::register(&broker);
         housekeeping::start(&broker);
         housekeeping::replica_health::start(&broker, other_brokers.clone());
         broker.parts().mirrors.start(&broker.telemetry);

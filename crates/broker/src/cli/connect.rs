@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use thiserror::Error;
 
+use super::container;
 use super::exit::{Exit, fail};
 use super::load::read;
 use super::printable::printable;
@@ -28,7 +29,7 @@ const CONFIG_VARIABLE: &str = "OTTLA_COMMAND_CONFIG";
 #[derive(Args, Clone, Debug, Default)]
 pub(super) struct ConnectArgs {
     /// Brokers to connect to first, as HOST:PORT or PLAINTEXT://HOST:PORT, separated by commas. The default is
-    /// $OTTLA_BOOTSTRAP_SERVER, or localhost:9092 if that variable is not set
+    /// $OTTLA_BOOTSTRAP_SERVER, or localhost:9092 if that variable is not set. In a container it is that container's node
     #[arg(short = 'b', long, aliases = ["brokers", "broker-list", "bootstrap-servers"], value_name = "HOST:PORT", value_parser = addresses, help_heading = HEADING)]
     bootstrap_server: Vec<Addresses>,
     /// Properties file of a Kafka client with security.protocol, sasl.* and ssl.* keys. The default is
@@ -122,8 +123,11 @@ fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<
             .worker_threads(1)
             .enable_all()
             .build()?;
-        let outcome =
-            runtime.block_on(async { command(connect(config, args.wait()).await?).await });
+        let outcome = runtime.block_on(async {
+            let client = connect(config, args.wait()).await?;
+            client.check_bootstrap_servers().await?;
+            command(client).await
+        });
         // A thread may still wait for standard input.
         runtime.shutdown_background();
         outcome
@@ -207,7 +211,10 @@ fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
     let endpoints = given.iter().map(|address| address.endpoint.clone());
     let bootstrap = (!given.is_empty()).then(|| endpoints.collect::<Vec<_>>());
     let mut config = match config_file(args.command_config()) {
-        None => ClientConfig::plaintext(bootstrap.unwrap_or_default()),
+        None => match bootstrap {
+            Some(bootstrap) => ClientConfig::plaintext(bootstrap),
+            None => container::own_node().unwrap_or_else(|| ClientConfig::plaintext(Vec::new())),
+        },
         Some(path) => {
             let failed = |error: &dyn std::fmt::Display| {
                 CommandError::Config(format!("{}: {error}", path.display()))

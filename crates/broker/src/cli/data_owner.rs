@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use ottla_storage::meta_properties;
 use rustix::process::geteuid;
 
 use super::exit::Exit;
@@ -18,7 +19,9 @@ pub(super) fn check(dir: &Path) -> Result<(), (Exit, String)> {
     };
     let seen = dir.ancestors().find(|path| !is_hidden(path));
     let dir = seen.unwrap_or(dir);
-    let expected = owner(dir).map_err(|error| (Exit::Io, format!("{}: {error}", dir.display())))?;
+    // The root of a container's volume often belongs to somebody else than the files in it.
+    let expected = owner(&dir.join(meta_properties::FILE_NAME)).or_else(|_| owner(dir));
+    let expected = expected.map_err(|error| (Exit::Io, format!("{}: {error}", dir.display())))?;
     if geteuid().as_raw() == expected {
         return Ok(());
     }

@@ -305,7 +305,17 @@ async fn run_broker(
         Err(error @ StartError::Listen { .. }) => {
             return fail_to_listen(&config, &error.to_string());
         }
-        Err(error) => return fail_logged(exit_code(&error), &error.to_string()),
+        Err(error) => {
+            let (exit, mut reason) = (exit_code(&error), error.to_string());
+            let mut dirs = config
+                .log_dirs()
+                .into_iter()
+                .filter(|_| exit != Exit::Config);
+            if let Some(advice) = dirs.find_map(|dir| preflight::access_advice(&dir)) {
+                reason = format!("{reason}. {advice}");
+            }
+            return fail_logged(exit, &reason);
+        }
     };
     reload_certificates_on_hangup(&broker);
     tokio::select! {
@@ -386,7 +396,9 @@ fn announce(
 
 /// Logs why the broker stopped or did not start, and returns `exit`.
 fn fail_logged(exit: Exit, reason: &str) -> Exit {
-    tracing::error!("{reason}");
+    for line in reason.lines() {
+        tracing::error!("{line}");
+    }
     exit
 }
 

@@ -4,17 +4,20 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
     BrokerId, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse,
     TopicName,
 };
+use tokio::time::timeout;
 
 use super::config::ClientConfig;
 use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::first_answer::first_answer;
+use super::identity;
 use super::notices::Notices;
 use super::retry::Retry;
 use crate::clock::{Clock, SystemClock};
@@ -27,6 +30,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 const METADATA: i16 = 12;
 /// After this time the wait for a coordinator is reported. The first group of a cluster waits until its topic is created.
 const SLOW_COORDINATOR: Duration = Duration::from_secs(5);
+/// How long further bootstrap servers may take to tell their cluster.
+const BOOTSTRAP_CHECK: Duration = Duration::from_secs(2);
 /// Why a bootstrap server may not answer.
 const SILENT_BOOTSTRAP: &str =
     "Check the address, and whether a firewall is between here and there";
@@ -95,6 +100,36 @@ impl Client {
         let mut client = Self::connect(config).await?;
         client.config.bootstrap = bootstrap;
         Ok(client)
+    }
+
+    /// Fails if another bootstrap server belongs to another cluster. A server that does not answer at once is passed over.
+    pub(crate) async fn check_bootstrap_servers(&self) -> Result<(), ClientError> {
+        if self.config.bootstrap.len() < 2 {
+            return Ok(());
+        }
+        let any = self.any().await?;
+        let own = self.metadata(Some(&[]), false).await?;
+        // The addresses that the cluster names are checked when they are used.
+        let named: Vec<_> = lock(&self.state).addresses.values().cloned().collect();
+        let others = self.config.bootstrap.iter();
+        let others = others.filter(|it| *it != any.endpoint() && !named.contains(it));
+        let answers = others.map(|endpoint| {
+            timeout(BOOTSTRAP_CHECK, async move {
+                let connection = Connection::open(endpoint, &self.config).await?;
+                Ok::<_, ClientError>((endpoint, connection.brokers().await?))
+            })
+        });
+        let answers = join_all(answers).await.into_iter().flatten().flatten();
+        for (endpoint, other) in answers {
+            if let Some(difference) = identity::difference(&own, &other) {
+                return Err(ClientError::Invalid(format!(
+                    "the bootstrap servers {} and {endpoint} belong to different clusters: {difference}. Name the brokers of \
+                     one cluster. If they are meant to be one, give them the same controller.quorum.voters",
+                    any.endpoint()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Empty if the brokers have none.

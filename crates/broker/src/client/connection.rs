@@ -21,7 +21,6 @@ use ottla_protocol::messages::{
 };
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -412,21 +411,7 @@ async fn dial(
         endpoint: endpoint.clone(),
         error,
     };
-    let addresses = lookup_host((endpoint.host.as_str(), endpoint.port)).await;
-    let mut last = io::Error::other("the name has no address");
-    let mut socket = None;
-    for address in addresses.map_err(failed)? {
-        match TcpStream::connect(address).await {
-            Ok(connected) => {
-                socket = Some(connected);
-                break;
-            }
-            Err(error) => last = error,
-        }
-    }
-    let Some(socket) = socket else {
-        return Err(failed(last));
-    };
+    let socket = super::socket::connect(endpoint).await.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
     let Some(tls) = &config.tls else {
         let (reader, writer) = socket.into_split();

@@ -7,7 +7,7 @@
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
-use ottla_protocol::messages::{FetchRequest, MetadataRequest};
+use ottla_protocol::messages::{FetchRequest, MetadataRequest, MetadataResponse};
 
 use super::connection::Connection;
 use super::error::ClientError;
@@ -19,10 +19,22 @@ const FETCH: i16 = 13;
 /// Number of other brokers that an error names.
 const NAMED_BROKERS: usize = 3;
 
+/// What shows that two brokers with this metadata are in different clusters. Single nodes are often given the same id.
+pub(super) fn difference(one: &MetadataResponse, other: &MetadataResponse) -> Option<String> {
+    let [first, second] = [one, other].map(|it| it.cluster_id.as_deref().unwrap_or("none"));
+    match (&one.brokers[..], &other.brokers[..]) {
+        _ if first != second => Some(format!("their cluster ids are {first} and {second}")),
+        ([one], [other]) if one.node_id != other.node_id => Some(format!(
+            "one knows only broker {}, and the other only broker {}",
+            one.node_id.0, other.node_id.0
+        )),
+        _ => None,
+    }
+}
+
 impl Connection {
-    /// The cluster id of the broker, or `None` if it has none. Every user may ask for it. Fails if the broker has
-    /// stepped aside, and so serves no other request.
-    pub(super) async fn cluster_id(&self) -> Result<Option<String>, ClientError> {
+    /// The metadata without topics. Fails if the broker has stepped aside, and so serves no other request.
+    pub(super) async fn brokers(&self) -> Result<MetadataResponse, ClientError> {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
         let response = self.call(&request, METADATA).await?;
         let is_ottla = self.version::<OttlaHealthRequest>(0).is_ok();
@@ -37,7 +49,12 @@ impl Connection {
                 others.join(",")
             )));
         }
-        Ok(response.cluster_id.map(|id| id.to_string()))
+        Ok(response)
+    }
+
+    /// The cluster id of the broker, or `None` if it has none. Every user may ask for it.
+    pub(super) async fn cluster_id(&self) -> Result<Option<String>, ClientError> {
+        Ok(self.brokers().await?.cluster_id.map(|id| id.to_string()))
     }
 
     /// Describes the mismatch if the broker does not belong to the cluster `expected`, and returns `None` if it does.

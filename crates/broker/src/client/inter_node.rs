@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::config::{ClientConfig, ConfigFileError, credentials};
-use crate::config::{BrokerConfig, Endpoint, NodeListener, SecurityProtocol};
+use crate::config::{BrokerConfig, Endpoint, NodeListener, SaslMechanism, SecurityProtocol};
+use crate::security::sasl::client::Credentials;
 use crate::security::tls::{ClientTls, SslContexts};
 
 impl ClientConfig {
@@ -57,12 +58,61 @@ impl ClientConfig {
         of_listener(config, overrides, &listener, mechanism, controllers)
     }
 
+    /// For a command beside the broker with `config`. It connects as another broker would. A node that has no login for
+    /// other brokers may have the password of an administrator.
+    pub(crate) fn for_own_node(config: &BrokerConfig) -> Option<Self> {
+        let name = config.inter_broker_listener().ok().map(|it| it.name);
+        let listeners = config.listeners.for_clients();
+        let listener = listeners.min_by_key(|it| Some(&it.name) != name.as_ref())?;
+        let (name, protocol) = (listener.name.clone(), listener.protocol);
+        // A certificate is valid for the advertised name.
+        let named = listener.advertised.clone().filter(|_| protocol.uses_tls());
+        let bootstrap = vec![named.unwrap_or_else(|| listener.endpoint.local())];
+        let client = |protocol| {
+            let name = name.clone();
+            let (own, no_overrides) = (NodeListener { name, protocol }, BTreeMap::new());
+            let mechanism = "sasl.mechanism.inter.broker.protocol";
+            of_listener(config, &no_overrides, &own, mechanism, bootstrap.clone()).ok()
+        };
+        client(protocol).or_else(|| {
+            let without_login = match protocol.uses_tls() {
+                true => SecurityProtocol::Ssl,
+                false => SecurityProtocol::Plaintext,
+            };
+            Some(Self {
+                protocol,
+                credentials: Some(administrator(config, &name)?),
+                ..client(without_login)?
+            })
+        })
+    }
+
     /// Let `certificates` keep those of these connections up to date.
     pub fn renew_with(&self, certificates: &SslContexts) {
         if let Some(tls) = &self.tls {
             certificates.add_client(Arc::clone(tls));
         }
     }
+}
+
+/// A user of `listener` who may do everything, if the settings have the password of one.
+fn administrator(config: &BrokerConfig, listener: &str) -> Option<Credentials> {
+    let sasl = config.sasl_listener(listener)?;
+    let plain = sasl.plain_users.iter();
+    let plain = plain.map(|(name, password)| (SaslMechanism::Plain, name, password));
+    let scram = config.first_scram_users().iter();
+    let mut users = plain.chain(scram.map(|it| (it.mechanism, &it.name, &it.password)));
+    let security = &config.security;
+    let (mechanism, user, password) = users.find(|(mechanism, name, _)| {
+        sasl.mechanisms.iter().any(|(it, _)| it == mechanism)
+            && (security.authorizer_class_name.is_empty() || security.has_super_user(name))
+    })?;
+    Some(Credentials {
+        mechanism,
+        user: user.clone(),
+        password: password.clone(),
+        is_token: false,
+    })
 }
 
 fn of_listener(

@@ -158,6 +158,17 @@ impl LeaderFinder {
     }
 }
 
+/// What follows the reason why a broker has not reached any of its `controllers` yet.
+pub(super) fn advice_for(controllers: &[Endpoint]) -> &'static str {
+    match controllers {
+        [_] => {
+            ". If that node is also a broker, it needs ottla.controller.listener.enable=true before others can join it \
+             (in a container: `KAFKA_OTTLA_CONTROLLER_LISTENER_ENABLE: \"true\"`)"
+        }
+        _ => "",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use ottla_protocol::testing::{Random, seeds};

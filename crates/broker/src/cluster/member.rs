@@ -469,8 +469,12 @@ pub async fn find_cluster_id(
             };
             let known = lock(&fault).clone();
             if known.is_none() || !error.is_retriable() && known.as_ref() != Some(&reason) {
+                let advice = match error.code() {
+                    None => super::leader::advice_for(&client.bootstrap),
+                    Some(_) => "",
+                };
                 tracing::warn!(
-                    "cannot ask the controllers for their cluster id, retrying: {reason}"
+                    "cannot ask the controllers for their cluster id, retrying: {reason}{advice}"
                 );
             }
             *lock(&fault) = Some(reason);

@@ -200,7 +200,13 @@ impl Observer {
             }
             Err(Fault::Silence(reason)) => {
                 if self.silent_since.is_none() {
-                    tracing::warn!("a controller does not answer, asking all in turn: {reason}");
+                    let advice = match self.finder.leader() {
+                        None => super::leader::advice_for(&self.with.client.bootstrap),
+                        Some(_) => "",
+                    };
+                    tracing::warn!(
+                        "a controller does not answer, asking all in turn: {reason}{advice}"
+                    );
                     self.silent_since = Some(self.finder.leader().cloned());
                 }
                 // One that has refused says more than another that is down.

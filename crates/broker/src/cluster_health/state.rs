@@ -37,6 +37,8 @@ pub(crate) struct BrokerState {
     pub(crate) kept_tails: Vec<KeptTails>,
     /// What it says about its replicas and its clock. The status page has these among the problems of the node.
     pub(crate) problems: Vec<String>,
+    /// What it says about its settings, which the status page has there too.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Whether a broker takes part in the cluster.

@@ -18,11 +18,13 @@ use super::quota::DYNAMIC_ONLY_KEYS;
 use super::remote_storage::{RemoteStorage, Texts};
 use super::removed::removed;
 use super::report::{Finding, Report, Verdict};
+use super::security::AUTHORIZERS_OF_ZOOKEEPER;
+use super::siblings::SiblingSigns;
 use super::supplements::Supplements;
 use super::value::Value;
 use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
-    environment, key, mounts, pitfalls, protection, units, voter_list,
+    environment, host_aliases, key, mounts, pitfalls, protection, units, voter_list,
 };
 
 struct Entry {
@@ -81,6 +83,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         .findings
         .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
     report.findings.extend(voter_list::complete(&mut settings));
+    host_aliases::advertise(input, &mut settings);
     let listeners = NamedListeners::of(&settings);
     let mut supplements = match &listeners {
         Some(listeners) => {
@@ -102,6 +105,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
     };
     supplements.remote_storage = RemoteStorage::find(&texts, &mut settings, &mut report.findings);
     supplements.mirror_sources = super::mirror_source::find(&texts, &mut report.findings);
+    supplements.sibling_signs = SiblingSigns::find(input, &report);
     let config = BrokerConfig::from_settings(settings, supplements);
     review(&config, listeners.as_ref(), texts.texts, &mut report);
     if report.fatal(input.strict).next().is_none() {
@@ -193,6 +197,7 @@ fn review(
                 .findings
                 .extend(listeners.map(|text| Finding::of_whole(Verdict::Warning, text)));
             report.findings.extend(pitfalls::of_settings(config));
+            report.findings.extend(config.findings_of_siblings());
         }
         Err(error) => report.findings.extend(
             error
@@ -438,6 +443,12 @@ fn evaluate(
             "it can only be set dynamically, with kafka-configs".into(),
         ),
         Class::Applied => (Verdict::Applied, String::new()),
+        Class::BuiltIn(class) if is_authorizer_of_zookeeper(key.name, &value) => (
+            Verdict::Note,
+            format!(
+                "{value} stands for {class} if the data directories were created with it. ACLs in ZooKeeper are not read"
+            ),
+        ),
         Class::BuiltIn(_) if is_harmless_value(key.name, &value) => {
             (Verdict::Applied, String::new())
         }
@@ -467,7 +478,13 @@ fn is_harmless_value(name: &str, value: &Value) -> bool {
         Class::BuiltIn(class) => Some(class),
         _ => None,
     });
-    is_default(name, value) || built_in.is_some_and(|class| class == value.to_string())
+    is_default(name, value)
+        || built_in.is_some_and(|class| class == value.to_string())
+        || is_authorizer_of_zookeeper(name, value)
+}
+
+fn is_authorizer_of_zookeeper(name: &str, value: &Value) -> bool {
+    name == "authorizer.class.name" && AUTHORIZERS_OF_ZOOKEEPER.contains(&&*value.to_string())
 }
 
 fn is_default(name: &str, value: &Value) -> bool {

@@ -21,8 +21,8 @@ config_keys! {
         /// URL of another schema registry, with which the status page decodes records. It can contain a user and a
         /// password. By default the page uses this broker's own registry.
         ottla_http_schema_registry_url: Option<Password>, "ottla.http.schema.registry.url" = null, ReadOnly, Any, Applied;
-        /// Address of the schema registry, as `host:port`, such as `127.0.0.1:8081`. With an empty value, the broker has no
-        /// registry. Set the key on all brokers of a cluster.
+        /// Address of the schema registry, as `host:port`, such as `127.0.0.1:8081`. Further ports can follow, as in
+        /// `:8081,18081`. With an empty value, the broker has no registry. Set the key on all brokers of a cluster.
         ottla_schema_registry_listener: String, "ottla.schema.registry.listener" = "", ReadOnly, Any, Applied;
         /// Name of the Kafka listener whose TLS settings and logins the schema registry uses. The default is the first of
         /// the best protected listeners for clients.

@@ -4,7 +4,7 @@
 pub(super) fn removed(name: &str) -> Option<&'static str> {
     if name.starts_with("zookeeper.") {
         return Some(
-            "ZooKeeper mode is not supported, only KRaft. Migrate with Apache Kafka 3.9 first",
+            "Ottla does not use ZooKeeper, only KRaft. To keep a cluster's data, migrate it with Apache Kafka 3.9 first",
         );
     }
     if name.starts_with("password.encoder.") {

@@ -11,6 +11,8 @@ pub(crate) const MODEL_KEY: &str = "ottla.schema.registry.security.listener";
 #[derive(Clone, Debug)]
 pub(crate) struct RegistryListener<'a> {
     pub(crate) endpoint: Endpoint,
+    /// Further ports on the same host.
+    pub(crate) other_ports: Vec<u16>,
     pub(crate) is_https: bool,
     /// The Kafka listener whose certificates and logins it has.
     pub(crate) model: &'a Listener,
@@ -53,6 +55,10 @@ impl BrokerConfig {
         let text = self.ottla.ottla_schema_registry_listener.trim();
         let (scheme, address) = text.split_once("://").unwrap_or(("", text));
         let unreadable = || format!("{KEY}: {text} is not host:port");
+        let mut parts = address.split(',');
+        let address = parts.next().unwrap_or_default();
+        let other_ports = parts.map(|port| port.trim().parse().map_err(|_| unreadable()));
+        let other_ports = other_ports.collect::<Result<_, _>>()?;
         let endpoint = Endpoint::parse(address.trim_end_matches('/')).map_err(|_| unreadable())?;
         let name = self.ottla.ottla_schema_registry_security_listener.trim();
         let choices = self.open_listeners().filter(|it| {
@@ -90,6 +96,7 @@ impl BrokerConfig {
         };
         Ok(Some(RegistryListener {
             endpoint,
+            other_ports,
             is_https,
             model,
         }))

@@ -35,7 +35,18 @@ config_keys! {
     }
 }
 
+/// The authorizers that Apache Kafka had with ZooKeeper. They have the same keys and rules as ours.
+pub(super) const AUTHORIZERS_OF_ZOOKEEPER: [&str; 2] = [
+    "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
+];
+
 impl SecuritySettings {
+    /// Whether `authorizer.class.name` has a name from the time of ZooKeeper.
+    pub(crate) fn has_authorizer_of_zookeeper(&self) -> bool {
+        AUTHORIZERS_OF_ZOOKEEPER.contains(&&*self.authorizer_class_name)
+    }
+
     /// The principals in `super.users`.
     fn super_users(&self) -> impl Iterator<Item = &str> {
         let principals = self.super_users.as_deref().unwrap_or_default().split(';');

@@ -10,6 +10,7 @@ use super::named_listeners::{NamedListeners, prefixed};
 use super::remote_storage::RemoteStorage;
 use super::report::{Finding, Verdict};
 use super::sasl::jaas_file::{self, JaasFile};
+use super::siblings::SiblingSigns;
 use super::{
     BrokerConfig, HTTP_LISTENER, Origin, Setting, SystemProperties, java_security, key, mounts,
 };
@@ -22,6 +23,7 @@ pub(super) struct Supplements {
     first_scram_users: Vec<ScramUser>,
     pub(super) remote_storage: Option<RemoteStorage>,
     pub(super) mirror_sources: BTreeMap<String, SourceSettings>,
+    pub(super) sibling_signs: SiblingSigns,
 }
 
 impl Supplements {
@@ -78,8 +80,7 @@ impl Supplements {
             system_properties,
             jaas_file,
             first_scram_users,
-            remote_storage: None,
-            mirror_sources: BTreeMap::new(),
+            ..Self::default()
         }
     }
 }

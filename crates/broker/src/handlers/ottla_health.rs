@@ -70,6 +70,7 @@ impl Handler for OttlaHealth {
             error_code: 0,
             now_ms: now.0,
             problems: health.problems,
+            warnings: Vec::from_iter(broker.config.warning_of_siblings()),
             damaged_replicas: health.damaged as i64,
             mended_segments: health.mended_segments.cast_signed(),
             scrubbed_bytes: scrub.bytes_read.cast_signed(),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Incoming};
 use hyper::header::{
@@ -50,7 +51,8 @@ const MAX_LOGINS: usize = 2;
 
 /// The listener before it accepts connections.
 pub(crate) struct BoundRegistry {
-    server: HttpServer,
+    /// One for each port.
+    servers: Vec<HttpServer>,
     address: SocketAddr,
     host: String,
     is_https: bool,
@@ -91,11 +93,16 @@ impl AsRef<[u8]> for Counted {
 
 impl BoundRegistry {
     pub(crate) async fn bind(settings: &RegistryListener<'_>) -> io::Result<Self> {
-        let server = HttpServer::bind(&settings.endpoint).await?;
+        let mut endpoint = settings.endpoint.clone();
+        let mut servers = vec![HttpServer::bind(&endpoint).await?];
+        for port in &settings.other_ports {
+            endpoint.port = *port;
+            servers.push(HttpServer::bind(&endpoint).await?);
+        }
         let (host, model) = (settings.endpoint.host.clone(), settings.model.name.clone());
         Ok(Self {
-            address: server.local_addr()?,
-            server,
+            address: servers[0].local_addr()?,
+            servers,
             host,
             is_https: settings.is_https,
             model,
@@ -145,8 +152,13 @@ impl Listener {
             .broker
             .telemetry
             .add(Arc::clone(&connections) as _);
+        let servers = self.bound.servers.iter();
+        join_all(servers.map(|server| self.accept_on(server, &connections))).await;
+    }
+
+    async fn accept_on(self: &Arc<Self>, server: &HttpServer, connections: &Arc<Connections>) {
         loop {
-            let accepted = self.bound.server.accept(&connections).await;
+            let accepted = server.accept(connections).await;
             let Some((stream, place)) =
                 accepted.filter(|(it, _)| !descriptors::is_reserved(it, MAX_CONNECTIONS))
             else {

@@ -12,6 +12,7 @@ use ottla_storage::log_dir::{LogDir, LogDirError};
 use ottla_storage::meta_properties::{MetaProperties, MetaPropertiesError};
 use uuid::Uuid;
 
+use super::acl_authorizer;
 use crate::config::environment::NEW_CLUSTER_ID;
 use crate::config::{BrokerConfig, Origin};
 use crate::metadata::format::{self, FormatError, METADATA_DIR};
@@ -252,6 +253,9 @@ impl DataDirs {
                     dir: metadata_dir,
                     cluster_id: self.cluster_id.clone(),
                 });
+            }
+            if self.is_new {
+                acl_authorizer::mark(&**fs, config, dir.path())?;
             }
             if dir.meta().is_none_or(|meta| meta.directory_id.is_none()) {
                 let directory_id = match index {

@@ -232,9 +232,10 @@ impl RunningVoter {
                 false => Ok(()),
             }
         };
-        let warning = check.clone();
+        let (warning, catch_up) = (check.clone(), check.clone());
         health.add("quorum", move || check(false));
         health.add_warning("quorum", move || warning(true));
+        health.add_catch_up("voter", move || catch_up(true));
     }
 
     /// Wait until this node has the metadata of a leader. That takes as long as there is none.

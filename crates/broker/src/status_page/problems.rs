@@ -58,6 +58,8 @@ pub(super) struct BrokerFacts {
     pub(super) certificates: Vec<Expiry>,
     /// Listeners that check no issuer or no audience of their tokens, in words.
     pub(super) unverified_claims: Vec<String>,
+    /// Why this single node seems to be one of several, as `ottla cluster status` words it.
+    pub(super) of_siblings: Option<String>,
 }
 
 /// Whether the lag of a group has not shrunk for five minutes. `lags` are its samples, the latest last.
@@ -138,6 +140,14 @@ pub(super) fn find(facts: &BrokerFacts) -> Vec<NodeProblem> {
     for line in &facts.unverified_claims {
         let advice = "A provider may sign the tokens of other tenants and services with the same keys. Change the setting and restart the broker.";
         add(false, format!("OAUTHBEARER: {line}."), advice);
+    }
+    if let Some(warning) = &facts.of_siblings {
+        let advice = "A client with the addresses of several clusters sees only a part of its records. The log of this start says what to change.";
+        add(
+            false,
+            format!("This node may be meant to have others beside it: {warning}."),
+            advice,
+        );
     }
     problems.sort_by_key(|problem| !problem.is_urgent);
     problems

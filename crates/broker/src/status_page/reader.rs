@@ -232,6 +232,7 @@ impl Reader<'_> {
             refusals,
             certificates: certificates.collect(),
             unverified_claims: self.broker.config().unverified_claims(),
+            of_siblings: self.broker.config().warning_of_siblings(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::lock::lock;
 
@@ -15,6 +16,8 @@ type Check = Box<dyn Fn() -> Verdict + Send + Sync>;
 pub struct Health {
     checks: Mutex<Vec<(&'static str, Check)>>,
     warnings: Mutex<Vec<(&'static str, Check)>>,
+    catch_ups: Mutex<Vec<(&'static str, Check)>>,
+    has_caught_up: AtomicBool,
 }
 
 impl fmt::Debug for Health {
@@ -36,6 +39,27 @@ impl Health {
         check: impl Fn() -> Verdict + Send + Sync + 'static,
     ) {
         lock(&self.warnings).push((name, Box::new(check)));
+    }
+
+    /// Adds a check that has to pass once after the start.
+    pub(crate) fn add_catch_up(
+        &self,
+        name: &'static str,
+        check: impl Fn() -> Verdict + Send + Sync + 'static,
+    ) {
+        lock(&self.catch_ups).push((name, Box::new(check)));
+    }
+
+    /// Runs those checks of a ready node, until all have passed together. A node that falls behind later still serves its
+    /// clients, so it has to stay in its Service.
+    pub(super) fn catch_up_results(&self) -> Vec<(&'static str, Verdict)> {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let results = run(&self.catch_ups);
+        let have_passed = results.iter().all(|(_, verdict)| verdict.is_ok());
+        self.has_caught_up.fetch_or(have_passed, Ordering::Relaxed);
+        results
     }
 
     /// Runs all readiness checks.
@@ -86,6 +110,21 @@ pub fn verbose(results: &[(&'static str, Verdict)], what: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_has_caught_up_stays_so() {
+        static IS_BEHIND: AtomicBool = AtomicBool::new(true);
+        let health = Health::default();
+        health.add_catch_up("a", || match IS_BEHIND.load(Ordering::Relaxed) {
+            true => Err("behind".into()),
+            false => Ok(()),
+        });
+        let passes = [true, true, false, true].map(|is_behind| {
+            IS_BEHIND.store(is_behind, Ordering::Relaxed);
+            health.catch_up_results().iter().all(|(_, it)| it.is_ok())
+        });
+        assert_eq!(passes, [false, false, true, true]);
+    }
 
     #[test]
     fn one_failed_check_fails_readiness() {

@@ -7,7 +7,8 @@
 //! omits metrics with a series per partition |
 //! | `/livez` | 200 while the process runs |
 //! | `/readyz`, `/healthz` | 200 if the broker is ready, else 503; lists offline partitions; `?verbose` lists the
-//! checks |
+//! checks; with `?caught-up` the node must also have been in sync since its start |
+//! | `/v1/status/ready` | the same status under Redpanda's path, for the health checks of Compose files |
 //! | `/version` | version and build information as JSON |
 //! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
 //! | `/` | status pages for people ([`StatusPages`]) |
@@ -35,7 +36,7 @@ use hyper::header::{
 };
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -288,7 +289,7 @@ async fn serve_requests(
         async move {
             let response = match lack {
                 None => respond(&context, &request).await,
-                Some(lack) => refuse(&context.context, request.uri().path(), lack).await,
+                Some(lack) => refuse(&context.context, request.uri(), lack).await,
             };
             Ok::<_, Infallible>(response)
         }
@@ -315,7 +316,7 @@ fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<
 /// Answers a request that lacks TLS or the login.
 async fn refuse(
     context: &HttpContext,
-    path: &str,
+    uri: &Uri,
     lack: MissingProtection,
 ) -> Response<Full<Bytes>> {
     if lack == MissingProtection::RightPassword {
@@ -325,9 +326,9 @@ async fn refuse(
         }
         tokio::time::sleep(WRONG_LOGIN_DELAY).await;
     }
-    match (path, lack) {
+    match (uri.path(), lack) {
         ("/livez", _) => text(StatusCode::OK, "ok\n"),
-        ("/readyz" | "/healthz", _) => match ready(context, "", false).status() {
+        ("/readyz" | "/healthz", _) => match ready(context, uri).status() {
             StatusCode::OK => text(StatusCode::OK, "ok\n"),
             status => text(status, "not ready\n"),
         },
@@ -359,20 +360,25 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return response;
     }
-    let has = |parameter: &str| {
-        request
-            .uri()
-            .query()
-            .is_some_and(|query| query.split('&').any(|part| part == parameter))
-    };
     match request.uri().path() {
         "/metrics" => {
             let gzip = accepts_gzip(request.headers());
-            metrics(shared, !has("scope=broker"), gzip).await
+            metrics(shared, !has(request.uri(), "scope=broker"), gzip).await
         }
         "/livez" => text(StatusCode::OK, "ok\n"),
-        path @ ("/readyz" | "/healthz") => {
-            ready(context, &path[1..], has("verbose") || has("verbose=true"))
+        "/readyz" | "/healthz" => ready(context, request.uri()),
+        "/v1/status/ready" => {
+            let status = ready(context, request.uri()).status();
+            let word = if status.is_success() {
+                "ready"
+            } else {
+                "booting"
+            };
+            content(
+                status,
+                "application/json",
+                format!(r#"{{"status":"{word}"}}"#),
+            )
         }
         "/version" => content(StatusCode::OK, "application/json", version::json()),
         "/config" if shared.is_loopback => text(StatusCode::OK, docs::effective(&context.config)),
@@ -457,7 +463,15 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     })
 }
 
-fn ready(context: &HttpContext, what: &str, is_verbose: bool) -> Response<Full<Bytes>> {
+/// Whether the query has this parameter.
+fn has(uri: &Uri, parameter: &str) -> bool {
+    let query = uri.query().unwrap_or_default();
+    query.split('&').any(|part| part == parameter)
+}
+
+fn ready(context: &HttpContext, uri: &Uri) -> Response<Full<Bytes>> {
+    let is_on = |flag: &str| has(uri, flag) || has(uri, &format!("{flag}=true"));
+    let (what, is_verbose) = (uri.path().trim_start_matches('/'), is_on("verbose"));
     let running = if context.telemetry.is_running() {
         Ok(())
     } else {
@@ -465,6 +479,9 @@ fn ready(context: &HttpContext, what: &str, is_verbose: bool) -> Response<Full<B
     };
     let mut results = vec![("broker", running)];
     results.extend(context.telemetry.health.results());
+    if is_on("caught-up") && results.iter().all(|(_, verdict)| verdict.is_ok()) {
+        results.extend(context.telemetry.health.catch_up_results());
+    }
     let is_ready = results.iter().all(|(_, verdict)| verdict.is_ok());
     let status = if is_ready {
         StatusCode::OK

@@ -51,6 +51,8 @@ messages! {
         unscrubbed_bytes: i64 [0+] = -1,
         /// Time since the end of the last pass, ms; -1 if that is unknown.
         since_scrub_ms: i64 [0+] = -1,
+        /// What is doubtful about its settings, in words.
+        warnings: Vec<String> [0+] tag 0,
         /// The typical time of a flush on its slowest disk, µs; -1 if that is unknown.
         flush_us: i64 [0+] tag 10 = -1,
         /// How long the current flush on one of its disks has waited, ms.

@@ -6,12 +6,13 @@ use super::{deleted_topics, incarnation};
 use crate::checkpoint::{CLEANER_FILE, partition_metadata};
 use crate::inspect::FileKind;
 pub(super) use crate::log::recovery::files::QUORUM_STATE;
-use crate::log_dir::{METADATA_TOPIC, meta_properties};
+use crate::log_dir::{ACL_AUTHORIZER_FILE, METADATA_TOPIC, meta_properties};
 
 /// Files of a data directory that a backup contains as they are. The recovery points and log start offsets are written
 /// from the image. Apache Kafka's formatter writes `bootstrap.checkpoint`.
-pub(super) const OF_DATA_DIR: [&str; 5] = [
+pub(super) const OF_DATA_DIR: [&str; 6] = [
     meta_properties::FILE_NAME,
+    ACL_AUTHORIZER_FILE,
     "bootstrap.checkpoint",
     CLEANER_FILE,
     incarnation::FILE_NAME,

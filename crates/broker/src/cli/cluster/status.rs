@@ -225,7 +225,7 @@ impl Status {
         }
         match scrub::ask(client, id, false).await {
             Ok(health) => {
-                broker.problems = health.problems;
+                (broker.problems, broker.warnings) = (health.problems, health.warnings);
                 let reports = health.slow_brokers.into_iter();
                 (self.slow_brokers).extend(reports.map(|it| (it.broker_id.0, it.problem)));
             }

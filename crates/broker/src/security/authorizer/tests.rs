@@ -217,12 +217,9 @@ fn settings_that_cannot_be_honoured_stop_the_start() {
         let config = BrokerConfig::with_overrides([(key, value)]);
         config.unwrap_err().to_string()
     };
-    let class = error(
-        "authorizer.class.name",
-        "kafka.security.authorizer.AclAuthorizer",
-    );
+    let class = error("authorizer.class.name", "com.example.AclAuthorizer");
     assert!(
-        class.contains("kafka.security.authorizer.AclAuthorizer") && class.contains(CLASS),
+        class.contains("com.example.AclAuthorizer") && class.contains(CLASS),
         "{class}"
     );
     let user = error("super.users", "User:a;b");

@@ -1,0 +1,298 @@
+//! Signs that a single node was meant to be one of several. Each of those would be a cluster of its own, and a client with
+//! all their addresses would scatter its records over them.
+//!
+//! Brokers of Apache Kafka before 4.0 found each other through ZooKeeper, which Ottla does not use. And Kubernetes makes
+//! further pods from the template of a single node as soon as somebody scales its StatefulSet.
+
+use std::net::IpAddr;
+
+use super::input::Input;
+use super::report::{Finding, Report, Verdict};
+use super::{BrokerConfig, Origin};
+
+const ZOOKEEPER: &str = "zookeeper.connect";
+const VOTERS: &str = "controller.quorum.voters";
+const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
+/// The ordinal of the pod in its StatefulSet.
+const POD_INDEX: &str = "OTTLA_POD_INDEX";
+/// The id that ZooKeeper gave to the first broker that had none.
+const FIRST_GENERATED_ID: i32 = 1001;
+/// The proposed controller ports begin above this one. The usual ports are often those of the second and third broker.
+const PORTS_ABOVE: usize = 9490;
+/// The largest number of voters that is proposed.
+const MAX_PROPOSED: i64 = 7;
+
+/// What the sources of the configuration say beyond its keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct SiblingSigns {
+    /// Where `zookeeper.connect` is set.
+    zookeeper: Option<Origin>,
+    is_further_pod: bool,
+}
+
+impl SiblingSigns {
+    pub(super) fn find(input: &Input<'_>, report: &Report) -> Self {
+        let zookeeper = report.findings.iter().rfind(|it| it.key == ZOOKEEPER);
+        let index = input.variable(POD_INDEX);
+        Self {
+            zookeeper: zookeeper.and_then(|it| it.origin.clone()),
+            is_further_pod: index.is_some_and(|it| it.parse().is_ok_and(|it: u32| it > 0)),
+        }
+    }
+}
+
+impl BrokerConfig {
+    /// Why this node must not begin a new cluster, in several lines. A node that has data is not asked.
+    pub(crate) fn refusal_to_begin_alone(&self) -> Option<String> {
+        if self.is_further_pod() {
+            return Some(
+                "this is a further pod of a single node, and would be a second cluster behind the same Service. Scale the \
+                 StatefulSet back to 1. For a cluster, install the chart with nodes=3, or apply deploy/kubernetes-quorum"
+                    .to_owned(),
+            );
+        }
+        let origin = self.zookeeper_origin()?;
+        let (key, count) = self.need_for_siblings()?;
+        Some(format!(
+            "{key} asks for {count} brokers, but Ottla does not use ZooKeeper, so each broker would be a cluster of its own\n\
+             for a single broker, lower that setting to 1\n\
+             for a cluster, add these lines to each broker. All need the same list of voters, with the id and host of each:\n{}",
+            self.lines_of_a_cluster(origin, count).join("\n")
+        ))
+    }
+
+    /// The warning for the status page and `ottla cluster status`, if other nodes probably run beside this one.
+    pub(crate) fn warning_of_siblings(&self) -> Option<String> {
+        if self.is_further_pod() {
+            return Some(
+                "it is a further pod of a single node, and a cluster of its own; scale the StatefulSet back to 1"
+                    .to_owned(),
+            );
+        }
+        self.zookeeper_origin()?;
+        let id = self.node.node_id;
+        (id > 1 && id != FIRST_GENERATED_ID || self.need_for_siblings().is_some()).then(|| {
+            format!(
+                "it runs alone, because Ottla does not use ZooKeeper; other brokers with the same {ZOOKEEPER} are separate \
+                 clusters unless all have {VOTERS}"
+            )
+        })
+    }
+
+    /// The lines for the log of a node that may be meant to have siblings.
+    pub(super) fn findings_of_siblings(&self) -> Option<Finding> {
+        let text = if let Some(origin) = self.zookeeper_origin() {
+            format!(
+                "this broker runs alone, because Ottla does not use ZooKeeper. If there are other brokers, each is a separate \
+                 cluster. To make them one, give each an empty data directory and settings like `{}`",
+                self.lines_of_a_cluster(origin, 3).join("` and `")
+            )
+        } else if self.is_single_node()
+            && !self.static_voters().is_empty()
+            && self.need_for_siblings().is_some()
+        {
+            "this node is the only voter, so it runs alone and opens no controller listener. If other brokers are to join \
+             it, set ottla.controller.listener.enable=true"
+                .to_owned()
+        } else {
+            self.warning_of_siblings()?
+        };
+        Some(Finding::of_whole(Verdict::Warning, text))
+    }
+
+    fn is_further_pod(&self) -> bool {
+        self.is_single_node() && self.supplements.sibling_signs.is_further_pod
+    }
+
+    /// Where ZooKeeper is named, unless the node is also set up for KRaft.
+    fn zookeeper_origin(&self) -> Option<&Origin> {
+        let is_alone = self.is_single_node() && self.controllers().is_ok_and(|it| it.is_empty());
+        let origin = self.supplements.sibling_signs.zookeeper.as_ref();
+        origin.filter(|_| is_alone)
+    }
+
+    /// The setting that asks for the most brokers, if that is more than one. Defaults do not count.
+    fn need_for_siblings(&self) -> Option<(&'static str, i64)> {
+        if self.ottla.ottla_replication_factor_clamp {
+            return None;
+        }
+        let set = |key: &'static str| Some((key, self.setting(key)?.value.as_i64()?));
+        // With one replica of the offsets, a single broker works for all but the users of the other features.
+        let keys: &[&'static str] = match set(OFFSETS_REPLICAS) {
+            Some((_, 1)) => &["default.replication.factor"],
+            _ => &[
+                "transaction.state.log.replication.factor",
+                "min.insync.replicas",
+                "default.replication.factor",
+                OFFSETS_REPLICAS,
+            ],
+        };
+        let topics = self.startup_topics().into_iter();
+        let topics =
+            topics.filter_map(|it| Some((super::startup_topics::KEY, it.replicas?.into())));
+        let needs = topics.chain(keys.iter().copied().filter_map(set));
+        needs
+            .filter(|(_, count)| *count > 1)
+            .max_by_key(|(_, count)| *count)
+    }
+
+    /// The settings that make a cluster of `count` brokers, written for the place that has `zookeeper.connect`.
+    fn lines_of_a_cluster(&self, origin: &Origin, count: i64) -> Vec<String> {
+        let line = |key: &str, value: String| match origin {
+            Origin::Environment(_) => {
+                format!("KAFKA_{}: {value}", key.to_uppercase().replace('.', "_"))
+            }
+            _ => format!("{key}={value}"),
+        };
+        let name = self.inter_broker_listener().map(|it| it.name);
+        let mut listeners = self.listeners.all.iter();
+        let own = listeners.find(|it| name.as_ref() == Ok(&it.name));
+        let host = own.and_then(|it| it.advertised.as_ref());
+        let host = host.map_or("", |it| &it.host);
+        let has_id = self.setting("node.id").is_some() || self.setting("broker.id").is_some();
+        let id = has_id.then_some(i64::from(self.node.node_id));
+        let (id, voters) = guess_voters(host, id, count.min(MAX_PROPOSED));
+        let voters = voters.iter().enumerate();
+        let voters = voters.map(|(at, (id, host))| format!("{id}@{host}:{}", PORTS_ABOVE + 1 + at));
+        let mut lines = Vec::from_iter((!has_id).then(|| line("node.id", id.to_string())));
+        lines.push(line(VOTERS, voters.collect::<Vec<_>>().join(",")));
+        lines
+    }
+}
+
+/// The id of this broker, and the ids and hosts of at least `count` brokers with it among them. Brokers are usually
+/// numbered in their names, like `kafka-2`. Otherwise the hosts are placeholders.
+fn guess_voters(host: &str, id: Option<i64>, count: i64) -> (i64, Vec<(i64, String)>) {
+    let (before, number, after) = numbered(host).unwrap_or(("HOST", "", ""));
+    let own = number.parse().ok().or(id).unwrap_or(1);
+    let id = id.unwrap_or(own);
+    // Such as the ids 101, 102 and 103.
+    let hundreds = own - own % 100;
+    let first = match own - hundreds {
+        0 => own,
+        1..=MAX_PROPOSED => (hundreds + 1).max(own - id),
+        _ => own,
+    };
+    let voter = |at: i64| {
+        let width = number.len();
+        (id + at - own, format!("{before}{at:0width$}{after}"))
+    };
+    (
+        id,
+        (first..=own.max(first + count - 1)).map(voter).collect(),
+    )
+}
+
+/// A host name before, of and after the last number in its first label.
+fn numbered(host: &str) -> Option<(&str, &str, &str)> {
+    let label = host.split('.').next()?;
+    let end = label.rfind(|it: char| it.is_ascii_digit())? + 1;
+    let before = label[..end].trim_end_matches(|it: char| it.is_ascii_digit());
+    let number = &host[before.len()..end];
+    (host.parse::<IpAddr>().is_err() && number.len() <= 4).then(|| (before, number, &host[end..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
+    use super::super::testing::loaded;
+    use super::*;
+
+    const SECOND: &str = "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
+        KAFKA_BROKER_ID=2
+        KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka-2:9093";
+
+    fn config(lines: &str) -> BrokerConfig {
+        loaded(lines, &[]).unwrap().config
+    }
+
+    #[test]
+    fn settings_that_need_several_brokers_stop_a_new_one() {
+        for more in [
+            "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
+            "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=2",
+            "KAFKA_MIN_INSYNC_REPLICAS=2",
+            "KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3",
+            "KAFKA_CREATE_TOPICS=orders:1:3",
+        ] {
+            let refusal = config(&format!("{SECOND}\n{more}")).refusal_to_begin_alone();
+            let voters = "\nKAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka-1:9491,2@kafka-2:9492";
+            assert!(refusal.unwrap().contains(voters), "{more}");
+        }
+    }
+
+    #[test]
+    fn the_printed_lines_make_a_voter() {
+        let before = "zookeeper.connect=zookeeper:2181
+            listeners=PLAINTEXT://:9092
+            advertised.listeners=PLAINTEXT://broker03.local:9092
+            default.replication.factor=3";
+        let refusal = config(before).refusal_to_begin_alone().unwrap();
+        let lines: Vec<_> = refusal.lines().skip(3).collect();
+        let voters = "1@broker01.local:9491,2@broker02.local:9492,3@broker03.local:9493";
+        assert_eq!(lines, ["node.id=3", &format!("{VOTERS}={voters}")]);
+        let after = loaded(&format!("{before}\n{}", lines.join("\n")), &[]).unwrap();
+        assert!(after.config.controls_cluster() && !after.notable.contains("alone"));
+        assert_eq!(after.config.refusal_to_begin_alone(), None);
+    }
+
+    #[test]
+    fn a_single_broker_starts_and_says_that_it_is_alone() {
+        for (more, is_shown) in [
+            ("", true),
+            ("KAFKA_BROKER_ID=1", false),
+            ("KAFKA_BROKER_ID=1001", false),
+            (
+                "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+                 KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3",
+                true,
+            ),
+            (
+                "KAFKA_DEFAULT_REPLICATION_FACTOR=3
+                 KAFKA_OTTLA_REPLICATION_FACTOR_CLAMP=true",
+                true,
+            ),
+        ] {
+            let loaded = loaded(&format!("{SECOND}\n{more}"), &[]).unwrap();
+            assert_eq!(loaded.config.refusal_to_begin_alone(), None, "{more}");
+            assert_eq!(loaded.config.warning_of_siblings().is_some(), is_shown);
+            assert!(loaded.notable.contains("runs alone"), "{more}");
+        }
+    }
+
+    #[test]
+    fn a_lone_voter_with_several_replicas_names_the_key_for_other_brokers() {
+        let more = "KAFKA_CONTROLLER_QUORUM_VOTERS=2@kafka-2:9094
+            KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3";
+        let loaded = loaded(&format!("{SECOND}\n{more}"), &[]).unwrap();
+        assert_eq!(loaded.config.refusal_to_begin_alone(), None);
+        assert!(loaded.notable.contains("ottla.controller.listener.enable"));
+    }
+
+    #[test]
+    fn only_the_first_pod_of_a_single_node_begins_a_cluster() {
+        let refuses = |lines| config(lines).refusal_to_begin_alone().is_some();
+        assert!(refuses("OTTLA_POD_INDEX=1"));
+        assert!(!refuses("OTTLA_POD_INDEX=0") && !refuses("OTTLA_POD_INDEX="));
+        assert!(!refuses(
+            "OTTLA_POD_INDEX=1\nlisteners=PLAINTEXT://:9092\ncontroller.quorum.voters=1@a:9093,2@b:9093"
+        ));
+    }
+
+    #[test]
+    fn the_guess_has_this_broker_and_no_invalid_id() {
+        for seed in seeds(200) {
+            let mut random = Random(seed);
+            let mut number = |below| random.below_i64(below);
+            let (id, count) = (number(120), 2 + number(6));
+            let host = format!("é-{}x.example7", number(120));
+            let (own, voters) = guess_voters(&host, Some(id), count);
+            assert!(own == id && voters.contains(&(id, host)), "seed {seed}");
+            assert!(voters.iter().all(|(id, _)| *id >= 0), "seed {seed}");
+            assert!((2..=7).contains(&voters.len()), "seed {seed}");
+        }
+        let placeholders = [(1, "HOST1".to_owned()), (2, "HOST2".to_owned())];
+        assert_eq!(guess_voters("10.0.0.2", Some(2), 2).1, placeholders);
+    }
+}
