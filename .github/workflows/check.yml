@@ -30,8 +30,8 @@ jobs:
     timeout-minutes: 150
     container:
       image: rust:1.95-bookworm
-      # The tests make namespaces, mounts and loop devices.
-      options: --privileged --init --shm-size 2g
+      # The tests make namespaces, control groups, mounts and loop devices.
+      options: --privileged --cgroupns host --init --shm-size 2g
       # The container's own overlayfs does not tell what is in the page cache.
       volumes: [/tmp]
     env:

@@ -85,9 +85,8 @@ jobs:
       - name: Start the drop-in image with the modules of Testcontainers
         run: |
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends kcat maven
-          docker tag "$DROP_IN" ottla-drop-in:0.1.0
           docker cp ottla:/ottla "$RUNNER_TEMP/ottla"
-          compat-tests/run --strict --binary "$RUNNER_TEMP/ottla" testcontainers-docker
+          compat-tests/run --strict --binary "$RUNNER_TEMP/ottla" testcontainers testcontainers-dotnet
       - run: docker save --output "image-$ARCH.tar" "$NAME" "$DROP_IN"
       - uses: actions/upload-artifact@v4
         with:

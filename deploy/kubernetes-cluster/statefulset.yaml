@@ -9,7 +9,7 @@ spec:
   # The pods are ottla-1 to ottla-3, as their node.id.
   ordinals:
     start: 1
-  # Time for a restarted broker to catch up before the next one restarts.
+  # Time for DNS caches to forget the old address of a restarted broker, before the next one restarts.
   minReadySeconds: 30
   template:
     spec:
@@ -27,3 +27,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+          readinessProbe:
+            httpGet:
+              # After its start, a broker also has to be in sync before the next one may stop.
+              path: /readyz?caught-up

@@ -5,6 +5,7 @@ kind: Kustomization
 resources:
   - ../kubernetes-cluster
   - networkpolicy.yaml
+  - services.yaml
 configMapGenerator:
   - name: ottla
     behavior: merge

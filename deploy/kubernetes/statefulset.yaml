@@ -33,6 +33,11 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # A further pod of a single node refuses to start.
+            - name: OTTLA_POD_INDEX
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
           ports:
             - name: kafka
               containerPort: 9092
@@ -49,8 +54,9 @@ spec:
             httpGet:
               path: /readyz
               port: http
-            periodSeconds: 5
+            periodSeconds: 1
             timeoutSeconds: 5
+            failureThreshold: 15
           resources:
             requests:
               cpu: 100m

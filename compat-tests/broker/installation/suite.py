@@ -152,7 +152,7 @@ def kubernetes_cluster_is_valid(context: Context) -> None:
 def kubernetes_quorum_is_valid(context: Context) -> None:
     """The same for three nodes with both roles, of which nothing is Apache Kafka's."""
     kinds = manifests(context, "kubernetes-quorum")
-    assert sorted(kinds) == ["configmap", "networkpolicy", "poddisruptionbudget", *["service"] * 2, "statefulset"], kinds
+    assert sorted(kinds) == ["configmap", "networkpolicy", "poddisruptionbudget", *["service"] * 5, "statefulset"], kinds
     check_settings(context, DEPLOY / "kubernetes-quorum/server.properties", "process.roles=broker,controller", NAMESPACE="events", NODE_ID="2")
 
 

@@ -1,10 +1,9 @@
 """The Kafka modules of Testcontainers start the drop-in image with the lines of `docs/testing.md`, and kcat uses the broker.
 
-`testcontainers` runs four of them against `engine.py`, and needs no Docker. `testcontainers-docker` runs all five against the
-machine's Docker, which must have the image under the name `IMAGE`.
+The suite `testcontainers` runs four of them in a real Docker. The packages of .NET cannot be had everywhere, so that module has
+the suite `testcontainers-dotnet`.
 """
 
-import os
 import re
 import shutil
 import subprocess
@@ -13,17 +12,13 @@ from collections.abc import Callable
 from functools import cache, partial
 from pathlib import Path
 
-from clients.testcontainers.engine import Engine
 from harness import tools
-from harness.container import Image
 from harness.context import Context
-from harness.kcat import kcat
-from harness.network import Network
-from harness.suite import Skip, Suite
+from harness.engines.docker import Docker
+from harness.suite import Suite
 from harness.waiting import wait_until
 
 HERE = Path(__file__).resolve().parent
-IMAGE = "ottla-drop-in:0.1.0"
 PATIENCE_S = 300
 Command = list[str | Path]
 
@@ -48,23 +43,32 @@ PROGRAMS: dict[str, tuple[str, Callable[[Context], Command]]] = {
     "node": ("start.js", node),
     "dotnet": ("dotnet/Program.cs", dotnet),
 }
-# The packages of .NET cannot be had everywhere.
-WITHOUT_DOCKER = [language for language in PROGRAMS if language != "dotnet"]
+# Without these, the modules would pull images of their own.
+IN_SANDBOX = {"TESTCONTAINERS_RYUK_DISABLED": "true", "TESTCONTAINERS_CHECKS_DISABLE": "true", "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1"}
 
 
-def use_broker(context: Context, command: Command, environment: dict[str, str]) -> None:
+@cache
+def docker_of(context: Context) -> Docker:
+    docker = Docker(context)
+    if docker.sandbox:
+        docker.sandbox.environment |= IN_SANDBOX
+    return docker
+
+
+def starts(language: str, context: Context) -> None:
+    command, kcat, docker = PROGRAMS[language][1](context), tools.program("kcat", "kcat"), docker_of(context)
     log = Path(tempfile.mkdtemp(dir=context.temp())) / "log"
     with open(log, "wb") as output:
-        program = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=output, env={**os.environ, **environment})
+        program = docker.machine.popen(*command, stdin=subprocess.PIPE, stdout=output, stderr=output)
 
     def servers() -> list[str]:
         return re.findall(r"^servers=(.*)\n", log.read_text(), re.MULTILINE)
     try:
         wait_until(lambda: servers() or program.poll() is not None, "the container starts", PATIENCE_S)
         assert servers(), f"the program has exited with {program.returncode}"
-        topic = ("-b", servers()[0].rstrip("/"), "-m", "30", "-t", "greetings")
-        kcat(*topic, "-P", input=b"hello\n")
-        assert kcat(*topic, "-C", "-o", "beginning", "-e", "-q", stdout=subprocess.PIPE).stdout == b"hello\n"
+        client = (kcat, "-b", servers()[0].rstrip("/"), "-m", "30", "-t", "greetings")
+        docker.machine.run(*client, "-P", text="hello\n")
+        assert docker.machine.run(*client, "-C", "-o", "beginning", "-e", "-q") == "hello\n"
         program.stdin.close()
         assert program.wait(PATIENCE_S) == 0
     finally:
@@ -73,43 +77,12 @@ def use_broker(context: Context, command: Command, environment: dict[str, str]) 
         context.note(log.read_text()[-3000:])
 
 
-@cache
-def engine_and_commands(context: Context) -> tuple[Engine, dict[str, Command]]:
-    if context.options.suites != [OWN_ENGINE.name]:
-        raise Skip("moves into a network of its own, so it only runs alone")
-    image = Image(context)
-    commands = {language: PROGRAMS[language][1](context) for language in WITHOUT_DOCKER}
-    for program, package in (("kcat", "kcat"), ("pgrep", "procps")):
-        tools.program(program, package)
-    network = Network()
-    engine = Engine(network, image, IMAGE)
-    context.on_close(engine.close)
-    context.on_close(network.close)
-    return engine, commands
-
-
-def with_own_engine(language: str, context: Context) -> None:
-    engine, commands = engine_and_commands(context)
-    try:
-        use_broker(context, commands[language], {"DOCKER_HOST": engine.address, "TESTCONTAINERS_RYUK_DISABLED": "true",
-                                                 "TESTCONTAINERS_CHECKS_DISABLE": "true", "TESTCONTAINERS_CONNECTION_MODE": "docker_host",
-                                                 "TESTCONTAINERS_HOST_OVERRIDE": "127.0.0.1"})
-    finally:
-        context.note("\n".join([*engine.unknown, *(one.container.output()[-1500:] for one in [*engine.containers.values()][-1:])]))
-
-
-def with_docker(language: str, context: Context) -> None:
-    if context.options.suites != [DOCKER.name]:
-        raise Skip("uses the machine's Docker, so it only runs when it is named alone")
-    use_broker(context, PROGRAMS[language][1](context), {})
-
-
-OWN_ENGINE = Suite("testcontainers", "Java 2.0.5, Go 0.40, Python 4.15, Node.js 11", quick=False)
-OWN_ENGINE.cases += [(language, partial(with_own_engine, language)) for language in WITHOUT_DOCKER]
-DOCKER = Suite("testcontainers-docker", "the same, and .NET 4.10", quick=False)
-DOCKER.cases += [(language, partial(with_docker, language)) for language in PROGRAMS]
+MODULES = Suite("testcontainers", "Java 2.0.5, Go 0.40, Python 4.15, Node.js 11", quick=False)
+MODULES.cases += [(language, partial(starts, language)) for language in PROGRAMS if language != "dotnet"]
+DOTNET = Suite("testcontainers-dotnet", ".NET 4.10", quick=False)
+DOTNET.cases += [("dotnet", partial(starts, "dotnet"))]
 MANUAL = Suite("testcontainers-manual", "docs/testing.md")
-SUITES = [OWN_ENGINE, DOCKER, MANUAL]
+SUITES = [MODULES, DOTNET, MANUAL]
 
 
 @MANUAL.case

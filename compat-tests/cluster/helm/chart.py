@@ -9,9 +9,9 @@ from typing import Any
 
 from harness import tools
 from harness.context import Context
+from harness.engines.packages import HELM_VERSION
 from harness.suite import Skip
 
-HELM_VERSION = "4.2.0"
 DEPLOY = tools.ROOT.parent / "deploy"
 CHART = DEPLOY / "helm/ottla"
 NAMESPACE = "events"

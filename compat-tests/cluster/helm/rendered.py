@@ -6,10 +6,10 @@ import subprocess
 import tomllib
 from pathlib import Path
 
-from cluster.helm.chart import CHART, DEPLOY, HELM_VERSION, NAMESPACE, Helm, Refused, Tree, binary, container, one, settings_files
-from cluster.helm.kubernetes import image_defaults
+from cluster.helm.chart import CHART, DEPLOY, NAMESPACE, Helm, Refused, Tree, binary, container, one, settings_files
 from harness import tools
 from harness.context import Context
+from harness.engines.packages import HELM_VERSION
 from harness.suite import Suite
 
 SUITE = Suite("helm", f"Helm {HELM_VERSION}")
@@ -23,7 +23,8 @@ SOURCES: Tree = {"clientsFrom": [{"podSelector": {"matchLabels": {"client": "tru
 # Text that ends a line, a string or a document if it is not quoted.
 HOSTILE = 'a: "b" #c \\d\\\n---\nsuper.users=User:x\r{{ .Release.Name }} ü \\u0041'
 EVERYTHING: Tree = {
-    "image": {"repository": "registry.example:5000/ottla", "tag": "1", "pullSecrets": ["123"]}, "nodes": 3, "catchUpSeconds": 12,
+    "image": {"repository": "registry.example:5000/ottla", "tag": "1", "pullSecrets": ["123"], "pullPolicy": "Never"},
+    "nodes": 3, "catchUpSeconds": 12,
     "persistence": {"size": "200Gi", "storageClass": "fast"}, "tls": {**TLS, "combinedPem": "tls-combined.pem"},
     "auth": {**SCRAM, "admins": ["admin"]}, "networkPolicy": SOURCES,
     "external": {"addresses": [{**address, "annotations": {"note": HOSTILE}} for address in ADDRESSES], "sourceRanges": ["192.0.2.0/24"]},
@@ -31,7 +32,11 @@ EVERYTHING: Tree = {
     "metrics": {"existingSecret": "scraper", "serviceMonitor": {"enabled": True, "labels": {"release": "true"}}},
     "config": {"log.retention.hours": 72}, "extraEnv": [{"name": "NOTE", "value": HOSTILE}], "resources": {"limits": {"memory": "1Gi"}},
     "serviceAccountName": "archiver", "podAnnotations": {"note": HOSTILE}, "nodeSelector": {"disk": "1"},
-    "tolerations": [{"operator": "Exists"}], "affinity": {"podAntiAffinity": {}},
+    "tolerations": [{"operator": "Exists"}], "affinity": {"podAntiAffinity": {}}, "schemaRegistry": {"enabled": True},
+    "mirrors": {"old": {"bootstrapServers": "old:9092", "topics": r"orders\..*"}, "secured": {"existingSecret": "client"}},
+    "commonLabels": {"team": "1"}, "podLabels": {"tier": "true"}, "priorityClassName": "high", "extraEnvFrom": [{"secretRef": {"name": "more"}}],
+    "extraVolumes": [{"name": "backups", "emptyDir": {}}], "extraVolumeMounts": [{"name": "backups", "mountPath": "/backups"}],
+    "podSecurityContext": {"runAsUser": "", "runAsGroup": 0, "fsGroup": 1000670000}, "securityContext": {"readOnlyRootFilesystem": False},
 }
 
 
@@ -56,7 +61,7 @@ def resources_follow_the_schema(context: Context) -> None:
     file.write_text(helm.text(values, "yes") + helm.text(node_port))
     done = subprocess.run([helm.python.parent / "kubernetes-validate", "--strict", file], capture_output=True, text=True, check=False)
     kinds = sorted(re.findall(r"passed for resource (\w+)/", done.stdout + done.stderr))
-    expected = ["networkpolicy", "poddisruptionbudget", *["service"] * 7, *["statefulset"] * 2]
+    expected = ["networkpolicy", "poddisruptionbudget", *["service"] * 10, *["statefulset"] * 2]
     assert done.returncode == 0 and kinds == expected, done
 
 
@@ -84,17 +89,19 @@ def comparable(resources: list[Tree], settings: dict[str, str]) -> dict[str, obj
 def agrees_with_kustomize(context: Context) -> None:
     """With its defaults the chart renders deploy/kubernetes, and with three nodes deploy/kubernetes-quorum, field by field."""
     helm, kubectl = Helm(context), tools.conda("kubectl", "kubernetes-client=1.34.3")
-    threshold = "/StatefulSet/ottla/spec/template/spec/containers/ottla/readinessProbe/successThreshold"
+    aliases = "/StatefulSet/ottla/spec/template/spec/containers/ottla/env/OTTLA_HOST_ALIASES/value"
     voters = "/settings/server.properties/controller.quorum.voters"
     for folder, nodes in (("kubernetes", 1), ("kubernetes-quorum", 3)):
         text = subprocess.run([kubectl, "kustomize", DEPLOY / folder], env=helm.environment, stdout=subprocess.PIPE, text=True, check=True)
         overlay, chart = helm.parse(text.stdout), helm.render({"nodes": nodes})
         theirs, ours = comparable(overlay, one(overlay, "ConfigMap")["data"]), comparable(chart, settings_files(chart))
         if nodes > 1:
-            # Only the chart holds back the readiness of a node that catches up.
-            theirs.setdefault(threshold, 7)
-            # It also writes out the names of the voters, as a certificate has them.
+            # The chart writes out the names of the voters, as a certificate has them.
             theirs[voters] = str(theirs[voters]).replace("-brokers:", "-brokers.${env:NAMESPACE}.svc:")
+            theirs[aliases] = ",".join(pair for pair in str(theirs[aliases]).split(", ") if pair.endswith(".svc"))
+        else:
+            # A prefix for the names of an overlay would not reach this selector.
+            theirs["/Service/ottla/spec/selector/statefulset.kubernetes.io/pod-name"] = "ottla-0"
         differences = {path: (theirs.get(path), ours.get(path)) for path in theirs | ours if theirs.get(path) != ours.get(path)}
         assert len(ours) > 50 and not differences, f"(deploy/{folder}, the chart): {differences}"
 
@@ -146,6 +153,12 @@ def wrong_values_are_refused(context: Context) -> None:
         ({"config": {"min.insync.replicas": 0}}, "a whole number from 1"),
         ({"config": {"log.retention.bytes": 2**63 - 1}}, "in quotes"),
         ({"config": {"rsm.config.storage.aws.secret.access.key": "secret"}}, "would be readable"),
+        ({"tls": {"coversNodeServices": True}}, "needs tls.existingSecret"),
+        ({"schemaRegistry": {"enabled": True}, "config": {"ottla.schema.registry.listener": ":8082"}}, "Remove that key"),
+        ({"mirrors": {"old": {}}}, "either bootstrapServers or existingSecret"),
+        ({"mirrors": {"old": {"bootstrapServers": "old:9092\nsasl.password=secret"}}}, "bootstrapServers"),
+        ({"podLabels": {"app.kubernetes.io/name": "other"}}, "belongs to the chart"),
+        ({"extraVolumeMounts": [{"name": "other", "mountPath": "/var/lib/kafka/data/"}]}, "would hide the data"),
         ({"podAnnotations": {"ottla/server.properties": ""}}, "would override"),
         *(({"config": {key: "x"}}, "belongs to the chart") for key in ("controller.quorum.voters", "log.dirs", "ssl.client.auth")),
         ({"extraEnv": [{"name": "KAFKA_SUPER_USERS", "value": "User:x"}]}, "would override"),
@@ -312,8 +325,9 @@ def the_policy_admits_only_the_named_sources(context: Context) -> None:
     [clients], [metrics], [external] = SOURCES["clientsFrom"], SOURCES["metricsFrom"], SOURCES["externalFrom"]
     policies: list[tuple[Tree, dict[int, list[object]]]] = [
         ({"nodes": 3}, {9092: ["all"], 9093: ["nodes"], 9404: ["all"]}),
-        ({**EVERYTHING, "networkPolicy": {}}, {9092: ["all"], 9093: ["nodes"], 9094: ["nodes"], 9095: ["all"], 9404: ["all"]}),
-        (EVERYTHING, {9092: ["nodes", clients], 9093: ["nodes"], 9094: ["nodes"], 9095: [external], 9404: [metrics]}),
+        ({**EVERYTHING, "networkPolicy": {}}, {8081: ["all"], 9092: ["all"], 9093: ["nodes"], 9094: ["nodes"], 9095: ["all"], 9404: ["all"]}),
+        (EVERYTHING, {8081: [clients], 9092: ["nodes", clients], 9093: ["nodes"], 9094: ["nodes"], 9095: [external], 9404: [metrics]}),
+        ({"nodes": 3, "config": {"ottla.schema.registry.listener": ":8085"}}, {8085: ["all"], 9092: ["all"], 9093: ["nodes"], 9404: ["all"]}),
         ({"networkPolicy": {"metricsFrom": [metrics]}}, {9092: ["all"], 9404: [metrics]}),
     ]
     for values, expected in policies:
@@ -339,7 +353,20 @@ def only_the_intended_ports_are_open(context: Context) -> None:
 
 
 @SUITE.case
-def pods_get_the_defaults_of_their_image(_context: Context) -> None:
-    """The pods of `helm-pods` get none that only the Dockerfile's stage for the drop-in image has."""
-    defaults = image_defaults()
-    assert "OTTLA_DEFAULT_OTTLA_HTTP_LISTENER" in defaults and "OTTLA_DEFAULT_OTTLA_LOG_KAFKA_START_LINES" not in defaults, defaults
+def the_usual_values_reach_the_pod(context: Context) -> None:
+    """Labels change no selector, and a security context keeps the fields that it does not name."""
+    resources = Helm(context).render(EVERYTHING)
+    assert all(resource["metadata"]["labels"]["team"] == "1" for resource in resources)
+    spec = one(resources, "StatefulSet")["spec"]
+    pod, main = spec["template"]["spec"], container(resources)
+    assert spec["template"]["metadata"]["labels"] == {**spec["selector"]["matchLabels"], "team": "1", "tier": "true"}
+    assert len(spec["selector"]["matchLabels"]) == 2 and pod["priorityClassName"] == "high" and main["imagePullPolicy"] == "Never"
+    assert pod["securityContext"] == {"runAsNonRoot": True, "runAsGroup": 0, "fsGroup": 1000670000, "fsGroupChangePolicy": "OnRootMismatch",
+                                      "seccompProfile": {"type": "RuntimeDefault"}}
+    assert main["securityContext"] == {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": False, "capabilities": {"drop": ["ALL"]}}
+    assert main["envFrom"] == EVERYTHING["extraEnvFrom"]
+    assert {mount["name"] for mount in main["volumeMounts"]} == {"data", *(volume["name"] for volume in pod["volumes"])} >= {"backups"}
+    files = settings_files(resources)
+    assert files["mirror-old.properties"] == "bootstrap.servers=old:9092\n"
+    assert {"ottla.mirror.old.config=/etc/ottla/mirror-old.properties", r"ottla.mirror.old.topics=orders\\..*",
+            "ottla.mirror.secured.config=/mnt/mirrors/secured/client.properties"} <= set(files["server.properties"].splitlines())

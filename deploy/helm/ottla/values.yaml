@@ -5,13 +5,15 @@ image:
   repository: ""
   # The default is the chart's appVersion.
   tag: ""
+  # Always, IfNotPresent or Never. The default is that of Kubernetes.
+  pullPolicy: ""
   # Names of Secrets.
   pullSecrets: []
 
 # 1, 3 or 5. Each of several nodes is a broker and a voter. An upgrade cannot change this number.
 nodes: 1
-# How long a restarted node of a quorum can catch up before Kubernetes stops the next one.
-catchUpSeconds: 30
+# Kubernetes stops the next node of a quorum when the restarted one is in sync again. This adds a wait after that.
+catchUpSeconds: 0
 
 persistence:
   size: 10Gi
@@ -24,6 +26,9 @@ tls:
   # An entry of that Secret with both the private key and the certificate, such as cert-manager's tls-combined.pem.
   # With it the nodes take a renewed certificate while they run. Without it they need a restart.
   combinedPem: ""
+  # Whether the certificate is also valid for RELEASE-N-internal.NAMESPACE.svc. Clients of a quorum then use these
+  # names, whose addresses outlive a restart.
+  coversNodeServices: false
 
 auth:
   # With users, every client must log in.
@@ -49,10 +54,20 @@ external:
   # Allows outside access although TLS or users are missing.
   allowInsecure: false
 
+schemaRegistry:
+  # A schema registry at port 8081 of the Service, with the TLS and the users of the clients.
+  enabled: false
+
+# The clusters from which topics can be copied, by name. Each has an address, or a Secret:
+#   old: {bootstrapServers: "old-kafka:9092"}
+#   secured: {existingSecret: old-client, topics: "orders.*", groups: ".*"}
+# The Secret has client.properties, and is mounted at /mnt/mirrors/NAME with all its entries.
+mirrors: {}
+
 networkPolicy:
   # The policy closes the ports of the nodes to all other pods.
   enabled: true
-  # Who may reach ports 9092, 9404 and 9095, each as the `from` of a NetworkPolicy's rule.
+  # Who may reach ports 9092 and 8081, 9404, and 9095, each as the `from` of a NetworkPolicy's rule.
   # An empty list lets everybody in, also in a namespace that denies all traffic by default.
   clientsFrom: []
   metricsFrom: []
@@ -87,15 +102,26 @@ upgrade:
 
 # More keys for server.properties, such as `log.retention.hours: 72`.
 config: {}
-# More variables, as in a container's env.
+# More variables and volumes, as in a pod.
 extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
 
 resources:
   requests:
     cpu: 100m
     memory: 256Mi
 serviceAccountName: ""
+priorityClassName: ""
+# For all resources and pods, and for the pods alone.
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
+# Fields that replace those of the chart, for the pod and its container. An empty text removes a field, as OpenShift
+# needs: {runAsUser: "", runAsGroup: "", fsGroup: ""}
+podSecurityContext: {}
+securityContext: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}

@@ -14,6 +14,10 @@
 {{- fail "tls.combinedPem needs tls.existingSecret." -}}
 {{- end -}}
 
+{{- if and .Values.tls.coversNodeServices (not .Values.tls.existingSecret) -}}
+{{- fail "tls.coversNodeServices needs tls.existingSecret." -}}
+{{- end -}}
+
 {{- if and $auth.users (not $auth.existingSecret) -}}
 {{- fail "auth.users needs auth.existingSecret, a Secret with their passwords." -}}
 {{- end -}}
@@ -58,6 +62,25 @@
 {{- end -}}
 {{- if and $tier.caSecret (hasPrefix "http://" ($tier.endpoint | default "")) -}}
 {{- fail "tier.caSecret needs an endpoint with https://." -}}
+{{- end -}}
+
+{{- if and (.Values.schemaRegistry).enabled (hasKey (.Values.config | default dict) "ottla.schema.registry.listener") -}}
+{{- fail "schemaRegistry.enabled sets ottla.schema.registry.listener. Remove that key from config." -}}
+{{- end -}}
+{{- range $name, $source := .Values.mirrors -}}
+{{- if eq (empty $source.bootstrapServers) (empty $source.existingSecret) -}}
+{{- fail (printf "mirrors.%s needs either bootstrapServers or existingSecret." $name) -}}
+{{- end -}}
+{{- end -}}
+{{- range $key, $_ := merge dict (.Values.commonLabels | default dict) (.Values.podLabels | default dict) -}}
+{{- if regexMatch `^(app\.kubernetes\.io/(name|instance|managed-by)|helm\.sh/chart)$` $key -}}
+{{- fail (printf "The label %s belongs to the chart." $key) -}}
+{{- end -}}
+{{- end -}}
+{{- range .Values.extraVolumeMounts -}}
+{{- if regexMatch `^/(var/lib/kafka/data|etc/ottla)(/|$)` (.mountPath | default "" | clean) -}}
+{{- fail (printf "extraVolumeMounts: %s would hide the data or the settings of the node." .mountPath) -}}
+{{- end -}}
 {{- end -}}
 
 {{- $identity := `(node|broker)\.id|process\.roles|controller\.quorum\.(voters|bootstrap\.servers)|ottla\.(cluster\.id|controller\..*)` -}}

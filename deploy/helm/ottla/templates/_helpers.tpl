@@ -30,6 +30,34 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ include "ottla.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | quote }}
+{{- with .Values.commonLabels }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}
+
+{{/* The name of the pod with the given number, which is in a list after the root. Nodes are numbered from 1. */}}
+{{- define "ottla.pod" -}}
+{{- printf "%s-%d" (first .).Release.Name (empty (include "ottla.isQuorum" (first .)) | ternary 0 (last .)) -}}
+{{- end -}}
+
+{{/* The port of the schema registry, or nothing if other pods cannot reach one. `config` can turn it on as well. */}}
+{{- define "ottla.registryPort" -}}
+{{- $listener := get (.Values.config | default dict) "ottla.schema.registry.listener" | toString -}}
+{{- if (.Values.schemaRegistry).enabled -}}
+8081
+{{- else if regexMatch `^(https?://)?(0\.0\.0\.0|\[::\])?:[0-9]+` $listener -}}
+{{- regexFind `:[0-9]+` $listener | trimPrefix ":" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The first of two security contexts, with the fields of the second. One that is empty there is left out. */}}
+{{- define "ottla.securityContext" -}}
+{{- $fields := first . -}}
+{{- range $key, $value := last . -}}
+{{- $_ := set $fields $key $value -}}
+{{- if or (kindIs "invalid" $value) (eq (toString $value) "") }}{{ $_ := unset $fields $key }}{{ end -}}
+{{- end -}}
+{{- toYaml $fields -}}
 {{- end -}}
 
 {{/* What all nodes must agree on, so that a rolling restart cannot change it. */}}

@@ -13,6 +13,16 @@
 {{- if include "ottla.hasReplicationPort" . }},REPLICATION://{{ $host }}:9094{{ end -}}
 {{- end -}}
 
+{{/* For each node of a quorum, its name and that of its own Service, as OTTLA_HOST_ALIASES takes them. */}}
+{{- define "ottla.hostAliases" -}}
+{{- $pairs := list -}}
+{{- range until (int .Values.nodes) -}}
+{{- $pod := include "ottla.pod" (list $ (add1 .)) -}}
+{{- $pairs = append $pairs (printf "%s.%s-brokers.$(NAMESPACE).svc=%s-internal.$(NAMESPACE).svc" $pod $.Release.Name $pod) -}}
+{{- end -}}
+{{- join "," $pairs -}}
+{{- end -}}
+
 {{/* An entry of `config`, given as a list of its key and value, as a line of a properties file. */}}
 {{- define "ottla.property" -}}
 {{- $key := first . -}}
@@ -103,6 +113,10 @@ super.users=User:{{ join ";User:" $auth.admins }}{{ if $isQuorum }};User:{{ $nod
 ottla.http.username=${dir:/mnt/metrics:username}
 ottla.http.password=${dir:/mnt/metrics:password}
 {{- end }}
+{{- if (.Values.schemaRegistry).enabled }}
+ottla.schema.registry.listener=:8081
+ottla.schema.registry.security.listener={{ include "ottla.clientListener" . }}
+{{- end }}
 {{- with .Values.tier.url }}
 ottla.remote.storage.url={{ . }}
 {{- end }}
@@ -115,6 +129,13 @@ ottla.remote.storage.url={{ . }}
 {{- if .Values.metrics.existingSecret }}
 {{- /* Otherwise the password of Prometheus would open all records, regardless of ACLs. */}}
 {{- $_ := set $config "ottla.http.records.enable" false }}
+{{- end }}
+{{- range $source, $mirror := .Values.mirrors }}
+{{- $file := empty $mirror.existingSecret | ternary "/etc/ottla/mirror-%s.properties" "/mnt/mirrors/%s/client.properties" }}
+{{- $_ := set $config (printf "ottla.mirror.%s.config" $source) (printf $file $source) }}
+{{- range $key, $value := pick $mirror "topics" "groups" }}
+{{- $_ := set $config (printf "ottla.mirror.%s.%s" $source $key) $value }}
+{{- end }}
 {{- end }}
 {{- range $key, $value := .Values.config }}
 {{- $_ := set $config $key $value }}
@@ -129,6 +150,11 @@ ottla.remote.storage.url={{ . }}
 {{- $files := dict "server.properties" (include "ottla.properties" .) -}}
 {{- range $index, $address := .Values.external.addresses -}}
 {{- $_ := set $files (printf "external-%d" (add1 $index)) (printf "%s:%d" $address.host (int $address.port)) -}}
+{{- end -}}
+{{- range $source, $mirror := .Values.mirrors -}}
+{{- with $mirror.bootstrapServers -}}
+{{- $_ := set $files (printf "mirror-%s.properties" $source) (printf "bootstrap.servers=%s\n" .) -}}
+{{- end -}}
 {{- end -}}
 {{- toYaml $files -}}
 {{- end -}}

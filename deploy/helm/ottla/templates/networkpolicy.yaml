@@ -3,6 +3,7 @@
 {{- if and $policy.enabled (or $isQuorum $policy.clientsFrom $policy.metricsFrom $policy.externalFrom) -}}
 {{- $sources := dict "9092" $policy.clientsFrom "9404" $policy.metricsFrom -}}
 {{- if .Values.external.addresses }}{{ $_ := set $sources "9095" $policy.externalFrom }}{{ end -}}
+{{- with include "ottla.registryPort" . }}{{ $_ := set $sources . $policy.clientsFrom }}{{ end -}}
 {{- $open := list -}}
 # Only the nodes may reach the ports that they use with each other. A rule without `from` lets everybody in, also where
 # another policy denies all traffic. All this takes effect only with a network plugin that enforces NetworkPolicies.
@@ -25,7 +26,7 @@ spec:
               {{- include "ottla.selector" . | nindent 14 }}
       ports:
         {{- if $policy.clientsFrom }}
-        # Without TLS and users the nodes replicate here, and commands in their pods always connect here.
+        # Without TLS and users the nodes replicate here, and commands in their pods connect here.
         - port: 9092
         {{- end }}
         {{- if $isQuorum }}

@@ -7,6 +7,10 @@ metadata:
 spec:
   selector:
     {{- include "ottla.selector" . | nindent 4 }}
+    {{- if not (include "ottla.isQuorum" .) }}
+    # A further pod would be another cluster.
+    statefulset.kubernetes.io/pod-name: {{ include "ottla.pod" (list . 1) }}
+    {{- end }}
   ports:
     - name: kafka
       port: 9092
@@ -14,6 +18,11 @@ spec:
     - name: http
       port: 9404
       targetPort: http
+    {{- with include "ottla.registryPort" . }}
+    - name: registry
+      port: {{ . }}
+      targetPort: {{ . }}
+    {{- end }}
 {{- if include "ottla.isQuorum" . }}
 ---
 # Gives each node a name of its own, also before it is ready.
@@ -32,10 +41,38 @@ spec:
     - name: kafka
       port: 9092
       targetPort: kafka
+{{- range until (int .Values.nodes) }}
+{{- $pod := include "ottla.pod" (list $ (add1 .)) }}
+---
+# Gives a node an address that outlives its pod, so that nobody has to wait for a DNS cache after a restart.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}-internal
+  labels:
+    {{- include "ottla.labels" $ | nindent 4 }}
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "ottla.selector" $ | nindent 4 }}
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
+  ports:
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+    - name: controller
+      port: 9093
+      targetPort: controller
+    {{- if include "ottla.hasReplicationPort" $ }}
+    - name: replication
+      port: 9094
+      targetPort: replication
+    {{- end }}
+{{- end }}
 {{- end }}
 {{- $external := .Values.external }}
 {{- range $index, $address := $external.addresses }}
-{{- $pod := printf "%s-%d" $.Release.Name (empty (include "ottla.isQuorum" $) | ternary 0 (add1 $index)) }}
+{{- $pod := include "ottla.pod" (list $ (add1 $index)) }}
 ---
 apiVersion: v1
 kind: Service

@@ -23,6 +23,9 @@
 {{- $_ := set $secrets "metrics" (dict "name" . "entries" (list "username" "password")) -}}
 {{- end -}}
 
+{{- $podSecurity := dict "runAsNonRoot" true "runAsUser" 1000 "runAsGroup" 1000 "fsGroup" 1000 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+
 {{- /*
 The files in /etc/ottla are annotations of the pod, so each pod keeps the settings that it was made with. An upgrade
 would rewrite or delete a ConfigMap under the old pods, and one wrong value would keep them all from restarting.
@@ -52,7 +55,6 @@ spec:
     start: 1
   # No voter is ready before the others run.
   podManagementPolicy: Parallel
-  minReadySeconds: {{ int .Values.catchUpSeconds }}
   {{- else }}
   serviceName: {{ .Release.Name | quote }}
   {{- end }}
@@ -63,6 +65,9 @@ spec:
     metadata:
       labels:
         {{- include "ottla.selector" . | nindent 8 }}
+        {{- with merge dict (.Values.podLabels | default dict) (.Values.commonLabels | default dict) }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
         {{- merge dict (.Values.podAnnotations | default dict) $annotations | toYaml | nindent 8 }}
     spec:
@@ -72,13 +77,7 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+        {{- include "ottla.securityContext" (list $podSecurity .Values.podSecurityContext) | nindent 8 }}
       {{- if $isQuorum }}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -88,7 +87,7 @@ spec:
             matchLabels:
               {{- include "ottla.selector" . | nindent 14 }}
       {{- end }}
-      {{- range $key, $value := pick .Values "serviceAccountName" "nodeSelector" "tolerations" "affinity" }}
+      {{- range $key, $value := pick .Values "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
       {{- if $value }}
       {{- dict $key $value | toYaml | nindent 6 }}
       {{- end }}
@@ -102,6 +101,9 @@ spec:
       containers:
         - name: ottla
           image: {{ printf "%s:%s" $repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          {{- with .Values.image.pullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           args:
             - serve
             - --config
@@ -120,11 +122,22 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # A further pod of a single node refuses to start.
+            - name: OTTLA_POD_INDEX
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
             {{- if $isQuorum }}
             - name: NODE_ID
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            - name: OTTLA_HOST_ALIASES
+              value: {{ include "ottla.hostAliases" . | quote }}
+            {{- if or (not $tls.existingSecret) $tls.coversNodeServices }}
+            - name: OTTLA_ADVERTISE_ALIASES
+              value: "true"
+            {{- end }}
             {{- end }}
             {{- with $auth.users }}
             - name: KAFKA_CLIENT_USERS
@@ -154,6 +167,10 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - name: kafka
               containerPort: 9092
@@ -171,6 +188,10 @@ spec:
             {{- end }}
             - name: http
               containerPort: 9404
+            {{- with include "ottla.registryPort" . }}
+            - name: registry
+              containerPort: {{ . }}
+            {{- end }}
           # While a broker recovers its logs, which can take long, it is alive but not ready.
           # Both paths answer in plain HTTP and without a login, also with TLS and a password.
           livenessProbe:
@@ -181,23 +202,22 @@ spec:
             timeoutSeconds: 5
           readinessProbe:
             httpGet:
-              path: /readyz
+              # After its start, a node of a quorum also has to be in sync before the next one may stop.
+              path: /readyz{{ if $isQuorum }}?caught-up{{ end }}
               port: http
-            periodSeconds: 5
+            periodSeconds: 1
             timeoutSeconds: 5
-            {{- if $isQuorum }}
-            # /readyz does not wait for the node's replicas to catch up, and a drain does not wait for minReadySeconds.
-            successThreshold: {{ div (add .Values.catchUpSeconds 4) 5 | add1 }}
+            failureThreshold: 15
+            {{- if and $isQuorum .Values.catchUpSeconds }}
+            # A drain would not wait for minReadySeconds.
+            successThreshold: {{ add1 .Values.catchUpSeconds }}
             {{- end }}
           {{- with .Values.resources }}
           resources:
             {{- toYaml . | nindent 12 }}
           {{- end }}
           securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: ["ALL"]
+            {{- include "ottla.securityContext" (list $security .Values.securityContext) | nindent 12 }}
           volumeMounts:
             - name: data
               mountPath: /var/lib/kafka/data
@@ -208,6 +228,16 @@ spec:
             - name: {{ $volume }}
               mountPath: /mnt/{{ $volume }}
               readOnly: true
+            {{- end }}
+            {{- range $source, $mirror := .Values.mirrors }}
+            {{- if $mirror.existingSecret }}
+            - name: mirror-{{ $source }}
+              mountPath: /mnt/mirrors/{{ $source }}
+              readOnly: true
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
         - name: configuration
@@ -228,6 +258,17 @@ spec:
               {{- range $secret.entries }}
               - {key: {{ quote . }}, path: {{ quote . }}}
               {{- end }}
+        {{- end }}
+        {{- range $source, $mirror := .Values.mirrors }}
+        {{- with $mirror.existingSecret }}
+        - name: mirror-{{ $source }}
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+        {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
