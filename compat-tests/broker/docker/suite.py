@@ -113,13 +113,28 @@ def brokers_of_zookeeper_become_one_cluster(context: Context) -> None:
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka{node}:{9091 + node}"}} for node in (1, 2, 3)}
     with with_services(context, services) as compose:
         compose.run("up", "--detach")
-        [line] = {compose.wait_for_line(name, r"KAFKA_\w+: \S+(?=\n)") for name in services}
+        [line] = {compose.wait_for_line(name, r"KAFKA_\w+: [\w@:,]+") for name in services}
     name, value = line.split(": ")
     for service in services.values():
         service["environment"][name] = value
     with with_services(context, services) as compose:
         compose.run("up", "--detach")
         compose.wait_until_healthy("kafka2", 3)
+
+
+@SUITE.case
+def a_second_broker_finds_the_first(context: Context) -> None:
+    """No setting asks for it, so the first one starts alone. With the line of the second it keeps its data."""
+    services: Services = {f"kafka{node}": {"depends_on": ["kafka1"][:node - 1], "environment": {
+        "KAFKA_BROKER_ID": node, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_CONTROLLER_QUORUM_VOTERS": "${VOTERS:-}",
+        "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka{node}:9092"}} for node in (1, 2)}
+    with with_services(context, services) as compose:
+        compose.run("up", "--detach")
+        voters = compose.wait_for_line("kafka2", r"(?<=ERROR cli: KAFKA_CONTROLLER_QUORUM_VOTERS: )\S+")
+        compose.run("exec", "-T", "kafka1", "ottla", "topic", "create", "orders", f"--wait={PATIENCE_S}")
+        compose.docker.machine.run("sh", "-c", f'VOTERS={voters} exec "$@"', "sh", *compose.command, "up", "--detach")
+        compose.wait_until_healthy("kafka2", 2)
+        assert "orders" in compose.run("exec", "-T", "kafka2", "ottla", "topic", "list")
 
 
 @SUITE.case
@@ -156,13 +171,14 @@ def any_user_runs_both_images(context: Context) -> None:
     """With the group 0, as in OpenShift, and with another one. The registry is reached through a published port."""
     for image, command in ((IMAGE, ["--schema-registry"]), (DROP_IN, ["/etc/kafka/docker/run", "--schema-registry"])):
         for user in ("1000670000:0", "1234:1234"):
-            service = {"image": image, "user": user, "command": command, "ports": ["127.0.0.1:9092:9092", "127.0.0.1:8081:8081"]}
+            service = {"image": image, "user": user, "command": command, "tmpfs": ["/backups:mode=777"],
+                       "ports": ["127.0.0.1:9092:9092", "127.0.0.1:8081:8081"]}
             with with_services(context, {"kafka": service}) as compose:
                 compose.run("up", "--detach")
                 compose.run("exec", "-T", "kafka", "ottla", "healthcheck", f"--wait={PATIENCE_S}")
                 assert compose.exchange("localhost:9092") == ["hello"]
                 compose.docker.machine.run(compose.docker.binary, "schema", "list", "-r", "http://localhost:8081")
-                compose.run("exec", "-T", "kafka", "ottla", "backup", "/tmp/backups")
+                compose.run("exec", "-T", "kafka", "ottla", "backup", "/backups")
 
 
 @SUITE.case

@@ -50,7 +50,7 @@ def works(project: Project, context: Context) -> None:
             assert status == 0 and "ottla: kafka-" not in second.output()
         client = ("-b", project.bootstrap, *project.login)
         listed = json.loads(site.kcat(*client, "-L", "-J"))["topics"]
-        found = {topic["topic"]: len(topic["partitions"]) for topic in listed}
+        found = {topic["topic"]: len(topic["partitions"]) for topic in listed if topic["topic"] != "_schemas"}
         assert found == project.topics, found
         topic = next(iter(project.topics), "greetings")
         assert site.exchange(topic, *client) == ["hello"]

@@ -249,6 +249,12 @@ REDPANDA = {
     "redpanda-with-its-defaults": Project(
         {}, command=("redpanda start", "--overprovisioned", "--check=false", "--node-id 0"),
         check="curl -f localhost:9644/v1/status/ready && rpk cluster info | grep '^0 *localhost'"),
+    "redpanda-with-repeated-flags": Project(
+        {"REDPANDA_ADVERTISE_KAFKA_ADDRESS": "a://localhost:9092,b://kafka:19092"},
+        command=("redpanda", "start", "--kafka-addr=a://0.0.0.0:9092", "--kafka-addr=b://0.0.0.0:19092", "--schema-registry-addr=127.0.0.1"),
+        check="rpk cluster info --brokers localhost:19092 | grep kafka && nc -z 127.0.0.1 8081 && ! nc -z kafka 8081"),
+    "redpanda-with-only-its-file": Project({}, files={"/etc/redpanda/redpanda.yaml": "redpanda: {enable_sasl: true}"}, refusal="redpanda.yaml"),
+    "redpanda-with-only-variables": Project({"REDPANDA_SEEDS": "redpanda-0:33145"}, refusal="--seeds"),
     "redpanda-with-logins": Project({}, command=("redpanda", "start", "--set", "redpanda.enable_sasl=true"), refusal="--set enable_sasl"),
     "redpanda-with-seeds": Project({}, command=("redpanda", "start", "--seeds=redpanda-0:33145"), refusal="KAFKA_CONTROLLER_QUORUM_VOTERS"),
 }

@@ -80,7 +80,7 @@ def comparable(resources: list[Tree], settings: dict[str, str]) -> dict[str, obj
     """Their facts and those of the files with the settings, without the way in which these files get into the pod, and without the
     labels and annotations by which each tool keeps track of its resources."""
     named = {f"{resource['kind']}/{resource['metadata']['name']}": resource for resource in resources if resource["kind"] != "ConfigMap"}
-    own = r"/(app.kubernetes.io/(instance|managed-by)|helm.sh/chart|annotations/ottla/.*)$|/volumes/configuration/(configMap|downwardAPI)/" \
+    own = r"/(app.kubernetes.io/(instance|managed-by)|helm.sh/(chart|resource-policy)|annotations/ottla/.*)$|/volumes/configuration/(configMap|downwardAPI)/" \
           r"|^/[^/]+/[^/]+/metadata/labels/|/volumeClaimTemplates/0/metadata/labels/"
     return {path: leaf for path, leaf in facts({**named, "settings": settings}).items() if not re.search(own, path)}
 

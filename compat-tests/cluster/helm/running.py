@@ -141,7 +141,7 @@ def a_mirror_as_any_user(release: Release) -> None:
     assert "orders" in release.execute("kafka-0", "ottla", "mirror", "plan", "again")
     release.execute("kafka-0", "ottla", "mirror", "start", "old")
     replace(release.inside(), written=source.written).check_records("orders")
-    release.execute("kafka-0", "ottla", "backup", "/backups/daily")
+    release.execute("kafka-0", "ottla", "backup", "/backups")
 
 
 @case
@@ -220,7 +220,7 @@ def five_nodes_restart_in_turn(release: Release) -> None:
 
 @case
 def an_upgrade_from_the_last_release(release: Release) -> None:
-    """Its chart and its binary run three nodes. They are upgraded under load, with the values that they have."""
+    """Its chart and its binary run three nodes. They are upgraded under load, with the values that they have, and rolled back."""
     world = release.world
     sources, root = world.folder(), world.folder()
     tools.run(["sh", "-c", 'git archive "$0" deploy/helm | tar -xC "$1"', LAST_RELEASE, sources], "git archive", cwd=DEPLOY.parent)
@@ -233,6 +233,10 @@ def an_upgrade_from_the_last_release(release: Release) -> None:
         release.apply({"image": {"tag": IMAGE.partition(":")[2]}}, "--reuse-values")
         assert {pod["spec"]["containers"][0]["image"] for pod in release.pods().values()} == {IMAGE}
         release.wait_until_healthy("kafka-1")
+        # It is not waited for, because the old pods take minutes.
+        release.helm("rollback", RELEASE)
+        wait_until(lambda: "last-release" in release.attempt("get", "pod/kafka-3", "--output=yaml").stdout, "an old pod", PATIENCE_S, pause_s=1)
+        release.kubectl("get", "service/kafka-1-internal")
     client.check_records("orders")
 
 

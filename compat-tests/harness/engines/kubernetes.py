@@ -100,6 +100,7 @@ class Kubernetes:
         sandbox.serve(programs["coredns"], {"conf": self.write("Corefile", COREFILE)})
         # Docker drops what is not for its own bridge.
         sandbox.run("iptables", "--policy", "FORWARD", "ACCEPT")
+        sandbox.run("tee", "--append", "/etc/resolv.conf", text="search cluster.local\noptions ndots:5\n")
         sandbox.wait_for("getent", "hosts", "kubernetes.default.svc")
 
     def load(self, image: str) -> None:

@@ -67,6 +67,9 @@ def make_groups(name: str) -> list[Path]:
         for file in (group / "cpuset.cpus", group / "cpuset.mems"):
             if hierarchies() and file.exists():
                 file.write_text((group.parent / file.name).read_text())
+        # By default all of its programs together would get the time of one process.
+        if (group / "cpu.shares").exists():
+            (group / "cpu.shares").write_text(str(4 * 1024))
     return groups
 
 
@@ -99,7 +102,7 @@ def setup(folder: Path, programs: Path) -> Iterator[str]:
         yield f"cat /proc/sys/{setting} >/run/setting-{number}; mount --bind /run/setting-{number} /proc/sys/{setting}"
     yield f"mount --make-rshared /; hostname {NAME}; rm -f /etc/hosts /etc/resolv.conf"
     yield f"printf '%s\\n' '127.0.0.1 localhost' '{ADDRESS} {NAME}' >/etc/hosts"
-    yield f"printf '%s\\n' 'nameserver {ADDRESS}' 'search cluster.local' 'options ndots:5' >/etc/resolv.conf"
+    yield f"echo nameserver {ADDRESS} >/etc/resolv.conf"
     # The default route leads to a cable that ends nowhere.
     yield f"ip link add eth0 type veth peer name nowhere; ip address add {ADDRESS}/24 dev eth0"
     yield "for device in lo eth0 nowhere; do ip link set $device up; done; ip route add default dev eth0"

@@ -47,6 +47,7 @@ mod metadata_source;
 mod restore;
 mod samples;
 mod scram_users;
+mod siblings;
 mod start_error;
 mod startup;
 mod startup_topics;

@@ -179,6 +179,33 @@ mod tests {
     }
 
     #[test]
+    fn a_command_logs_in_as_the_node_or_else_as_a_super_user() {
+        let user = |login: &str, admins: &str| {
+            let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+            let config = BrokerConfig::with_overrides([
+                ("listeners", "OUT://:1,IN://:2"),
+                (
+                    "listener.security.protocol.map",
+                    "OUT:PLAINTEXT,IN:SASL_PLAINTEXT",
+                ),
+                ("inter.broker.listener.name", "IN"),
+                ("sasl.enabled.mechanisms", "PLAIN"),
+                ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+                ("listener.name.in.plain.sasl.jaas.config", login),
+                ("authorizer.class.name", authorizer),
+                ("super.users", admins),
+            ]);
+            let client = ClientConfig::for_own_node(&config.unwrap())?;
+            assert_eq!(client.bootstrap[0].to_string(), "localhost:2");
+            Some(client.credentials?.user)
+        };
+        let users = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"a\" user_bob=\"b\";";
+        assert_eq!(user(LOGIN, "User:bob").as_deref(), Some("broker"));
+        assert_eq!(user(users, "User:bob").as_deref(), Some("bob"));
+        assert_eq!(user(users, "User:carol"), None);
+    }
+
+    #[test]
     fn each_kind_of_node_has_the_security_of_its_listener() {
         let [brokers, controllers] = configs(&[
             (

@@ -4,6 +4,7 @@
 //! Brokers of Apache Kafka before 4.0 found each other through ZooKeeper, which Ottla does not use. And Kubernetes makes
 //! further pods from the template of a single node as soon as somebody scales its StatefulSet.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::input::Input;
@@ -27,15 +28,18 @@ const MAX_PROPOSED: i64 = 7;
 pub(super) struct SiblingSigns {
     /// Where `zookeeper.connect` is set.
     zookeeper: Option<Origin>,
+    /// Its value.
+    ensemble: String,
     is_further_pod: bool,
 }
 
 impl SiblingSigns {
-    pub(super) fn find(input: &Input<'_>, report: &Report) -> Self {
+    pub(super) fn find(input: &Input<'_>, texts: &BTreeMap<&str, &str>, report: &Report) -> Self {
         let zookeeper = report.findings.iter().rfind(|it| it.key == ZOOKEEPER);
         let index = input.variable(POD_INDEX);
         Self {
             zookeeper: zookeeper.and_then(|it| it.origin.clone()),
+            ensemble: texts.get(ZOOKEEPER).copied().unwrap_or_default().to_owned(),
             is_further_pod: index.is_some_and(|it| it.parse().is_ok_and(|it: u32| it > 0)),
         }
     }
@@ -51,14 +55,54 @@ impl BrokerConfig {
                     .to_owned(),
             );
         }
-        let origin = self.zookeeper_origin()?;
         let (key, count) = self.need_for_siblings()?;
+        let remedy = "lower that setting to 1";
+        self.refusal(&format!("{key} asks for {count} brokers"), remedy, count)
+    }
+
+    /// The host of a broker with a name like `kafka-2`, and that of `kafka-1`. If that exists, it is a sibling, unless this
+    /// broker seems to have a ZooKeeper of its own, like `zookeeper-2` or `zookeeper:2181/second`.
+    pub(crate) fn own_and_first_host(&self) -> Option<(&str, String)> {
+        self.zookeeper_origin()?;
+        let (host, ensemble) = (self.own_host(), &self.supplements.sibling_signs.ensemble);
+        let (_, number, _) = numbered(host)?;
+        let server = ensemble.split(':').next().and_then(numbered);
+        let has_own = ensemble.contains('/')
+            || !ensemble.contains(',') && server.is_some_and(|(_, other, _)| other == number);
+        let (_, first) = guess_voters(host, self.own_id(), 2).1.swap_remove(0);
+        (first != host && !has_own && self.own_id().is_none_or(|id| id > 1))
+            .then_some((host, first))
+    }
+
+    /// As [`Self::refusal_to_begin_alone`], if the host `sibling` exists.
+    pub(crate) fn refusal_beside(&self, sibling: &str) -> Option<String> {
+        let sign = format!("{sibling} seems to be another broker of this cluster");
+        self.refusal(&sign, &format!("remove {ZOOKEEPER}"), 2)
+    }
+
+    fn refusal(&self, sign: &str, remedy: &str, count: i64) -> Option<String> {
         Some(format!(
-            "{key} asks for {count} brokers, but Ottla does not use ZooKeeper, so each broker would be a cluster of its own\n\
-             for a single broker, lower that setting to 1\n\
-             for a cluster, add these lines to each broker. All need the same list of voters, with the id and host of each:\n{}",
-            self.lines_of_a_cluster(origin, count).join("\n")
+            "{sign}, but Ottla does not use ZooKeeper, so each broker would be a cluster of its own\n\
+             for a single broker, {remedy}\n\
+             for a cluster, add these lines to each broker, with the same list of voters for all. Only one broker may have data:\n{}",
+            self.lines_of_a_cluster(self.zookeeper_origin()?, count)
+                .join("\n")
         ))
+    }
+
+    /// The host at which other brokers reach this one, or nothing.
+    fn own_host(&self) -> &str {
+        let name = self.inter_broker_listener().map(|it| it.name);
+        let mut listeners = self.listeners.all.iter();
+        let own = listeners.find(|it| name.as_ref() == Ok(&it.name));
+        let advertised = own.and_then(|it| it.advertised.as_ref());
+        advertised.map_or("", |it| &it.host)
+    }
+
+    /// The id, unless it is the default.
+    fn own_id(&self) -> Option<i64> {
+        let is_set = self.setting("node.id").is_some() || self.setting("broker.id").is_some();
+        is_set.then_some(self.node.node_id.into())
     }
 
     /// The warning for the status page and `ottla cluster status`, if other nodes probably run beside this one.
@@ -84,8 +128,8 @@ impl BrokerConfig {
         let text = if let Some(origin) = self.zookeeper_origin() {
             format!(
                 "this broker runs alone, because Ottla does not use ZooKeeper. If there are other brokers, each is a separate \
-                 cluster. To make them one, give each an empty data directory and settings like `{}`",
-                self.lines_of_a_cluster(origin, 3).join("` and `")
+                 cluster. To make them one, give them empty data directories and one list of all, as in {}",
+                self.lines_of_a_cluster(origin, 2).join(" and ")
             )
         } else if self.is_single_node()
             && !self.static_voters().is_empty()
@@ -144,17 +188,14 @@ impl BrokerConfig {
             }
             _ => format!("{key}={value}"),
         };
-        let name = self.inter_broker_listener().map(|it| it.name);
-        let mut listeners = self.listeners.all.iter();
-        let own = listeners.find(|it| name.as_ref() == Ok(&it.name));
-        let host = own.and_then(|it| it.advertised.as_ref());
-        let host = host.map_or("", |it| &it.host);
-        let has_id = self.setting("node.id").is_some() || self.setting("broker.id").is_some();
-        let id = has_id.then_some(i64::from(self.node.node_id));
-        let (id, voters) = guess_voters(host, id, count.min(MAX_PROPOSED));
+        let (id, voters) = guess_voters(self.own_host(), self.own_id(), count.min(MAX_PROPOSED));
         let voters = voters.iter().enumerate();
         let voters = voters.map(|(at, (id, host))| format!("{id}@{host}:{}", PORTS_ABOVE + 1 + at));
-        let mut lines = Vec::from_iter((!has_id).then(|| line("node.id", id.to_string())));
+        let mut lines = Vec::from_iter(
+            self.own_id()
+                .is_none()
+                .then(|| line("node.id", id.to_string())),
+        );
         lines.push(line(VOTERS, voters.collect::<Vec<_>>().join(",")));
         lines
     }
@@ -258,6 +299,23 @@ mod tests {
             assert_eq!(loaded.config.refusal_to_begin_alone(), None, "{more}");
             assert_eq!(loaded.config.warning_of_siblings().is_some(), is_shown);
             assert!(loaded.notable.contains("runs alone"), "{more}");
+        }
+    }
+
+    #[test]
+    fn a_numbered_broker_looks_for_the_first_unless_it_has_its_own_zookeeper() {
+        for (more, is_sought) in [
+            ("", true),
+            ("KAFKA_ZOOKEEPER_CONNECT=zk2:2181,zk1:2181", true),
+            ("KAFKA_ZOOKEEPER_CONNECT=zk2:2181", false),
+            ("KAFKA_ZOOKEEPER_CONNECT=zk:2181/second", false),
+            ("KAFKA_BROKER_ID=1", false),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092", false),
+            ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka-1:9092", false),
+        ] {
+            let config = config(&format!("{SECOND}\n{more}"));
+            let expected = is_sought.then(|| ("kafka-2", "kafka-1".to_owned()));
+            assert_eq!(config.own_and_first_host(), expected, "{more}");
         }
     }
 

@@ -60,11 +60,7 @@ impl Opening<'_> {
                 dir.display()
             ))));
         }
-        if let Some(refusal) = self.config.refusal_to_begin_alone()
-            && DataDirs::lock(self.fs, self.config)?.is_new()
-        {
-            return Err(JoinError::Config(refusal).into());
-        }
+        super::siblings::check(self.fs, self.config).await?;
         let new_cluster = NewCluster::default();
         let open = |id| DataDirs::open(self.fs, self.config, &new_cluster, id, self.clock.now());
         match open(None) {

@@ -51,6 +51,9 @@ metadata:
   name: {{ $pod }}-internal
   labels:
     {{- include "ottla.labels" $ | nindent 4 }}
+  annotations:
+    # During a rollback to a chart without these Services, the pods that are not replaced yet still advertise them.
+    helm.sh/resource-policy: keep
 spec:
   publishNotReadyAddresses: true
   selector:
