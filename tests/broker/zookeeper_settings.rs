@@ -41,7 +41,7 @@ fn the_old_authorizer_is_ours_in_a_directory_that_began_with_it() {
         node.start();
         node.ready();
         let error = node.ask("topic create t", "").unwrap_err();
-        assert!(error.to_lowercase().contains("authoriz"), "{error}");
+        assert!(error.contains("may not do that"), "{error}");
         node.stop();
     }
 }

@@ -9,11 +9,12 @@ use std::net::IpAddr;
 
 use super::input::Input;
 use super::report::{Finding, Report, Verdict};
-use super::{BrokerConfig, Origin};
+use super::{BrokerConfig, NodeListener, Origin, SecurityProtocol};
 
 const ZOOKEEPER: &str = "zookeeper.connect";
 const VOTERS: &str = "controller.quorum.voters";
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
+const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// The ordinal of the pod in its StatefulSet.
 const POD_INDEX: &str = "OTTLA_POD_INDEX";
 /// The id that ZooKeeper gave to the first broker that had none.
@@ -81,10 +82,17 @@ impl BrokerConfig {
     }
 
     fn refusal(&self, sign: &str, remedy: &str, count: i64) -> Option<String> {
+        let caveat = match self.security.authorizer_class_name.is_empty() {
+            true => "",
+            false => {
+                "with an authorizer, the voters must be in super.users. Give the listener CONTROLLER a login for that, because \
+                 User:ANONYMOUS there would exempt all clients without a login from the ACLs\n"
+            }
+        };
         Some(format!(
             "{sign}, but Ottla does not use ZooKeeper, so each broker would be a cluster of its own\n\
              for a single broker, {remedy}\n\
-             for a cluster, add these lines to each broker, with the same list of voters for all. Only one broker may have data:\n{}",
+             {caveat}for a cluster, add these lines to each broker. All need the same list, which should have every broker. Only one broker may have data:\n{}",
             self.lines_of_a_cluster(self.zookeeper_origin()?, count)
                 .join("\n")
         ))
@@ -115,7 +123,11 @@ impl BrokerConfig {
         }
         self.zookeeper_origin()?;
         let id = self.node.node_id;
-        (id > 1 && id != FIRST_GENERATED_ID || self.need_for_siblings().is_some()).then(|| {
+        let is_above_one = |key: &str| self.setting(key).and_then(|it| it.value.as_i64()) > Some(1);
+        let has_hint = self.need_for_siblings().is_some()
+            || is_above_one(MIN_IN_SYNC)
+            || is_above_one("transaction.state.log.replication.factor");
+        (id > 1 && id != FIRST_GENERATED_ID || has_hint).then(|| {
             format!(
                 "it runs alone, because Ottla does not use ZooKeeper; other brokers with the same {ZOOKEEPER} are separate \
                  clusters unless all have {VOTERS}"
@@ -161,15 +173,10 @@ impl BrokerConfig {
             return None;
         }
         let set = |key: &'static str| Some((key, self.setting(key)?.value.as_i64()?));
-        // With one replica of the offsets, a single broker works for all but the users of the other features.
+        // With one replica of the offsets, a single broker works for producers that do not ask for acks=all.
         let keys: &[&'static str] = match set(OFFSETS_REPLICAS) {
             Some((_, 1)) => &["default.replication.factor"],
-            _ => &[
-                "transaction.state.log.replication.factor",
-                "min.insync.replicas",
-                "default.replication.factor",
-                OFFSETS_REPLICAS,
-            ],
+            _ => &[MIN_IN_SYNC, "default.replication.factor", OFFSETS_REPLICAS],
         };
         let topics = self.startup_topics().into_iter();
         let topics =
@@ -196,6 +203,21 @@ impl BrokerConfig {
                 .is_none()
                 .then(|| line("node.id", id.to_string())),
         );
+        // Beside secured listeners, the controller listener needs a protocol. It gets that of the brokers among each other.
+        let mut protocols = self.listeners.all.iter().map(|it| it.protocol);
+        if protocols.any(|it| it != SecurityProtocol::Plaintext)
+            && let Ok(NodeListener { protocol, .. }) = self.inter_broker_listener()
+        {
+            let map = &self.network.listener_security_protocol_map;
+            let map = format!("{map},CONTROLLER:{protocol}");
+            lines.push(line("listener.security.protocol.map", map));
+            if protocol.uses_sasl() {
+                lines.push(line(
+                    "sasl.mechanism.controller.protocol",
+                    "PLAIN".to_owned(),
+                ));
+            }
+        }
         lines.push(line(VOTERS, voters.collect::<Vec<_>>().join(",")));
         lines
     }
@@ -254,7 +276,6 @@ mod tests {
             "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
             "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=2",
             "KAFKA_MIN_INSYNC_REPLICAS=2",
-            "KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3",
             "KAFKA_CREATE_TOPICS=orders:1:3",
         ] {
             let refusal = config(&format!("{SECOND}\n{more}")).refusal_to_begin_alone();
@@ -279,13 +300,26 @@ mod tests {
     }
 
     #[test]
+    fn the_printed_lines_give_a_secured_voter_its_login() {
+        let before = "zookeeper.connect=zookeeper:2181
+            listeners=SASL_PLAINTEXT://:9092
+            security.inter.broker.protocol=SASL_PLAINTEXT
+            sasl.enabled.mechanisms=PLAIN
+            listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";
+            default.replication.factor=3";
+        let refusal = config(before).refusal_to_begin_alone().unwrap();
+        let lines = ",CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n";
+        assert!(refusal.contains(lines), "{refusal}");
+    }
+
+    #[test]
     fn a_single_broker_starts_and_says_that_it_is_alone() {
         for (more, is_shown) in [
             ("", true),
             ("KAFKA_BROKER_ID=1", false),
             ("KAFKA_BROKER_ID=1001", false),
             (
-                "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1
+                "KAFKA_BROKER_ID=1
                  KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=3",
                 true,
             ),
