@@ -234,6 +234,10 @@ fn replace(state: &mut State, new: State) -> bool {
             | Problem::Founding(_)
             | Problem::NotReached(_)),
         ) => tracing::info!("{problem}"),
+        // All answer, so an election is under way.
+        Some(problem @ Problem::NoLeader(silent)) if silent.is_empty() => {
+            tracing::info!("{problem}")
+        }
         Some(problem) => tracing::warn!("{problem}"),
         None => {}
     }

@@ -150,6 +150,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
         request_limit: Duration::from_millis(limit),
         connection: None,
         failures: Repeats::new(FAILURES_EVERY_MS),
+        failing_since: None,
         shutdown: from.shutdown.clone(),
     };
     let busy = from.shutdown.busy();

@@ -61,6 +61,8 @@ pub(super) struct FetcherTask {
     pub(super) request_limit: Duration,
     pub(super) connection: Option<Connection>,
     pub(super) failures: Repeats,
+    /// Since when every request has failed.
+    pub(super) failing_since: Option<Duration>,
     pub(super) shutdown: Shutdown,
 }
 
@@ -201,12 +203,21 @@ impl FetcherTask {
         let answer = connection
             .send(request, newest, self.request_limit)?
             .await?;
-        self.connection = Some(connection);
+        (self.connection, self.failing_since) = (Some(connection), None);
         Ok(answer)
     }
 
-    fn report(&self, error: &ClientError) {
-        if let Some(suppressed) = self.failures.pass(self.clock.now()) {
+    /// A leader that stops or starts is gone for a moment, which is no reason for a warning.
+    fn report(&mut self, error: &ClientError) {
+        const MOMENT: Duration = Duration::from_secs(3);
+        let now = self.clock.monotonic();
+        let is_gone = matches!(
+            error,
+            ClientError::Connect { .. } | ClientError::Closed { .. } | ClientError::NotAvailable(_)
+        );
+        if now < *self.failing_since.get_or_insert(now) + MOMENT && is_gone {
+            tracing::debug!(leader = %self.leader, "cannot fetch from the leader: {}", error.for_log());
+        } else if let Some(suppressed) = self.failures.pass(self.clock.now()) {
             tracing::warn!(leader = %self.leader, suppressed, "cannot fetch from the leader: {}", error.for_log());
         }
     }

@@ -18,6 +18,9 @@ use crate::transport::{CallError, ConnectError, Lane, Transport};
 /// Number of failures that are remembered; all members with both addresses take fewer.
 const MAX_FAILURES: usize = 128;
 
+/// A voter that is restarted is back within this time. Until then, failed calls are no reason for a warning.
+const RESTART: Duration = Duration::from_secs(120);
+
 /// The other nodes.
 pub(crate) struct Peers {
     settings: Arc<Settings>,
@@ -45,6 +48,8 @@ struct Failure {
     error: CallError,
     /// When a failure of this receiver was last logged.
     logged_at: Instant,
+    /// Since when its calls fail, until that has been warned of.
+    since: Option<Instant>,
 }
 
 impl Peers {
@@ -210,7 +215,8 @@ impl Peers {
         result
     }
 
-    /// Remember the result of a call. A failure is logged when it begins, and now and then if its cause changes.
+    /// Remember the result of a call. A failure is logged when it begins, when it lasts, and now and then if its cause
+    /// changes.
     fn note(&self, member: Option<MemberId>, peer: &Peer, error: Option<&CallError>) {
         let mut failures = lock(&self.failures);
         let last = position(&failures, member, &peer.address).map(|index| failures.remove(index));
@@ -220,13 +226,24 @@ impl Peers {
             }
             return;
         };
+        let mut since = last
+            .as_ref()
+            .map_or_else(|| Some(Instant::now()), |last| last.since);
+        let is_overdue = since.take_if(|since| since.elapsed() >= RESTART).is_some();
         let (error, logged_at) = match last {
+            _ if is_overdue => {
+                tracing::warn!(
+                    "cannot reach voter {peer} for {} s: {error}",
+                    RESTART.as_secs()
+                );
+                (error.clone(), Instant::now())
+            }
             Some(last) if last.error == *error => (last.error, last.logged_at),
             Some(last) if last.logged_at.elapsed() < self.settings.fetch_timeout => {
                 (last.error, last.logged_at)
             }
             _ => {
-                tracing::warn!("cannot reach voter {peer}: {error}");
+                tracing::info!("cannot reach voter {peer}: {error}");
                 (error.clone(), Instant::now())
             }
         };
@@ -238,6 +255,7 @@ impl Peers {
             address: peer.address.clone(),
             error,
             logged_at,
+            since,
         });
     }
 }

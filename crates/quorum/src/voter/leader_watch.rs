@@ -109,10 +109,15 @@ impl Voter {
                 Finding::Unreachable(error) => Some(error.as_str()),
             };
             if let Some(reason) = reason.filter(|_| !has_given_up) {
-                let node = id.node_id;
-                tracing::warn!(
-                    "asking the other voters to replace the leader, node {node}: {reason}"
+                let line = format!(
+                    "asking the other voters to replace the leader, node {}: {reason}",
+                    id.node_id
                 );
+                match finding {
+                    // A leader resigns when it is stopped.
+                    Finding::DoesNotLead => tracing::info!("{line}"),
+                    _ => tracing::warn!("{line}"),
+                }
             }
             has_given_up = reason.is_some();
             engine.inbox.give_up_on(has_given_up.then_some(leader));

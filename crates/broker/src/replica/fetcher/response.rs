@@ -146,7 +146,10 @@ impl Fetcher {
                 let own_end = partition.reader().log_end_offset();
                 let to =
                     truncation_offset(leader, partition.end_offset_for_epoch(leader.0), own_end);
-                tracing::info!(partition = %partition.id, end = %own_end, %to, epoch = %leader.0, "truncating the log, which differs from the leader's");
+                // A leader also names a diverging epoch to a follower that has no records, or only an epoch without any.
+                if to < own_end {
+                    tracing::info!(partition = %partition.id, end = %own_end, %to, epoch = %leader.0, "truncating the log, which differs from the leader's");
+                }
                 self.truncate_to_leader(
                     followed,
                     Truncation::To(to),
