@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -11,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from harness import session, tools, wire
-from harness.broker import Started, free_port
+from harness import registry, session, tools, wire
+from harness.broker import Ottla, Started, free_port
 from harness.browser import Browser
 from harness.context import Context
 from harness.kcat import kcat
@@ -35,7 +36,7 @@ MARKUP = f"</pre></article>{CLIENT}{GROUP}"
 class Scene:
     """A broker with traffic, and a browser."""
 
-    broker: Started
+    broker: Ottla
     url: str
     topic: str
     browser: Browser
@@ -78,7 +79,7 @@ def produce(broker: Started, topic: str) -> None:
 def pages(shown: Scene) -> list[str]:
     """Every kind of page."""
     group = urllib.parse.quote(GROUP, safe="")
-    paths = ["/", "/topics", "/groups", "/clients", f"/topics/{shown.topic}", f"/topics/{LONG}", f"/groups/{group}",
+    paths = ["/", "/topics", "/groups", "/clients", "/events", f"/topics/{shown.topic}", f"/topics/{LONG}", f"/groups/{group}",
              f"/groups/{urllib.parse.quote(CLIENT, safe='')}", f"/topics/{LONG}/records", f"/topics/{ODD}/records",
              f"/topics/{ODD}/records?partition=0&offset=0", f"/topics/{ODD}/records?text={group}&key={group}&from={group}"]
     return [shown.url + path for path in paths]
@@ -127,6 +128,7 @@ def records_stay_text(context: Context) -> None:
     values = browser.value("[...document.querySelectorAll('.record pre')].map(block => block.textContent)")
     assert values[0].startswith("000000  0b 0c 0d") and values[2] == MARKUP, values
     assert values[1].startswith('{\n  "items": [\n    {\n      "number": 0') and len(values[1]) < 1000, values[1]
+    browser.value("document.querySelectorAll('.entry summary').forEach(row => row.click())")
     assert f"key {MARKUP} headers <script>: {GROUP}" in browser.text(), browser.text()
     browser.follow(".record .note a")
     assert browser.value("JSON.parse(document.querySelector('.record pre').textContent).end") == "the last word"
@@ -144,7 +146,65 @@ def a_record_is_found(context: Context) -> None:
         browser.follow("form button")
         while browser.value("!document.querySelector('.record') && !!document.querySelector('#further')"):
             browser.follow("#further")
-        assert browser.value("[...document.querySelectorAll('mark')].map(mark => mark.textContent)") == [text], browser.text()
+        assert browser.value("[...document.querySelectorAll('[open] .record mark')].map(mark => mark.textContent)") == [text], browser.text()
+
+
+@SUITE.case
+def records_are_rows_that_follow(context: Context) -> None:
+    """A committed offset leads to its record. A list has a row for each record, and follows new ones unless one is open."""
+    shown = scene(context)
+    browser = shown.browser
+    browser.screen(1280, 900)
+    browser.open(f"{shown.url}/groups/{urllib.parse.quote(GROUP, safe='')}")
+    assert f"{CLIENT}\" at 127.0.0.1 (member" in browser.text(), "the last rebalances"
+    browser.follow("td[data-title=Committed] a")
+    assert browser.value("[...document.querySelectorAll('[open] .about a')].map(link => link.innerText)") == [f"offset {READ}"]
+
+    def write(value: bytes) -> None:
+        kcat("-b", shown.broker.bootstrap, "-P", "-t", "followed", input=value)
+
+    write(b"old\n" * 30)
+    browser.open(f"{shown.url}/topics/followed/records")
+    assert browser.value("[...document.querySelectorAll('.entry')].filter(row => row.getBoundingClientRect().bottom < 900).length") >= 20
+    browser.follow("#follow")
+    write(b"new\n")
+    browser.wait("the new record is first", "document.querySelector('.entry summary').innerText.endsWith('new')")
+    browser.value("document.querySelector('.entry summary').click()")
+    write(b"newer\n")
+    browser.value("update().then(() => window.isUpdated = true)")
+    browser.wait("an update", "window.isUpdated")
+    assert browser.value("document.querySelector('.entry pre').innerText") == "new" and "newer" not in browser.text()
+    browser.value("document.querySelector('.entry summary').click()")
+    browser.wait("the list goes on", "document.querySelector('.entry summary').innerText.endsWith('newer')")
+
+
+@SUITE.case
+def a_record_leads_to_its_schema(context: Context) -> None:
+    """The page of a schema shows the versions of its subject, and what has changed between them."""
+    browser, address = scene(context).browser, f"127.0.0.1:{free_port()}"
+    broker = registry.broker_with_registry(context, {"ottla.http.listener": address})
+    fields = [{"name": "id", "type": "int"}, {"name": "note", "type": "string", "default": CLIENT}]
+    ids = [registry.Registry(broker).register("typed-value", {"type": "record", "name": "Order", "fields": fields[:count]}) for count in (1, 2)]
+    kcat("-b", broker.bootstrap, "-P", "-t", "typed", input=b"\0" + ids[0].to_bytes(4) + b"\x0e\n")
+    browser.open(f"http://{address}/topics/typed/records")
+    browser.follow(".about .tag a")
+    added = browser.value("[...document.querySelectorAll('ins')].map(line => line.innerText).join()")
+    assert '"name": "note"' in added and CLIENT in added and not browser.value("document.querySelectorAll('del').length"), browser.text()
+    assert browser.value("document.querySelector('article:has([open]) a').innerText") == "Version 1"
+    browser.open(f"http://{address}/events")
+    assert f"registered schema {ids[1]} as version 2 of subject typed-value" in browser.text()
+
+
+@SUITE.case
+def a_deleted_topic_is_explained(context: Context) -> None:
+    """The first page and the address of the topic say who has deleted it."""
+    shown = scene(context)
+    with wire.Connection(shown.broker.bootstrap) as connection:
+        session.create_topic(connection, "doomed")
+    subprocess.run([shown.broker.binary, "topic", "delete", "doomed", "-b", shown.broker.bootstrap], check=True, capture_output=True)
+    for path in ("/", "/topics/doomed"):
+        shown.browser.open(shown.url + path)
+        assert re.search("deleted topic doomed .* User:ANONYMOUS with ottla at 127.0.0.1", shown.browser.text()), shown.browser.text()
 
 
 @SUITE.case
@@ -160,6 +220,7 @@ def records_are_not_for_everybody(context: Context) -> None:
 
     url, path = scene(context).url, f"/topics/{ODD}/records"
     assert (status(url, path), status(url, path, Host="foreign.test")) == (200, 403)
+    assert (status(url, "/schemas/1"), status(url, "/schemas/1", Host="foreign.test")) == (404, 403)
     for other in (f"/topics/{ODD}%2Frecords", f"/topics/{ODD}/%72ecords", f"{path}/"):
         assert status(url, other, Host="foreign.test") == 404, other
     acls = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
@@ -201,6 +262,7 @@ SAID = """(() => {
   const column = (table, title) => texts(`${table} td[data-title="${title}"]`);
   return {
     verdict: texts('p.state, .state strong'),
+    consequences: texts('.state details p'),
     brokers: column('#brokers', 'State'), voters: column('#voters', 'State').sort(),
     groups: column('', 'Group'), lags: column('', 'Lag'), sizes: column('', 'Size'), counts: column('', 'Records'),
     records: texts('.record pre').sort(),
@@ -238,8 +300,8 @@ def is_well(verdict: list[str]) -> bool:
     """Whether the verdict is that of healthy nodes on this machine. If its disk is almost full, each node says so."""
     disk = shutil.disk_usage(tempfile.gettempdir())
     if disk.free >= disk.total * LOW_DISK:
-        return verdict == ["Everything works."]
-    return len(verdict) == len(VOTERS) and all("is almost full" in line for line in verdict)
+        return verdict == ["Clients can read and write. Everything works."]
+    return verdict[0] == "Clients can read and write." and ["is almost full" in line for line in verdict[1:]] == [True] * len(VOTERS)
 
 
 @SUITE.case
@@ -289,12 +351,14 @@ def all_nodes_agree(context: Context) -> None:
         if said["brokers"] != ["running", "running", "down"] or "behind" not in said["voters"]:
             return False
         status = json.loads(ottla(cluster, "cluster", "status", "--json").stdout)
-        found = [line.replace("`", "").lower() + "." for line in status["problems"] + status["warnings"]]
+        found = [line.replace("`", "").lower() + "." for line in [status["impact"], *(one["cause"] for one in status["causes"])]]
         return found == [line.lower() for line in said["verdict"][:len(found)]]
 
-    verdict = " ".join(agreed(browser, urls[:2], "/", is_as_the_command)["verdict"])
-    for words in ("Broker 3 is not running", "Topic orders has no leader", "orders (1 of 3); ottla cluster replicate"):
-        assert words in verdict, verdict
+    ill = agreed(browser, urls[:2], "/", is_as_the_command)
+    assert ill["verdict"][:2] == ["Clients can neither read nor write 1 partition (orders).", "Broker 3 is not running."], ill
+    assert "orders (1 of 3); ottla cluster replicate" in ill["verdict"][2], ill
+    assert any("Topic orders has no leader" in line for line in ill["consequences"]), ill
+    assert browser.value("document.querySelectorAll('li.bad').length") == 1 and "has no leader in" not in browser.text()
     agreed(browser, urls[:2], "/groups", lambda said: (said["groups"], said["lags"]) == (GROUPS, ["at least 6"] * 4))
     agreed(browser, urls[:2], "/topics/orders", lambda said: sorted(said["counts"]) == ["5", "5", "unknown"])
     agreed(browser, urls[:2], "/topics/orders/records", lambda said: len(said["records"]) == 10 and "left out" in said["verdict"][0])

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Timestamp;
 
 use self::producer_limit::ProducerLimit;
+use self::recent_connections::RecentConnections;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -27,8 +28,10 @@ use crate::security::{Authorizer, Decision, Operation, Resource, ResourceType};
 use crate::share::share_partition_manager::SharePartitionManager;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
+use crate::telemetry::events::{self, NewEvent};
 
 pub(crate) mod producer_limit;
+pub(crate) mod recent_connections;
 
 /// The logger of authorization decisions, as in Apache Kafka.
 const AUDIT_LOG: &str = "kafka.authorizer.logger";
@@ -65,6 +68,10 @@ pub(crate) struct BrokerParts {
     pub(crate) shares: Arc<ShareCoordinator>,
     pub(crate) share_partitions: Arc<SharePartitionManager>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
+    /// The connections on which a member has left its group.
+    pub(crate) left_groups: RecentConnections,
+    /// The connections that have committed offsets without being members.
+    pub(crate) committed_from_outside: RecentConnections,
 }
 
 impl Broker {
@@ -119,6 +126,13 @@ impl Broker {
             client_id: context.client_id.clone(),
         });
         client.reporting_to(forwarded::current())
+    }
+
+    /// Record a change that this node has made for the client of a request. The controller records its own.
+    pub(crate) fn record(&self, context: &RequestContext<'_>, event: NewEvent) {
+        let (connection, id) = (context.connection, context.client_id.as_deref());
+        let client = events::client(connection.user(), id, connection.peer_addr.ip());
+        self.telemetry.events.record(event.by(Some(client)));
     }
 
     /// The controller, if this is the state of the controller listeners.

@@ -106,7 +106,7 @@ enum Command {
     /// List, describe, create, alter, trim and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
-    /// List and describe consumer, share and streams groups with their lag, reset their offsets, and delete them
+    /// List and describe consumer, share and streams groups with their lag, change their offsets, and delete them
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// List, show, register, check and import the schemas of a schema registry
@@ -118,7 +118,7 @@ enum Command {
     /// List open transactions and abort them
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
-    /// Show the health of a cluster, change the configs of its brokers, and move replicas between brokers
+    /// Show the health and the events of a cluster, change the configs of its brokers, and move replicas between brokers
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Show and change the voters of the metadata quorum, or recover after most of them are lost
@@ -221,6 +221,10 @@ struct ServeArgs {
     /// With --ephemeral: run a cluster of N processes on the loopback address. Its topics have three replicas
     #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(3..=9))]
     nodes: Option<u8>,
+    /// With --ephemeral: listen on this port of the loopback address, and not on a free one. Further nodes take the
+    /// ports after it
+    #[arg(long, requires = "ephemeral", conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    port: Option<u16>,
     /// Also run a schema registry, on 127.0.0.1:8081, in a container on :8081, or with --ephemeral on a free port.
     /// For another address, set ottla.schema.registry.listener instead
     #[arg(long)]
@@ -261,6 +265,10 @@ fn execute(cli: Cli) -> Exit {
                     0,
                     format!("{}={address}", crate::config::schema_registry::KEY),
                 );
+            }
+            if let Some(port) = args.port {
+                (args.config.overrides)
+                    .insert(0, format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
             }
             match args.nodes {
                 Some(nodes) => local_cluster::run(&args, nodes),

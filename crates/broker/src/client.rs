@@ -30,6 +30,7 @@ mod retry;
 pub(crate) mod schema_decoder;
 pub(crate) mod schema_registry;
 mod socket;
+mod waiting_node;
 
 pub use brokers::{Brokers, Lane};
 pub use cluster::{Client, PATIENCE, topic_name};

@@ -1,22 +1,32 @@
 //! What is wrong with a cluster. `ottla cluster status` and the status page each find out a [`ClusterState`] in their own
-//! way, and both take their verdict from [`assess`]. No I/O.
+//! way. [`assess`] lists what is wrong with it, `causes` sorts that by cause, and `impact` says what it means for clients.
+//! No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_storage::TailKind;
 use ottla_tiering::record::TOPIC as TIER_MAP;
 
+pub(crate) use self::causes::{Cause, explain};
 pub(crate) use self::controllers::{Controllers, MAX_LAG_MS, Voter};
+pub(crate) use self::impact::Impact;
 pub(crate) use self::state::{
     BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
     replica_counts,
 };
 
+mod causes;
 mod controllers;
+mod impact;
 mod state;
 
 /// Number of partitions or topics that a finding names.
 const NAMED: usize = 10;
+
+/// How the problem of a node begins that has no active controller.
+pub(crate) const NO_CONTROLLER: &str = "It does not hear from the controllers";
+/// How the problem of a node begins whose schema registry cannot use its topic.
+pub(crate) const NO_REGISTRY: &str = "Schemas cannot be registered";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,19 +48,86 @@ pub(crate) struct Finding {
     /// Begins in lower case, and has no full stop.
     pub(crate) text: String,
     /// What follows from it and what to do, in sentences. Empty if the text says all.
-    pub(crate) advice: &'static str,
-    /// Whether it is about the partitions of one topic. A broker that is down can cause thousands of these.
-    pub(crate) is_of_topic: bool,
+    advice: String,
+    /// Whether clients are affected or data is in danger.
+    is_urgent: bool,
+    about: About,
+}
+
+/// What a finding is about, as far as that tells causes from consequences.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum About {
+    /// This broker has replicas, and is down or does not answer.
+    Absence(i32),
+    /// This broker runs, and has a fault.
+    Fault(i32),
+    /// This voter is behind.
+    Voter(i32),
+    /// No controller is active.
+    Quorum,
+    /// A broker does not hear from the controllers.
+    CutOff,
+    /// A broker's schema registry cannot use its topic.
+    Registry,
+    /// Partitions of one topic. `lacking` are the brokers whose replicas they miss.
+    Partitions {
+        harm: Harm,
+        count: usize,
+        lacking: BTreeSet<i32>,
+    },
+    Other,
+}
+
+/// What is wrong with a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Harm {
+    NoLeader,
+    TooFewInSync,
+    OutOfSync,
+}
+
+impl Harm {
+    /// The worst first.
+    const ALL: [Self; 3] = [Self::NoLeader, Self::TooFewInSync, Self::OutOfSync];
+
+    const fn words(self) -> &'static str {
+        match self {
+            Self::NoLeader => "no leader",
+            Self::TooFewInSync => "fewer replicas in sync than min.insync.replicas",
+            Self::OutOfSync => "replicas that are not in sync",
+        }
+    }
+
+    fn of(partition: &PartitionState, topic: &TopicState) -> Option<Self> {
+        partition.is_ill().then_some(match partition.leader {
+            ..0 => Self::NoLeader,
+            _ if partition.in_sync.len() < topic.min_in_sync => Self::TooFewInSync,
+            _ => Self::OutOfSync,
+        })
+    }
 }
 
 impl Finding {
-    fn new(severity: Severity, text: String, advice: &'static str) -> Self {
+    fn new(severity: Severity, text: String, advice: &str) -> Self {
         Self {
             severity,
             text,
-            advice,
-            is_of_topic: false,
+            advice: advice.to_owned(),
+            is_urgent: false,
+            about: About::Other,
         }
+    }
+
+    fn problem(text: String, advice: &str) -> Self {
+        Self::new(Severity::Problem, text, advice)
+    }
+
+    fn about(self, about: About) -> Self {
+        Self { about, ..self }
+    }
+
+    fn urgent(self, is_urgent: bool) -> Self {
+        Self { is_urgent, ..self }
     }
 }
 
@@ -59,7 +136,11 @@ pub(crate) fn assess(cluster: &ClusterState) -> Vec<Finding> {
     let mut findings = Vec::new();
     let counts = replica_counts(&cluster.topics);
     for broker in &cluster.brokers {
-        of_broker(broker, counts.contains_key(&broker.id), &mut findings);
+        of_broker(
+            broker,
+            counts.get(&broker.id).copied().unwrap_or_default(),
+            &mut findings,
+        );
     }
     findings.extend(of_shared_addresses(&cluster.brokers));
     of_controllers(&cluster.controllers, &mut findings);
@@ -80,36 +161,44 @@ pub(crate) fn assess(cluster: &ClusterState) -> Vec<Finding> {
     findings
 }
 
-fn of_broker(broker: &BrokerState, has_replicas: bool, findings: &mut Vec<Finding>) {
+fn of_broker(broker: &BrokerState, [replicas, leaders]: [usize; 2], findings: &mut Vec<Finding>) {
     let id = broker.id;
-    let mut problem = |text, advice| findings.push(Finding::new(Severity::Problem, text, advice));
     match &broker.standing {
         Standing::Running | Standing::Cordoned => {}
         // It has told the others why it has left.
         Standing::Down if !broker.problems.is_empty() => {}
-        Standing::Down if has_replicas => problem(
-            format!("broker {id} is not running"),
-            "Start it. If its process runs, it cannot reach the controllers.",
-        ),
-        Standing::Down => problem(
+        Standing::Down if replicas > 0 => {
+            let advice = "Start it. If its process runs, look at its log: it hangs, or cannot reach the controllers.";
+            let finding = Finding::problem(format!("broker {id} is not running"), advice);
+            findings.push(finding.about(About::Absence(id)));
+        }
+        Standing::Down => findings.push(Finding::problem(
             format!(
                 "broker {id} is not running; if it has left for good: `ottla cluster unregister {id}`"
             ),
             "",
-        ),
-        Standing::Unreachable(reason) => problem(
-            format!("broker {id} does not answer: {reason}"),
-            "Look at its process, its disks, and the network between the brokers.",
-        ),
+        )),
+        Standing::Unreachable(reason) => {
+            let advice = "Look at its process, its disks, and the network between the brokers.";
+            let finding = Finding::problem(format!("broker {id} does not answer: {reason}"), advice);
+            findings.push(finding.about(About::Absence(id)).urgent(leaders > 0));
+        }
     }
+    let mut fault = |text, advice| {
+        findings.push(
+            Finding::problem(text, advice)
+                .about(About::Fault(id))
+                .urgent(true),
+        );
+    };
     for path in &broker.offline_dirs {
-        problem(
+        fault(
             format!("directory {path} of broker {id} is offline"),
             "So are its replicas. Repair the disk, then restart the broker.",
         );
     }
     for text in &broker.problems {
-        problem(format!("broker {id}: {text}"), "");
+        fault(format!("broker {id}: {text}"), "");
     }
     for text in &broker.warnings {
         let text = format!("broker {id}: {text}");
@@ -125,7 +214,7 @@ fn of_broker(broker: &BrokerState, has_replicas: bool, findings: &mut Vec<Findin
             "broker {id} has removed {what} from {partitions}, because the leader did not have them. They are in the \
              files *{suffix} of these replicas; delete the files when you no longer need them"
         );
-        findings.push(Finding::new(severity, text, ""));
+        findings.push(Finding::new(severity, text, "").urgent(severity == Severity::Problem));
     }
 }
 
@@ -146,67 +235,69 @@ fn of_shared_addresses(brokers: &[BrokerState]) -> impl Iterator<Item = Finding>
             "brokers {} advertise the same address {address}; give each its own advertised.listeners",
             ids.join(", ")
         );
-        Finding::new(Severity::Problem, text, "Clients and followers can reach only one of them.")
+        Finding::problem(text, "Clients and followers can reach only one of them.").urgent(true)
     })
 }
 
 fn of_controllers(controllers: &Controllers, findings: &mut Vec<Finding>) {
-    let mut problem = |text, advice| findings.push(Finding::new(Severity::Problem, text, advice));
     match controllers {
         Controllers::Unchecked => {}
-        Controllers::Inactive(reason) => problem(
-            match reason {
+        Controllers::Inactive(reason) => {
+            let text = match reason {
                 Some(reason) => format!("no controller is active: {reason}"),
                 None => "no controller is active".to_owned(),
-            },
-            "No leaders are elected, and no topics are created. A majority of the voters must run and reach each other.",
-        ),
+            };
+            let advice = "A majority of the voters must run and reach each other, so start those that are down. Only if \
+                they are lost for good, use `ottla quorum recover`.";
+            findings.push(
+                Finding::problem(text, advice)
+                    .about(About::Quorum)
+                    .urgent(true),
+            );
+        }
         Controllers::Active(voters) => {
             for Voter { id, .. } in voters.iter().filter(|voter| voter.is_behind) {
-                problem(
-                    format!("controller {id} is down or behind"),
-                    "The cluster needs a majority of its voters.",
-                );
+                let advice =
+                    "Start it, or look at its log. The cluster needs a majority of its voters.";
+                let finding =
+                    Finding::problem(format!("controller {id} is down or behind"), advice);
+                findings.push(finding.about(About::Voter(*id)));
             }
         }
     }
 }
 
 fn of_partitions(topics: &[TopicState], findings: &mut Vec<Finding>) {
-    const KINDS: [(&str, &str); 3] = [
-        ("no leader", "Clients can neither write nor read there."),
-        (
-            "fewer replicas in sync than min.insync.replicas",
-            "Producers with acks=all are refused.",
-        ),
-        (
-            "replicas that are not in sync",
-            "A broker is down or cannot keep up.",
-        ),
-    ];
-    let mut by_kind: [Vec<Finding>; 3] = Default::default();
-    for topic in topics {
-        let mut indexes: [Vec<i32>; 3] = Default::default();
-        for partition in topic.partitions.iter().filter(|one| one.is_ill()) {
-            let kind = match partition.leader {
-                ..0 => 0,
-                _ if partition.in_sync.len() < topic.min_in_sync => 1,
-                _ => 2,
-            };
-            indexes[kind].push(partition.index);
-        }
-        for (kind, (what, advice)) in KINDS.into_iter().enumerate() {
-            if !indexes[kind].is_empty() {
-                let (name, indexes) = (&topic.name, listed(&indexes[kind]));
-                let text = format!("topic {name} has {what} in partitions {indexes}");
-                by_kind[kind].push(Finding {
-                    is_of_topic: true,
-                    ..Finding::new(Severity::Problem, text, advice)
-                });
+    for harm in Harm::ALL {
+        for topic in topics {
+            let harmed = topic.partitions.iter();
+            let harmed: Vec<_> = harmed
+                .filter(|it| Harm::of(it, topic) == Some(harm))
+                .collect();
+            if harmed.is_empty() {
+                continue;
             }
+            let indexes = listed(&Vec::from_iter(harmed.iter().map(|it| it.index)));
+            let text = format!(
+                "topic {} has {} in partitions {indexes}",
+                topic.name,
+                harm.words()
+            );
+            let lacking = harmed.iter().flat_map(|it| {
+                let replicas = it.replicas.iter().copied();
+                replicas.filter(|id| it.leader < 0 || !it.in_sync.contains(id))
+            });
+            let (count, lacking) = (harmed.len(), lacking.collect());
+            let has_last_copy = harmed.iter().any(|it| it.in_sync.len() == 1);
+            let finding =
+                Finding::problem(text, "").urgent(harm != Harm::OutOfSync || has_last_copy);
+            findings.push(finding.about(About::Partitions {
+                harm,
+                count,
+                lacking,
+            }));
         }
     }
-    findings.extend(by_kind.into_iter().flatten());
 }
 
 /// Tiered topics must not depend on fewer disks than they have replicas.
@@ -217,7 +308,7 @@ fn of_tier_map(cluster: &ClusterState) -> Option<Finding> {
         "topic {TIER_MAP} has fewer replicas ({fewest}) than the tiered topic {tiered}, whose remote records cannot be read \
          without it; if the brokers do not add replicas: `ottla topic alter {TIER_MAP} --replication-factor N`"
     );
-    Some(Finding::new(Severity::Problem, text, ""))
+    Some(Finding::problem(text, "").urgent(true))
 }
 
 /// Topics from the time when the cluster was smaller keep their replicas. No topic can have more than there are brokers.

@@ -55,6 +55,7 @@ mod elect_leaders;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
+mod group_events;
 mod group_request;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -76,6 +77,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod offset_topics;
+mod ottla_events;
 mod ottla_health;
 mod ottla_lag;
 mod ottla_mirror;
@@ -262,16 +264,20 @@ pub static APIS: &[Api] = &[
 
 /// The APIs that only Ottla's brokers and commands send, on the same listeners. ApiVersions tells no other client of them.
 static OWN_APIS: &[Api] = &[
+    api::<ottla_events::OttlaEvents>(),
     api::<ottla_health::OttlaHealth>(),
     api::<ottla_lag::OttlaLag>(),
     api::<ottla_mirror::OttlaMirror>(),
     api::<ottla_status::OttlaStatus>(),
 ];
 
+/// Those of them that the controller listeners have too.
+static OWN_CONTROLLER_APIS: &[Api] = &[api::<ottla_events::OttlaEvents>()];
+
 /// Those of [`OWN_APIS`] that the listeners of `broker` serve.
 fn own_apis_of(broker: &Broker) -> &'static [Api] {
     match broker.controller_server() {
-        Some(_) => &[],
+        Some(_) => OWN_CONTROLLER_APIS,
         None => OWN_APIS,
     }
 }

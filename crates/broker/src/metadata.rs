@@ -3,6 +3,7 @@
 pub mod batch_file;
 pub mod broker_epoch;
 pub mod cache;
+mod changes;
 pub mod controller;
 pub mod controller_client;
 pub(crate) mod controller_server;

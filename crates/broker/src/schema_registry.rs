@@ -5,6 +5,7 @@
 //! reads on and decides again (`service`). So no two schemas get one id.
 
 mod access;
+mod changes;
 mod id_checkpoint;
 mod listener;
 mod reader;

@@ -22,7 +22,7 @@ use crate::schema_registry::{self, BoundRegistry};
 use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
 use crate::telemetry::{BrokerState, Telemetry};
-use listeners::{BoundAddress, BoundListeners, bind_listeners, bound_addresses};
+use listeners::{BoundAddress, BoundListeners, bind_listeners, bound_addresses, explaining_wait};
 use metadata_source::Opening;
 use startup::Recovered;
 use startup_topics::StartupTopics;
@@ -139,7 +139,7 @@ impl RunningBroker {
         telemetry.set_state(BrokerState::Starting);
         formation::check_bootstrap_server(&config).await?;
         acl_authorizer::check(&*fs, &config)?;
-        let (listeners, controller_listeners) = bind_listeners(&config).await?;
+        let (mut listeners, controller_listeners) = bind_listeners(&config).await?;
         let bound = [
             bound_addresses(&listeners)?,
             bound_addresses(&controller_listeners)?,
@@ -160,13 +160,14 @@ impl RunningBroker {
             return Self::start_broker(&opening, listeners, None).await;
         }
         let voter = RunningVoter::start(&opening, controller_listeners).await?;
-        let started = match voter.joined().await {
-            Ok(_) if config.is_broker() => {
-                Self::start_broker(&opening, listeners, Some(&voter)).await
-            }
-            Ok(cluster_id) => Ok(Self::without_broker(&opening, &voter, cluster_id)),
-            Err(error) => Err(error),
-        };
+        let started =
+            match explaining_wait(&opening, &mut listeners, Box::pin(voter.joined())).await {
+                Ok(_) if config.is_broker() => {
+                    Self::start_broker(&opening, listeners, Some(&voter)).await
+                }
+                Ok(cluster_id) => Ok(Self::without_broker(&opening, &voter, cluster_id)),
+                Err(error) => Err(error),
+            };
         match started {
             Ok(mut node) => {
                 telemetry.add(Arc::clone(&voter.certificates) as _);
@@ -205,13 +206,14 @@ impl RunningBroker {
 
     async fn start_broker(
         opening: &Opening<'_>,
-        listeners: BoundListeners,
+        mut listeners: BoundListeners,
         voter: Option<&RunningVoter>,
     ) -> Result<Self, StartError> {
         let addresses = bound_addresses(&listeners)?;
         let registry = listeners::bind_registry(opening.config).await?;
         let registry_url = registry.as_ref().map(BoundRegistry::url);
-        let recovered = startup::recover(opening, &addresses, voter).await?;
+        let recovered = Box::pin(startup::recover(opening, &addresses, voter));
+        let recovered = explaining_wait(opening, &mut listeners, recovered).await?;
         let (client, calls) = ControllerClient::new();
         let (broker, other_brokers) = startup::assemble(opening, &recovered, client)?;
         let Recovered {

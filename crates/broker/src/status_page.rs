@@ -6,6 +6,8 @@
 //! | `/topics`, `/groups`, `/clients` | all of them; `?q=` filters, `?sort=` sorts, `?from=` continues |
 //! | `/topics/NAME`, `/groups/ID` | one of them with its partitions |
 //! | `/topics/NAME/records` | the records of a topic |
+//! | `/schemas/ID` | a schema among the versions of its subject |
+//! | `/events` | the recent events |
 //!
 //! Every node shows the whole cluster. `reader` makes the report of one broker, `cluster` gets those of all through `peers`,
 //! `reports` merges them, `verdict` decides what is wrong, and the other modules turn data into HTML. The pages change
@@ -28,8 +30,11 @@ use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::network::connection_slots::ConnectionSlots;
 use crate::security::tls::SslContexts;
-use crate::telemetry::http::{StatusPage, StatusPages};
+use crate::telemetry::events::is_of_group;
+use crate::telemetry::http::{StatusPage, StatusPages, topic_of_records};
 use cluster::Cluster;
+use event_exchange::EventExchange;
+use events::Events;
 use history::History;
 use html::Html;
 use layout::{Identity, document, not_found};
@@ -44,11 +49,15 @@ use verdict::Line;
 mod clients;
 mod cluster;
 mod curve;
+mod event_exchange;
+mod events;
 mod figure;
 mod group;
+mod group_troubles;
 mod groups;
 mod history;
 mod html;
+mod indent;
 mod layout;
 mod mirrors;
 mod nodes;
@@ -59,6 +68,8 @@ mod reader;
 mod records;
 mod remote_tier;
 mod reports;
+mod schema;
+mod stalls;
 mod table;
 mod topic;
 mod topics;
@@ -71,6 +82,9 @@ const REST: u32 = 100;
 /// Lags are sampled at least this often even if nothing is appended, because retention also changes them.
 const MAX_LAG_AGE: Duration = Duration::from_secs(60);
 
+/// Stands for the pages of records. It has a slash, so that no path has it as its section.
+const RECORDS: &str = "topics/records";
+
 /// The pages of a broker, and the history that they show.
 pub(crate) struct Pages {
     /// Weak, because the broker owns the telemetry that owns this.
@@ -82,6 +96,7 @@ pub(crate) struct Pages {
     address: Option<SocketAddr>,
     schemas: Option<Arc<dyn SchemaSource>>,
     peers: Peers,
+    exchange: EventExchange,
     history: History,
     lags: Mutex<LastLags>,
 }
@@ -114,13 +129,21 @@ impl Pages {
             certificates,
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
-            peers: Peers::new(Handle::current(), others),
+            peers: Peers::new(Handle::current(), others.clone()),
+            exchange: EventExchange::new(Handle::current(), others),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
         });
         let sampled = Arc::clone(&pages);
         let sample = move || sampled.sample();
         scheduler::every("history", history::PERIOD, broker.shutdown(), sample);
+        let copying = Arc::clone(&pages);
+        scheduler::every("events", history::PERIOD, broker.shutdown(), move || {
+            if let Some(broker) = copying.broker.upgrade() {
+                broker.telemetry().events.sum_up();
+                copying.exchange.take_turn(&broker);
+            }
+        });
         let asked = Arc::clone(&pages);
         (broker.telemetry().status_reporter).set(Arc::new(move |request| {
             let broker = asked.broker.upgrade()?;
@@ -141,10 +164,12 @@ impl Pages {
         }
     }
 
-    fn cluster<'a>(&'a self, broker: &'a Broker) -> Cluster<'a> {
+    fn cluster<'a>(&'a self, broker: &'a Broker, may_see_records: bool) -> Cluster<'a> {
         Cluster {
             reader: self.reader(broker),
             peers: &self.peers,
+            exchange: &self.exchange,
+            may_see_records,
             image: broker.metadata().cache.image(),
         }
     }
@@ -194,7 +219,12 @@ impl Pages {
 }
 
 /// Write what a page other than the overview lacks, or may have wrong.
-fn caveats(cluster: &Cluster<'_>, reports: &Reports, more: Option<Line>, html: &mut Html) {
+fn caveats(
+    cluster: &Cluster<'_>,
+    reports: &Reports,
+    more: impl IntoIterator<Item = Line>,
+    html: &mut Html,
+) {
     let cut_off = cluster
         .is_cut_off()
         .then(|| Line::cut_off(cluster.own_id()));
@@ -223,6 +253,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let Some(topic) = cluster.topic(name) else {
         return false;
     };
+    let asked = cluster.ask_events();
     let mut reports = cluster.ask(&OttlaStatusRequest {
         partitions_of: Some(name.to_owned()),
         groups: true,
@@ -249,6 +280,9 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
         groups: groups.known,
     };
     topic::page(details, listing, !cluster.is_single_node(), html);
+    let events = cluster.events(asked, &|it| it.topic.as_deref() == Some(name));
+    events.section(html.markup("<section id=\"events\" data-live>"));
+    html.markup("</section>");
     true
 }
 
@@ -271,16 +305,31 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     if shards.is_empty() {
         return false;
     }
-    let mut reports = cluster.ask(&OttlaStatusRequest {
-        detailed_groups: vec![id.to_owned()],
-        members: true,
-        ..OttlaStatusRequest::default()
-    });
-    let shard = &shards[partition_for(id, shards.len())];
-    let mut groups = reports.take_groups(std::slice::from_ref(shard));
-    caveats(cluster, &reports, Line::of_group(&reports), html);
+    let (asked, shard) = (
+        cluster.ask_events(),
+        &shards[partition_for(id, shards.len())],
+    );
+    let ask = |members| {
+        let mut reports = cluster.ask(&OttlaStatusRequest {
+            detailed_groups: vec![id.to_owned()],
+            members,
+            ..OttlaStatusRequest::default()
+        });
+        (reports.take_groups(std::slice::from_ref(shard)), reports)
+    };
+    let (mut groups, reports) = ask(true);
+    let events = cluster.events(asked, &|it| is_of_group(it, id));
+    // Without its members, the report of a group has the partitions in which it is stalled.
+    let troubled = ask(false).0.known.pop();
+    let trouble = troubled.and_then(|group| group_troubles::of_group(&group, &events));
+    caveats(
+        cluster,
+        &reports,
+        Line::of_group(&reports).into_iter().chain(trouble),
+        html,
+    );
     match groups.known.pop() {
-        Some(group) => group::page(group, listing, html),
+        Some(group) => group::page(group, &events, listing, html),
         None if groups.missing_shards.is_empty() => return false,
         None => group::unknown(id, html),
     }
@@ -304,38 +353,46 @@ fn identity(broker: &Broker) -> Identity {
 }
 
 impl StatusPages for Pages {
-    fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
-        let broker = self.broker.upgrade()?;
-        let (identity, name) = (identity(&broker), url::decode(topic));
-        let mut is_found = false;
-        let html = match broker.partitions().topic(&name) {
-            Some(topic) => document(
-                &identity,
-                "/topics",
-                &format!("Records of {name}"),
-                |html| {
-                    is_found = records::page(&self.cluster(&broker), &topic, query, html);
-                },
-            ),
-            None => not_found(&identity, "/topics", "topic", &name),
-        };
-        Some(StatusPage { is_found, html })
+    fn render(&self, path: &str, query: &str) -> Option<StatusPage> {
+        self.page(path, query, false)
     }
 
-    fn render(&self, path: &str, query: &str) -> Option<StatusPage> {
+    fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
+        self.page(&format!("/topics/{topic}/records"), query, true)
+    }
+
+    fn render_in_full(&self, path: &str, query: &str) -> Option<StatusPage> {
+        self.page(path, query, true)
+    }
+}
+
+impl Pages {
+    fn page(&self, path: &str, query: &str, may_see_records: bool) -> Option<StatusPage> {
         let broker = self.broker.upgrade()?;
-        let cluster = &self.cluster(&broker);
+        let cluster = &self.cluster(&broker, may_see_records);
         let identity = identity(&broker);
         let listing = &Listing::of(query);
-        let missing = |section, what, name| StatusPage {
-            is_found: false,
-            html: not_found(&identity, section, what, name),
+        let missing = |section, what, name: &str| {
+            let events = match what {
+                "topic" => cluster.events(cluster.ask_events(), &|it| {
+                    it.topic.as_deref() == Some(name)
+                }),
+                "consumer group" => {
+                    cluster.events(cluster.ask_events(), &|it| is_of_group(it, name))
+                }
+                _ => Events::default(),
+            };
+            StatusPage {
+                is_found: false,
+                html: not_found(&identity, section, what, name, &events),
+            }
         };
-        let (section, name) = match path[1..].split_once('/') {
-            Some((section, name)) => (section, Some(url::decode(name))),
-            None => (&path[1..], None),
+        let (section, name) = match topic_of_records(path).filter(|_| may_see_records) {
+            Some(topic) => (RECORDS, Some(topic)),
+            None => (path[1..].split_once('/'))
+                .map_or((&path[1..], None), |(section, name)| (section, Some(name))),
         };
-        let name = match name {
+        let name = match name.map(url::decode) {
             Some(name) if name.is_empty() => Some(url::parameter(query, "id").unwrap_or(name)),
             name => name,
         };
@@ -356,6 +413,24 @@ impl StatusPages for Pages {
                 }
                 html
             }
+            (RECORDS, Some(name)) => {
+                let Some(topic) = broker.partitions().topic(&name) else {
+                    return Some(missing("/topics", "topic", &name));
+                };
+                document(
+                    &identity,
+                    "/topics",
+                    &format!("Records of {name}"),
+                    |html| {
+                        is_found = records::page(cluster, &topic, query, html);
+                    },
+                )
+            }
+            ("schemas", Some(id)) if may_see_records => {
+                document(&identity, "/topics", &format!("Schema {id}"), |html| {
+                    is_found = schema::page(cluster.reader.schemas, &id, query, html);
+                })
+            }
             ("groups", None) => document(&identity, "/groups", "Groups", |html| {
                 groups_page(cluster, listing, html);
             }),
@@ -370,6 +445,11 @@ impl StatusPages for Pages {
             }
             ("clients", None) => document(&identity, "/clients", "Clients", |html| {
                 clients_page(cluster, listing, html);
+            }),
+            ("events", None) => document(&identity, "/events", "Events", |html| {
+                cluster
+                    .events(cluster.ask_events(), &|_| true)
+                    .page(listing, html);
             }),
             _ => return Some(missing("", "page", path)),
         };

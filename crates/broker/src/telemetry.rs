@@ -21,6 +21,7 @@ pub mod client_metrics;
 pub mod client_software;
 pub mod connection;
 pub mod disk;
+pub(crate) mod events;
 pub mod health;
 pub mod histogram;
 pub mod http;
@@ -83,6 +84,8 @@ pub struct Telemetry {
     pub clients: client_metrics::ClientMetrics,
     /// The health checks.
     pub health: Health,
+    /// The recent events of the cluster.
+    pub(crate) events: Arc<events::EventLog>,
     /// The pages for people; set once the broker has started.
     pub status_pages: OnceLock<Arc<dyn http::StatusPages>>,
     /// Makes this broker's part of the pages of other brokers.
@@ -109,6 +112,7 @@ impl Telemetry {
             waiting: WaitingMetrics::default(),
             clients: client_metrics::ClientMetrics::default(),
             health: Health::default(),
+            events: Arc::new(events::EventLog::new(config.node_id(), Arc::clone(&clock))),
             status_pages: OnceLock::new(),
             status_reporter: status_reporter::StatusReporter::default(),
             http_port: OnceLock::new(),

@@ -17,6 +17,7 @@ pub mod describe_share_group_offsets;
 pub mod initialize_share_group_state;
 pub mod offset_commit;
 pub mod offset_fetch;
+pub mod ottla_events;
 pub mod ottla_health;
 pub mod ottla_lag;
 pub mod ottla_mirror;
@@ -83,7 +84,8 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
-static OWN: [DeclaredApi; 6] = [
+static OWN: [DeclaredApi; 7] = [
+    api::<ottla_events::OttlaEventsRequest>(),
     api::<ottla_mirror::OttlaMirrorRequest>().large(),
     api::<ottla_status::OttlaStatusRequest>().large(),
     api::<ottla_lag::OttlaLagRequest>(),

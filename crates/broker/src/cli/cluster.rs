@@ -11,6 +11,7 @@ use replicate::Wanted;
 
 mod config;
 mod cordon;
+pub(super) mod events;
 pub(super) mod layout;
 mod min_insync_replicas;
 mod planner;
@@ -29,8 +30,14 @@ pub(super) use status::describe_quorum;
 /// Subcommands of `ottla cluster`.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the brokers, the controllers and any problems of the cluster. Exits with 1 if there is a problem
+    /// Show whether clients can read and write, the brokers, the controllers and any problems. Exits with 1 if there
+    /// is a problem
     Status {
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Show the recent events: who has changed what, why groups have rebalanced, and what has happened to nodes
+    Events {
         #[command(flatten)]
         common: Common,
     },
@@ -110,6 +117,7 @@ pub(super) enum ClusterCommand {
 /// Runs the subcommand.
 pub(super) fn run(command: &ClusterCommand) -> Exit {
     let (ClusterCommand::Status { common }
+    | ClusterCommand::Events { common }
     | ClusterCommand::Scrub { common, .. }
     | ClusterCommand::Config { common, .. }
     | ClusterCommand::Rebalance { common, .. }
@@ -120,6 +128,7 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
     let json = common.json;
     connect::run(&common.connect, async |client| match command {
         ClusterCommand::Status { .. } => status::run(&client, json).await,
+        ClusterCommand::Events { .. } => events::run(&client, json).await,
         ClusterCommand::Scrub { start, .. } => scrub::run(&client, *start, json).await,
         ClusterCommand::Config { broker, change, .. } => {
             config::run(&client, *broker, change, json).await

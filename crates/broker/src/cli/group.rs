@@ -1,6 +1,7 @@
-//! `ottla group`: lists and describes groups with their lag, resets their offsets, configures and deletes them.
+//! `ottla group`: lists and describes groups with their lag, changes their offsets, configures and deletes them.
 
 use std::collections::BTreeMap;
+use std::io::{Write, stdout};
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -11,25 +12,27 @@ use ottla_protocol::ids::{Offset, PartitionIndex, TopicPartition};
 use ottla_protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::cluster::events;
 use super::configs::{self, ChangeArgs, GROUP, OF_GROUP};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
-use super::place::{Place, Readers};
 use super::table::{Table, report};
 use crate::client::membership::assigned_partitions;
 use crate::client::record_counts::Tail;
-use crate::client::{
-    Client, ClientError, GroupMember, OffsetQuery, PATIENCE, Retry, check, group_id,
-};
+use crate::client::{Client, ClientError, OffsetQuery, PATIENCE, Retry, check, group_id};
 use crate::computation::in_order::InOrder;
 use crate::metadata::topic_name::OFFSETS_TOPIC;
 
+mod offsets;
 mod share;
 
 /// How long a broker is asked for its groups before the list is shown without them.
 const LIST_LIMIT: Duration = Duration::from_secs(4);
+
+/// Number of rebalances that `describe` shows.
+const REBALANCES: usize = 5;
 
 /// Subcommands of `ottla group`.
 #[derive(Debug, Subcommand)]
@@ -39,7 +42,8 @@ pub(super) enum GroupCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Show the committed offset, the lag and the assigned member for each partition that a group reads
+    /// Show the committed offset, the lag and the assigned member for each partition that a group reads. For groups
+    /// that you name, also show their last rebalances
     Describe {
         #[command(flatten)]
         common: Common,
@@ -50,16 +54,26 @@ pub(super) enum GroupCommand {
     ResetOffsets {
         #[command(flatten)]
         common: Common,
-        /// Where the group continues: `beginning`, `end`, an offset, -N for the last N records of each partition, or a
-        /// time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to now, such
-        /// as -2h
-        #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
-        to: Place,
+        #[command(flatten)]
+        target: offsets::Target,
         /// Reset only this topic, or one partition as TOPIC:PARTITION; repeatable. The default is every topic in which
         /// the group has committed offsets
         #[arg(short, long = "topic", value_name = "TOPIC")]
         topics: Vec<String>,
         /// Commit the new offsets. The group must have no members
+        #[arg(long)]
+        execute: bool,
+        /// Name of the group
+        group: String,
+    },
+    /// Show the committed offsets of a group in a topic. With --execute, delete them
+    DeleteOffsets {
+        #[command(flatten)]
+        common: Common,
+        /// The topic, or one partition as TOPIC:PARTITION; repeatable
+        #[arg(short, long = "topic", value_name = "TOPIC", required = true)]
+        topics: Vec<String>,
+        /// Delete the offsets. No member of the group may subscribe to the topic
         #[arg(long)]
         execute: bool,
         /// Name of the group
@@ -108,12 +122,20 @@ pub(super) fn run(command: GroupCommand) -> Exit {
         }
         GroupCommand::ResetOffsets {
             common,
-            to,
+            target,
             topics,
             execute,
             group,
         } => connect::run(&common.connect, async |client| {
-            reset_offsets(&client, &group, to, &topics, execute, common.json).await
+            offsets::reset(&client, &group, target, &topics, execute, common.json).await
+        }),
+        GroupCommand::DeleteOffsets {
+            common,
+            topics,
+            execute,
+            group,
+        } => connect::run(&common.connect, async |client| {
+            offsets::delete(&client, &group, &topics, execute, common.json).await
         }),
         GroupCommand::Config {
             common,
@@ -300,8 +322,8 @@ async fn describe(client: &Client, named: Vec<String>, json: bool) -> Result<Exi
             all.extend(rows(client, group).await?.unwrap_or_default());
         }
     }
-    for group in named {
-        all.extend(rows(client, &group).await?.ok_or_else(|| {
+    for group in &named {
+        all.extend(rows(client, group).await?.ok_or_else(|| {
             CommandError::Failed(format!(
                 "there is no group {group}; `ottla group list` shows the groups"
             ))
@@ -346,6 +368,9 @@ async fn describe(client: &Client, named: Vec<String>, json: bool) -> Result<Exi
         ]);
     }
     table.print()?;
+    for group in named.iter().filter(|_| !json) {
+        print_rebalances(client, group).await?;
+    }
     if unknown > 0 {
         connect::notice(&format!(
             "the lag is unknown in {unknown} of the rows: no leader answers"
@@ -358,6 +383,18 @@ async fn describe(client: &Client, named: Vec<String>, json: bool) -> Result<Exi
         ));
     }
     complete(&gaps)
+}
+
+/// Prints nothing if the coordinator knows none or does not tell, as that of Apache Kafka.
+async fn print_rebalances(client: &Client, group: &str) -> std::io::Result<()> {
+    let asked = async { events::ask(&*client.coordinator(group).await?, Some(group)).await };
+    let rebalances = asked.await.unwrap_or_default();
+    let mut out = stdout().lock();
+    if !rebalances.is_empty() {
+        writeln!(out, "\nThe last rebalances:")?;
+    }
+    let mut last = rebalances.iter().take(REBALANCES).rev();
+    last.try_for_each(|event| writeln!(out, "{}", events::line(event)))
 }
 
 /// Who reads a partition.
@@ -455,98 +492,4 @@ async fn members(
         }
     }
     Ok((exists, members))
-}
-
-async fn reset_offsets(
-    client: &Client,
-    group: &str,
-    to: Place,
-    topics: &[String],
-    execute: bool,
-    json: bool,
-) -> Result<Exit, CommandError> {
-    let (is_share, committed) = match share::describe(client, group).await? {
-        Some(share) => (true, share.offsets),
-        None => (false, client.committed_offsets(group).await?),
-    };
-    let mut wanted = BTreeMap::new();
-    for topic in topics {
-        let (name, partition) = selected(topic)?;
-        let partitions: &mut Vec<i32> = wanted.entry(name).or_default();
-        partitions.extend(partition);
-    }
-    if wanted.is_empty() {
-        let topics = committed.keys().map(|partition| partition.topic.clone());
-        wanted = topics
-            .map(|topic| (topic, Vec::new()))
-            .collect::<BTreeMap<_, _>>();
-    }
-    if wanted.is_empty() {
-        return Err(CommandError::Failed(format!(
-            "group {group} has committed no offsets: name the topics with --topic"
-        )));
-    }
-    let names: Vec<_> = wanted.keys().cloned().collect();
-    let is_wanted = |partition: &TopicPartition| {
-        let selected = wanted.get(&partition.topic);
-        selected.is_some_and(|only| only.is_empty() || only.contains(&partition.partition.0))
-    };
-    let located = to
-        .locate_for(client, &names, Readers::Unknown, &is_wanted)
-        .await?;
-    let mut table = Table::new(
-        json,
-        &[
-            "group",
-            "topic",
-            "partition",
-            "committedOffset",
-            "newOffset",
-        ],
-    );
-    let mut offsets = BTreeMap::new();
-    for (partition, located) in located {
-        if !is_wanted(&partition) {
-            continue;
-        }
-        let old = committed.get(&partition).map(|offset| offset.0);
-        table.row([
-            group.into(),
-            partition.topic.clone().into(),
-            partition.partition.0.into(),
-            json!(old),
-            Value::from(located.offset.0),
-        ]);
-        offsets.insert(partition, located.offset);
-    }
-    if offsets.is_empty() {
-        return Err(CommandError::Failed(
-            "there is no such partition".to_owned(),
-        ));
-    }
-    if execute && is_share {
-        share::set_offsets(client, group, &offsets).await?;
-    } else if execute {
-        client
-            .commit_offsets(group, &GroupMember::NONE, &offsets)
-            .await?;
-    }
-    table.print()?;
-    if !execute {
-        eprintln!("Nothing is changed yet; --execute commits these offsets.");
-    }
-    Ok(Exit::Success)
-}
-
-/// The topic and partition of `TOPIC` or `TOPIC:PARTITION`. Names of topics have no colon.
-fn selected(text: &str) -> Result<(String, Option<i32>), CommandError> {
-    let Some((topic, partition)) = text.split_once(':') else {
-        return Ok((text.to_owned(), None));
-    };
-    match partition.parse() {
-        Ok(partition) => Ok((topic.to_owned(), Some(partition))),
-        Err(_) => Err(CommandError::Config(format!(
-            "--topic {text}: it must be TOPIC or TOPIC:PARTITION"
-        ))),
-    }
 }

@@ -47,6 +47,9 @@ const KCAT: [(&str, &str); 5] = [
 const HINTS: &[(&str, &str, &str)] = &[
     ("", "-X -F --consumer.config --producer.config --consumer-property --producer-property --command-property --user --password --sasl-mechanism --tls-enabled",
         "brokers are named with -b HOST:PORT, and the settings of TLS and SASL are in the file of --command-config"),
+    ("", "--port", "a broker listens where `listeners` says, as in `--override listeners=PLAINTEXT://127.0.0.1:9093`; --port is for `serve --ephemeral`, and other commands take -b HOST:PORT"),
+    ("events", "events", "that is `ottla cluster events`"),
+    ("group", "--delete-offsets offset-delete", "that is `ottla group delete-offsets GROUP --topic TOPIC`"),
     ("", "--zookeeper", "name a broker with -b HOST:PORT"),
     ("consume", "-r --regex", "--pattern takes a regular expression for whole names of topics"),
     ("consume", "--property --formatter --formatter-property --print-key", "-K TEXT prints keys, and --format or --json all parts of a record"),
@@ -103,8 +106,8 @@ fn parse_words(words: &[OsString]) -> Result<Cli, (clap::Error, Option<&'static 
     })
 }
 
-/// `words` with the flags of the connection after the command, and without the `topic` in `topic consume` and
-/// `topic produce`.
+/// `words` with the flags of the connection after the command, without the `topic` in `topic consume` and `topic produce`,
+/// with `cluster` before `status`, and with `--config` before the file in `serve FILE`.
 fn reordered(words: &[OsString]) -> Vec<OsString> {
     let root = Cli::command();
     let (mut command, mut path, mut flags) = (&root, Vec::new(), Vec::new());
@@ -123,12 +126,27 @@ fn reordered(words: &[OsString]) -> Vec<OsString> {
         if command.get_name() == "topic" && matches!(word, "consume" | "produce") {
             (command, path) = (&root, Vec::new());
         }
+        if path.is_empty() && word == "status" {
+            (command, path) = (
+                root.find_subcommand("cluster").unwrap_or(&root),
+                vec!["cluster".into()],
+            );
+        }
+        if path.is_empty() && word.ends_with(".properties") {
+            return [program, &["--config".into()], rest, &flags].concat();
+        }
         let Some(next) = command.find_subcommand(word) else {
             // The error is to be about this word, not about the flags before it.
             return [program, &path, rest, &flags].concat();
         };
         path.push(rest[0].clone());
         (command, rest) = (next, &rest[1..]);
+    }
+    // kafka-server-start takes its file first.
+    let is_file = |word: &OsString| !word.as_encoded_bytes().starts_with(b"-");
+    if command.get_name() == "serve" && rest.first().is_some_and(is_file) {
+        path.push("--config".into());
+        return [program, &path, rest, &flags].concat();
     }
     [program, &path, &flags, rest].concat()
 }
@@ -144,6 +162,13 @@ fn hint(words: &[OsString], error: &clap::Error) -> Option<&'static str> {
         ErrorKind::InvalidSubcommand => named(ContextKind::InvalidSubcommand)?,
         // rpk's -r has no value. Here it names the registry, as in kcat, so it has taken the topic.
         ErrorKind::MissingRequiredArgument if words.iter().any(|word| word == "-r") => "-r",
+        ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
+            if words
+                .iter()
+                .any(|word| word.as_encoded_bytes().starts_with(b"--port")) =>
+        {
+            "--port"
+        }
         _ => return None,
     };
     let first = words.get(1)?.to_str()?;
@@ -180,6 +205,7 @@ mod tests {
                 ("cluster status --json", "cluster status --json"),
                 ("topic consume consume", "consume consume"),
                 ("topic produce t", "produce t"),
+                ("status", "cluster status"),
                 ("topic describe consume", "topic describe consume"),
             ]);
             let mut words: Vec<_> = typed.split(' ').collect();
@@ -197,6 +223,13 @@ mod tests {
     }
 
     #[test]
+    fn a_file_needs_no_flag() {
+        let expected = parsed("serve --config a.conf --strict").unwrap();
+        assert_eq!(parsed("serve a.conf --strict"), Ok(expected));
+        assert_eq!(parsed("a.properties"), parsed("--config a.properties"));
+    }
+
+    #[test]
     fn what_does_not_work_gets_a_hint() {
         for (line, words) in [
             ("-b a:1 -t t -C", "ottla consume"),
@@ -208,6 +241,9 @@ mod tests {
             ("topic --bootstrap-server a:1 --list", "ottla topic list"),
             ("topic describe --topic t", "without a flag"),
             ("group seek g --to start", "reset-offsets"),
+            ("serve --port 9093", "listeners="),
+            ("--port=9093", "listeners="),
+            ("topic list --port 9093", "-b HOST:PORT"),
             ("topic consume -r t", "--pattern"),
             ("topic list -X brokers=a:1", "--command-config"),
         ] {

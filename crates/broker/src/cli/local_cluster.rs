@@ -1,7 +1,7 @@
 //! `ottla serve --ephemeral --nodes N`: a cluster on loopback for a trial or a test. Each node is a process of its own, so
 //! that it can be killed.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -87,6 +87,14 @@ async fn serve(args: &ServeArgs, nodes: u8, children: &mut Vec<Child>) -> io::Re
                 cluster["schema_registry"] = urls.join(",").into();
             }
             drop(writeln!(io::stdout().lock(), "{cluster}"));
+            if io::stdout().is_terminal() {
+                let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+                eprintln!(
+                    "\nThe status page is {}/. To use this cluster in another terminal:\n  export OTTLA_BOOTSTRAP_SERVER={}",
+                    text(&ready[0]["http"]),
+                    text(&cluster["bootstrap_servers"])
+                );
+            }
         }
     }
 }
@@ -109,6 +117,7 @@ fn command(args: &ServeArgs, id: usize, address: &str, all: &[String]) -> io::Re
         "default.replication.factor=3".to_owned(),
         "min.insync.replicas=2".to_owned(),
     ];
+    let port = args.port.map_or(0, |first| usize::from(first) + id - 1);
     let fixed = [
         format!("node.id={id}"),
         "process.roles=broker,controller".to_owned(),
@@ -117,7 +126,7 @@ fn command(args: &ServeArgs, id: usize, address: &str, all: &[String]) -> io::Re
             voters.collect::<Vec<_>>().join(",")
         ),
         "controller.listener.names=CONTROLLER".to_owned(),
-        format!("listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://{address}"),
+        format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{address}"),
     ];
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["serve", "--ephemeral", "--stop-with-stdin"]);

@@ -6,7 +6,8 @@ use clap::Args;
 
 use super::connect::{CommandError, config_file, variable};
 use super::load::read;
-use crate::client::schema_registry::{RegistryClient, RegistryError};
+use crate::client::schema_registry::{DEFAULT_URL, RegistryClient, RegistryError};
+use crate::config::schema_registry::KEY;
 
 /// Default of `--schema-registry`.
 const URL_VARIABLE: &str = "OTTLA_SCHEMA_REGISTRY";
@@ -43,7 +44,15 @@ pub(super) fn client(
 
 impl From<RegistryError> for CommandError {
     fn from(error: RegistryError) -> Self {
-        Self::Failed(error.to_string())
+        // Whoever has not named a registry expects that of the broker.
+        let is_off = error.is_unanswered() && error.to_string().contains(DEFAULT_URL);
+        Self::Failed(match is_off {
+            true => format!(
+                "{error}. A broker's registry is off unless it runs with --schema-registry or {KEY}; name another \
+                 registry with --schema-registry URL"
+            ),
+            false => error.to_string(),
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
@@ -14,14 +15,14 @@ use ottla_protocol::messages::{
 use tokio::time::timeout;
 
 use super::config::ClientConfig;
-use super::connection::Connection;
+use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::first_answer::first_answer;
 use super::identity;
 use super::notices::Notices;
 use super::retry::Retry;
 use crate::clock::{Clock, SystemClock};
-use crate::config::Endpoint;
+use crate::config::{Endpoint, SecurityProtocol};
 use crate::lock::lock;
 
 /// How long commands wait for a leader, coordinator or broker that is moving or starting.
@@ -33,7 +34,7 @@ const SLOW_COORDINATOR: Duration = Duration::from_secs(5);
 /// How long further bootstrap servers may take to tell their cluster.
 const BOOTSTRAP_CHECK: Duration = Duration::from_secs(2);
 /// Why a bootstrap server may not answer.
-const SILENT_BOOTSTRAP: &str =
+pub(super) const SILENT_BOOTSTRAP: &str =
     "Check the address, and whether a firewall is between here and there";
 
 /// A client of one cluster: it finds leaders and coordinators, and keeps the connections to them.
@@ -71,7 +72,8 @@ impl Client {
         config: ClientConfig,
         say: fn(&str),
     ) -> Result<Self, ClientError> {
-        Self::start(config, Notices::to(say)).await
+        let is_plaintext = config.protocol == SecurityProtocol::Plaintext;
+        Self::start(config, Notices::to(say, is_plaintext)).await
     }
 
     async fn start(config: ClientConfig, notices: Notices) -> Result<Self, ClientError> {
@@ -368,7 +370,35 @@ impl Client {
                 connection = advertised;
             }
         }
-        connection.call(request, newest).await
+        let response = connection.send(request, newest, REQUEST_LIMIT)?;
+        self.waiting_for_controller(connection.endpoint(), response)
+            .await
+    }
+
+    /// Wait for a response that the broker at `endpoint` needs the active controller for. If that takes long because there
+    /// is none, the notice and the error say whom the broker waits for.
+    pub(crate) async fn waiting_for_controller<T>(
+        &self,
+        endpoint: &Endpoint,
+        response: Reply<T>,
+    ) -> Result<T, ClientError> {
+        let explanation = Box::pin(async {
+            let connection = Connection::open(endpoint, &self.config).await.ok()?;
+            loop {
+                let health = connection
+                    .call(&OttlaHealthRequest::default(), 0)
+                    .await
+                    .ok();
+                let reason = health.filter(|it| it.error_code == 0)?.waits_for;
+                if !reason.is_empty() {
+                    return Some(format!("{endpoint} has no controller: {reason}"));
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        });
+        self.notices
+            .explained("controller", explanation, response)
+            .await
     }
 
     /// The coordinator of a group. Waits for one that is starting.

@@ -2,11 +2,13 @@
 //! that looks like a hang. A short wait is normal, so nothing is said about it.
 
 use std::collections::HashMap;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use super::cluster::SILENT_BOOTSTRAP;
 use super::error::ClientError;
+use super::waiting_node::{Silence, silence_of};
 use crate::clock::{Clock, SystemClock};
 use crate::config::Endpoint;
 use crate::lock::lock;
@@ -16,10 +18,15 @@ const SILENT: Duration = Duration::from_secs(2);
 /// An address is reported when it fails again after this time. A command that gives up at once only prints its error.
 const FAILING: Duration = Duration::from_secs(1);
 
+/// Finds out why there is no answer.
+pub(super) type Explanation<'a> = Pin<Box<dyn Future<Output = Option<String>> + Send + 'a>>;
+
 /// What a client is waiting for. The default says nothing.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
     say: Option<fn(&str)>,
+    /// Whether the connections have neither TLS nor a login.
+    is_plaintext: bool,
     /// By subject, such as an address.
     waits: Mutex<HashMap<String, Wait>>,
 }
@@ -32,9 +39,10 @@ struct Wait {
 
 impl Notices {
     /// Notices that are passed to `say`.
-    pub(super) fn to(say: fn(&str)) -> Self {
+    pub(super) fn to(say: fn(&str), is_plaintext: bool) -> Self {
         Self {
             say: Some(say),
+            is_plaintext,
             waits: Mutex::default(),
         }
     }
@@ -47,17 +55,47 @@ impl Notices {
         attempt: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
         let (subject, start) = (endpoint.to_string(), SystemClock.monotonic());
-        let mut attempt = pin!(attempt);
-        let outcome = match tokio::time::timeout(SILENT, &mut attempt).await {
-            Ok(outcome) => outcome,
-            Err(_) => {
-                let text = format!("no answer from {endpoint} yet. {cause}");
-                self.report(&subject, start, Duration::ZERO, &text);
-                attempt.await
-            }
-        };
+        let explanation = Box::pin(async move {
+            let accepted = "It has accepted the connection, so it may be starting or waiting for its quorum: see its log";
+            Some(match silence_of(endpoint, self.is_plaintext).await {
+                Silence::Waiting(reason) => format!("{endpoint} is still starting: {reason}"),
+                Silence::Unreached => format!("no answer from {endpoint} yet. {cause}"),
+                Silence::Unexplained if cause == SILENT_BOOTSTRAP => {
+                    format!("no answer from {endpoint} yet. {accepted}")
+                }
+                Silence::Unexplained => {
+                    format!("no answer from {endpoint} yet. {accepted}. {cause}")
+                }
+            })
+        });
+        let outcome = self.explained(&subject, explanation, attempt).await;
         self.note(&subject, start, FAILING, outcome.as_ref().err());
         outcome
+    }
+
+    /// Runs `attempt`. If that is slow, `explanation` is reported, and is added to the error of a timeout.
+    pub(super) async fn explained<T>(
+        &self,
+        subject: &str,
+        explanation: Explanation<'_>,
+        attempt: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
+        let (mut attempt, start) = (pin!(attempt), SystemClock.monotonic());
+        let explained = async {
+            tokio::time::sleep(SILENT).await;
+            explanation.await
+        };
+        let text = tokio::select! {
+            outcome = &mut attempt => return outcome,
+            Some(text) = explained, if self.say.is_some() => text,
+        };
+        self.report(subject, start, Duration::ZERO, &text);
+        attempt.await.map_err(|error| match error {
+            ClientError::Timeout { seconds, .. } => {
+                ClientError::NotAvailable(format!("gave up after {seconds} s: {text}"))
+            }
+            error => error,
+        })
     }
 
     /// Notes how an attempt has ended that began at `start`. An `error` that will be retried is reported once `subject`

@@ -95,6 +95,12 @@ pub(crate) fn date(text: &str) -> Option<Timestamp> {
         Some(at) => (time[..at].trim_end(), &time[at..]),
         None => (time, "Z"),
     };
+    // `date +%z` and Python's logging write no colon, and PostgreSQL no minutes.
+    let zone = match zone.split_at_checked("+00".len()) {
+        Some((hours, "")) => format!("{hours}:00"),
+        Some((hours, minutes)) if !minutes.starts_with(':') => format!("{hours}:{minutes}"),
+        _ => zone.to_owned(),
+    };
     let seconds = if time.len() == "00:00".len() {
         ":00"
     } else {
@@ -122,6 +128,9 @@ mod tests {
             ("1970-01-01", Place::At(Timestamp(0))),
             ("1969-12-31T23:59:59.999", Place::At(Timestamp(0))),
             ("1970-01-01 02:00+01:00", Place::At(Timestamp(3_600_000))),
+            ("1970-01-01T02:30:00+0130", Place::At(Timestamp(3_600_000))),
+            ("1970-01-01 00:00:00 -0100", Place::At(Timestamp(3_600_000))),
+            ("1970-01-01 02:00+01", Place::At(Timestamp(3_600_000))),
             ("1970-01-01 00:00:01.500 UTC", Place::At(Timestamp(1500))),
             (
                 "2000-02-29T23:59:59.5Z",

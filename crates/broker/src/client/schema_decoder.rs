@@ -18,6 +18,9 @@ const MAX_SCHEMAS: usize = 256;
 pub(crate) trait SchemaSource: Send + Sync {
     /// The schema with this id, which was probably registered in `subject`. May block.
     fn schema(&self, id: SchemaId, subject: &Subject) -> Result<Schema, Error>;
+
+    /// The answer of its API to a GET of this path and query. May block.
+    fn look_up(&self, path: &str) -> Result<serde_json::Value, Error>;
 }
 
 /// The part of a record that has a schema.

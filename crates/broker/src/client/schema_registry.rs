@@ -21,6 +21,8 @@ use crate::config::Password;
 use crate::security::tls::ClientTls;
 use channel::Channel;
 
+/// The registry of a client that names none.
+pub(crate) const DEFAULT_URL: &str = "http://localhost:8081";
 /// The type of the API's requests and responses.
 pub(crate) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The header `Server` of Ottla's registry, which never cuts a list off.
@@ -244,6 +246,10 @@ impl RegistryClient {
 }
 
 impl SchemaSource for RegistryClient {
+    fn look_up(&self, path: &str) -> Result<Value, Error> {
+        Ok(self.get(path)?)
+    }
+
     fn schema(&self, id: SchemaId, subject: &Subject) -> Result<Schema, Error> {
         let query = format!("?subject={}", escaped(subject.as_str()));
         let path = match id {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use ottla_protocol::declared::ottla_status::NodeProblem;
 use ottla_storage::TailKind;
 
 use super::{Controllers, NAMED, TIER_MAP};
@@ -39,6 +40,15 @@ pub(crate) struct BrokerState {
     pub(crate) problems: Vec<String>,
     /// What it says about its settings, which the status page has there too.
     pub(crate) warnings: Vec<String>,
+    /// What else it says about itself, as for its status page.
+    pub(crate) reported: Vec<NodeProblem>,
+}
+
+impl BrokerState {
+    /// Whether it says that something is wrong which its clients may notice.
+    pub(super) fn is_troubled(&self) -> bool {
+        !self.problems.is_empty() || self.reported.iter().any(|it| it.is_urgent)
+    }
 }
 
 /// Whether a broker takes part in the cluster.

@@ -194,3 +194,104 @@ fn running_brokers_with_one_address_are_a_problem() {
     state.brokers[2].standing = Standing::Down;
     assert!(!lines(&state).join("\n").contains("same address"));
 }
+
+/// Takes a broker out of all partitions, as the controller does.
+fn fence(state: &mut ClusterState, id: i32) {
+    state.brokers[id as usize - 1].standing = Standing::Down;
+    for partition in state.topics.iter_mut().flat_map(|it| &mut it.partitions) {
+        partition.in_sync.retain(|other| *other != id);
+        partition.leader = partition.in_sync.first().copied().unwrap_or(-1);
+    }
+}
+
+#[test]
+fn a_node_that_is_down_is_one_cause_and_urgent_only_if_clients_notice() {
+    let mut state = cluster(3, (0..12).map(|it| topic(&format!("t{it}"), 3)).collect());
+    state.controllers = Controllers::Active(vec![Voter {
+        id: 3,
+        is_behind: true,
+        ..Voter::default()
+    }]);
+    fence(&mut state, 3);
+    let [cause] = &explain(&state)[..] else {
+        panic!("{state:?}")
+    };
+    assert_eq!(
+        (&*cause.text, cause.is_urgent),
+        ("broker 3 is not running", false)
+    );
+    assert_eq!(
+        cause.effect,
+        "12 partitions with replicas that are not in sync"
+    );
+    assert_eq!(cause.consequences.len(), 13);
+    assert_eq!(state.impact().text, "clients can read and write");
+
+    fence(&mut state, 2);
+    let [cause] = &explain(&state)[..] else {
+        panic!("{state:?}")
+    };
+    assert_eq!(
+        (&*cause.text, cause.is_urgent),
+        ("brokers 2,3 are not running", true)
+    );
+    assert_eq!(
+        state.impact().text,
+        "clients cannot write with acks=all to 12 partitions (t0, t1, t2 and 9 more)"
+    );
+}
+
+#[test]
+fn without_a_quorum_the_metadata_is_not_taken_at_its_word() {
+    let mut state = cluster(3, vec![topic("a", 3), topic("b", 3), topic("c", 1)]);
+    state.topics[1].partitions[0].leader = 2;
+    state.controllers = Controllers::Inactive(None);
+    assert!(state.impact().text.contains("can read and write for now"));
+    for broker in &mut state.brokers[1..] {
+        broker.standing = Standing::Unreachable("refused".to_owned());
+    }
+    assert_eq!(
+        state.impact().text,
+        "clients can neither read nor write 1 partition (b), and cannot write with acks=all to 1 partition (a)"
+    );
+    let causes = explain(&state).into_iter().map(|it| it.text);
+    assert_eq!(
+        Vec::from_iter(causes),
+        ["the quorum is lost, so no controller is active: brokers 2,3 do not answer"]
+    );
+}
+
+#[test]
+fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
+    for seed in seeds(300) {
+        let mut random = Random(seed);
+        let topics = (0..4).map(|number| topic(&format!("t{number}"), 1 + random.index(3)));
+        let mut state = cluster(3, topics.collect());
+        for _ in 0..random.index(4) {
+            let id = 1 + random.index(3);
+            match random.index(5) {
+                0 => fence(&mut state, id as i32),
+                1 => state.brokers[id - 1].standing = Standing::Unreachable("it hangs".to_owned()),
+                2 => state.brokers[id - 1].problems = vec!["its disk is slow".to_owned()],
+                3 => _ = state.topics[id].partitions[0].in_sync.pop(),
+                _ => state.controllers = Controllers::Inactive(None),
+            }
+        }
+        let causes = explain(&state);
+        for finding in assess(&state) {
+            let texts = causes
+                .iter()
+                .flat_map(|it| it.consequences.iter().chain([&it.text]));
+            assert_eq!(
+                texts.filter(|it| **it == finding.text).count(),
+                1,
+                "seed {seed}: {causes:?}"
+            );
+        }
+        let is_urgent = causes.iter().any(|it| it.is_urgent);
+        assert!(
+            is_urgent || !state.impact().is_affected,
+            "seed {seed}: {state:?}"
+        );
+    }
+}

@@ -31,11 +31,13 @@ mod kind;
 mod member_state;
 mod membership;
 mod memory;
+mod modern_causes;
 mod modern_group;
 mod offset_commit;
 mod offset_expiration;
 mod offsets_topic;
 mod partition_for;
+mod rebalances;
 mod shard_state;
 mod streams;
 mod streams_membership;
@@ -58,8 +60,10 @@ use self::kind::{Group, ModernType};
 use self::membership::check_group_id;
 use self::memory::{GroupLimits, GroupMemory};
 use self::message::{AfterAppend, GroupRequest, GroupResponse, append_error};
+use self::modern_causes::ModernCauses;
 use self::offsets::Offsets;
 pub use self::partition_for::partition_for;
+use self::rebalances::Rebalances;
 use self::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord, OffsetCommitValue};
 use self::shard_state::ShardState;
 pub use self::shard_state::{GroupEffect, NewId};
@@ -68,6 +72,7 @@ use self::topics::Topics;
 use super::shard::{AppendFailure, Deadline, Now, RecordOrigin, ReplyTo, Shard, TimerTable};
 use crate::computation;
 use crate::response_budget::ResponseBudget;
+use crate::telemetry::events::EventLog;
 
 /// One shard of the group coordinator.
 #[derive(Debug)]
@@ -77,6 +82,7 @@ pub struct GroupShard {
     offsets: Offsets,
     /// The group of the current request or timeout, for log lines; empty if there are several.
     current: String,
+    modern_causes: ModernCauses,
 }
 
 impl GroupShard {
@@ -99,10 +105,12 @@ impl GroupShard {
                 counts: sample::Counts::default(),
                 memory: GroupMemory::new(&GroupLimits::new(i64::MAX, i64::MAX)),
                 assignors: Assignor::ALL.into(),
+                rebalances: Rebalances::default(),
             },
             groups: HashMap::new(),
             offsets: Offsets::default(),
             current: String::new(),
+            modern_causes: ModernCauses::default(),
         }
     }
 
@@ -115,6 +123,12 @@ impl GroupShard {
     /// The same shard, whose consumer groups may use these assignors; the first is the default.
     fn with_assignors(mut self, assignors: Vec<Assignor>) -> Self {
         self.shard.assignors = assignors;
+        self
+    }
+
+    /// The same shard, whose rebalances are among these events.
+    fn reporting_to(mut self, events: Option<Arc<EventLog>>) -> Self {
+        self.shard.rebalances = events.map(Rebalances::reporting_to).unwrap_or_default();
         self
     }
 
@@ -388,6 +402,7 @@ impl GroupShard {
             _ => {}
         }
         let is_long = memory.is_large(&group);
+        self.note_cause(&group, &record);
         computation::run(is_long, || {
             self.replay_modern(kind, &group, is_tombstone, record)
         });
@@ -405,7 +420,11 @@ impl Shard for GroupShard {
     fn handle_request(&mut self, now: Now, request: GroupRequest, reply_to: ReplyTo) {
         self.shard.now = now;
         self.current.clear();
-        self.current.extend(admission::group_of(&request));
+        self.current.extend(match &request {
+            GroupRequest::Heartbeat(request) => Some(&**request.group_id),
+            request => admission::group_of(request),
+        });
+        self.modern_causes.begin(None);
         computation::run(self.is_long(&request), || self.dispatch(request, reply_to));
     }
 
@@ -416,6 +435,7 @@ impl Shard for GroupShard {
         };
         self.current.clear();
         self.current.extend(key.group());
+        self.modern_causes.begin(Some(&key));
         let memory = &mut self.shard.memory;
         let is_long = match &key {
             TimerKey::ExpireOffsets => memory.is_shard_large(),
@@ -478,6 +498,7 @@ impl Shard for GroupShard {
 
     fn handle_loaded(&mut self, now: Now) {
         self.shard.now = now;
+        self.modern_causes.is_loaded = true;
         let interval_ms = self.shard.config.offsets_retention_check_interval_ms;
         self.shard.set_timer(TimerKey::ExpireOffsets, interval_ms);
         for group in self.groups.values_mut() {
@@ -485,7 +506,7 @@ impl Shard for GroupShard {
                 Group::Classic(group) => {
                     group.handle_loaded(&mut self.shard);
                     if group.awaits_rebalance() {
-                        group.prepare_rebalance(&mut self.shard);
+                        group.rebalance_because(&mut self.shard, membership::DOWNGRADED);
                     }
                 }
                 Group::Consumer(group) => group.handle_loaded(&mut self.shard),
@@ -528,6 +549,7 @@ impl Shard for GroupShard {
     fn poll_effect(&mut self) -> Option<GroupEffect> {
         let effect = self.shard.effects.pop_front();
         if effect.is_none() {
+            self.follow_rebalance();
             self.settle_memory();
         }
         effect

@@ -24,6 +24,8 @@ use crate::computation::spawn;
 use crate::partition::manager::PartitionManager;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
+use crate::telemetry::events::words::{listed, quoted};
+use crate::telemetry::events::{Action, NewEvent};
 
 /// Maximum length of a directory name.
 const MAX_DIR_NAME_LEN: usize = 255;
@@ -58,17 +60,25 @@ impl Handler for AlterReplicaLogDirs {
         let refused = refused(&request, ResponseError::UnknownServerError);
         // Blocks, because it creates directories.
         let work = spawn::blocking(move || begin_moves(&partitions, &request));
-        work.await.unwrap_or_else(|error| {
+        let (response, moves) = work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot move replicas");
-            refused
-        })
+            (refused, Vec::new())
+        });
+        if !moves.is_empty() {
+            let (node, moves) = (broker.config().node_id(), listed(&moves));
+            let text = format!("assigned replicas to directories of broker {node}: {moves}");
+            broker.record(context, NewEvent::new(Action::ReplicasReassigned, &text));
+        }
+        response
     }
 }
 
+/// Also returns the moves that have begun, in words.
 fn begin_moves(
     partitions: &PartitionManager,
     request: &AlterReplicaLogDirsRequest,
-) -> AlterReplicaLogDirsResponse {
+) -> (AlterReplicaLogDirsResponse, Vec<String>) {
+    let mut moves = Vec::new();
     let mut wanted: Vec<(StrBytes, (i32, &str))> = Vec::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
@@ -82,6 +92,7 @@ fn begin_moves(
         let indexes = indexes.into_iter().latest();
         let results = indexes.into_iter().map(|(index, dir)| {
             let moved = begin_move(partitions, &topic, index, Path::new(dir));
+            moves.extend(moved.map(|()| format!("{topic}-{index} to {}", quoted(dir))));
             AlterReplicaLogDirPartitionResult::default()
                 .with_partition_index(index)
                 .with_error_code(moved.err().map_or(0, |error| error.code()))
@@ -91,7 +102,8 @@ fn begin_moves(
             .with_topic_name(TopicName(topic))
             .with_partitions(results)
     });
-    AlterReplicaLogDirsResponse::default().with_results(results.collect())
+    let response = AlterReplicaLogDirsResponse::default().with_results(results.collect());
+    (response, moves)
 }
 
 /// The error for every partition, as often as the request lists it.

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicName,
 };
 
+use super::group_events::note_membership;
 use super::group_request::{ask, origin, serves_consumer_protocol};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -52,6 +53,7 @@ impl Handler for ConsumerGroupHeartbeat {
             return refused(ResponseError::TopicAuthorizationFailed);
         }
         let request = GroupRequest::ConsumerGroupHeartbeat(origin(context, version), request);
+        note_membership(broker, context, &group, &request);
         let response = ask(broker, &group, request, |response| match response {
             GroupResponse::ConsumerGroupHeartbeat(response) => Some(response),
             _ => None,

@@ -16,6 +16,8 @@ use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::share_progress;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
+use crate::telemetry::events::words::quoted;
+use crate::telemetry::events::{Action, NewEvent};
 
 /// The DeleteGroups API.
 #[derive(Debug)]
@@ -65,6 +67,16 @@ impl Handler for DeleteGroups {
                 Ok(_) => {}
                 Err(error) => results.extend(ids.iter().map(|id| refused(id, error))),
             }
+        }
+        for deleted in results.iter().filter(|it| it.error_code == 0) {
+            let text = format!(
+                "deleted group {} with its offsets",
+                quoted(&deleted.group_id)
+            );
+            broker.record(
+                context,
+                NewEvent::new(Action::GroupDeleted, &text).group(&deleted.group_id),
+            );
         }
         respond(results)
     }

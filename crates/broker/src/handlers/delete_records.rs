@@ -29,6 +29,8 @@ use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::request::RequestContext;
 use crate::security::Operation;
+use crate::telemetry::events::words::listed;
+use crate::telemetry::events::{Action, NewEvent};
 
 /// The low watermark returned with an error.
 const NO_LOW_WATERMARK: Offset = Offset(-1);
@@ -67,6 +69,11 @@ impl Handler for DeleteRecords {
             tracing::error!(%error, "cannot delete records");
             Vec::new()
         });
+        for of_topic in deleted.chunk_by(|one, next| one.0.0 == next.0.0) {
+            if let Some(event) = event(of_topic) {
+                broker.record(context, event);
+            }
+        }
         let mut results = Vec::new();
         for (key, deleted) in deleted {
             let result = match deleted {
@@ -80,13 +87,16 @@ impl Handler for DeleteRecords {
 }
 
 /// The result for each partition: `T` if its records were deleted.
-type Results<T> = Vec<((TopicName, i32), Result<T, ResponseError>)>;
+type Results<T> = Vec<PartitionResult<T>>;
+type PartitionResult<T> = ((TopicName, i32), Result<T, ResponseError>);
 
 /// A partition whose records this broker has deleted in its own log.
 struct Deleted {
     partition: Arc<Partition>,
     /// The leader epoch just before the deletion.
     epoch: LeaderEpoch,
+    /// The log start offset just before the deletion.
+    old_start: Offset,
     /// The new log start offset.
     start: Offset,
 }
@@ -113,6 +123,23 @@ impl Deleted {
     }
 }
 
+/// The event for the partitions of one topic, if any of them has lost records.
+fn event(of_topic: &[PartitionResult<Deleted>]) -> Option<NewEvent> {
+    let moves = of_topic.iter().filter_map(|((_, index), deleted)| {
+        let deleted = deleted.as_ref().ok().filter(|it| it.start > it.old_start)?;
+        Some(format!(
+            "partition {index} from {} to {}",
+            deleted.old_start, deleted.start
+        ))
+    });
+    let (moves, topic) = (Vec::from_iter(moves), &*of_topic.first()?.0.0);
+    let text = format!(
+        "deleted records of topic {topic}, by moving the start of {}",
+        listed(&moves)
+    );
+    (!moves.is_empty()).then(|| NewEvent::new(Action::RecordsDeleted, &text).topic(topic))
+}
+
 /// Delete records, except from the topics in `denied`. Returns the new log start offsets of this broker.
 fn delete(
     partitions: &PartitionManager,
@@ -135,20 +162,22 @@ fn delete(
         };
         match found {
             Ok(partition) => {
-                keys.push((key, partition.leader_epoch()));
+                let old_start = partition.reader().log_start_offset();
+                keys.push((key, partition.leader_epoch(), old_start));
                 work.push((partition, offset));
             }
             Err(error) => results.push((key, Err(error))),
         }
     }
     let done = partitions.delete_records(&work);
-    for (((key, epoch), (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
+    for (((key, epoch, old_start), (partition, _)), start) in keys.into_iter().zip(work).zip(done) {
         let start = start.map_err(|error| error.code());
         results.push((
             key,
             start.map(|start| Deleted {
                 partition,
                 epoch,
+                old_start,
                 start,
             }),
         ));

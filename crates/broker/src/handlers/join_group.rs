@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 
+use super::group_events::note_membership;
 use super::group_request::{ask, origin};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -44,6 +45,7 @@ impl Handler for JoinGroup {
         {
             true => {
                 let request = GroupRequest::JoinGroup(origin(context, version), request);
+                note_membership(broker, context, &group, &request);
                 let response = ask(broker, &group, request, |response| match response {
                     GroupResponse::JoinGroup(response) => Some(response),
                     _ => None,

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
+use super::group_events::note_membership;
 use super::group_request::{ask, origin};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -39,6 +40,7 @@ impl Handler for LeaveGroup {
             return refused(ResponseError::GroupAuthorizationFailed);
         }
         let request = GroupRequest::LeaveGroup(origin(context, version), request);
+        note_membership(broker, context, &group, &request);
         let response = ask(broker, &group, request, |response| match response {
             GroupResponse::LeaveGroup(response) => Some(response),
             _ => None,

@@ -18,7 +18,7 @@ use ottla_protocol::messages::offset_commit_request as coordinator;
 
 use super::group_request::{ask, origin};
 use super::offset_topics::{OffsetTopic, OffsetTopics};
-use super::{Errors, Handler, ThrottleTime};
+use super::{Errors, Handler, ThrottleTime, group_events};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::request::RequestContext;
@@ -56,6 +56,7 @@ impl Handler for OffsetCommit {
             .leaders()
             .before_commit(broker.groups(), &group)
             .await;
+        let mut reset = group_events::reset_by(broker, context, &known).await;
         let request = GroupRequest::OffsetCommit(origin(context, version), known);
         let committed = ask(broker, &group, request, |response| match response {
             GroupResponse::OffsetCommit(response) => Some(response),
@@ -67,6 +68,11 @@ impl Handler for OffsetCommit {
         };
         // The coordinator answers in the order of its request.
         let mut results = results.iter().flat_map(|topic| &topic.partitions);
+        if !reset.is_empty() {
+            let mut results = results.clone();
+            reset.retain(|_| results.next().is_some_and(|it| it.error_code == 0));
+            group_events::offsets_set(broker, context, &group, reset);
+        }
         let partitions = (response.topics.iter_mut()).flat_map(|topic| &mut topic.partitions);
         for sent in partitions.filter(|partition| partition.error_code == 0) {
             sent.error_code = (results.next()).map_or(error.code(), |result| result.error_code);

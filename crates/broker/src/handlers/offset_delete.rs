@@ -9,6 +9,7 @@ use ottla_protocol::messages::offset_delete_response::{
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
 
+use super::group_events::offsets_deleted;
 use super::group_request::ask;
 use super::offset_topics::OffsetTopics;
 use super::{Errors, Handler, ThrottleTime};
@@ -53,6 +54,13 @@ impl Handler for OffsetDelete {
             .await
             .unwrap_or_else(|error| OffsetDeleteResponse::default().with_error_code(error.code()));
         if response.error_code == 0 {
+            for topic in &response.topics {
+                let deleted = topic.partitions.iter().filter(|it| it.error_code == 0);
+                let deleted: Vec<_> = deleted.map(|it| it.partition_index).collect();
+                if !deleted.is_empty() {
+                    offsets_deleted(broker, context, &group, &topic.name, Some(&deleted));
+                }
+            }
             response.topics = merge(unknown, response.topics);
         }
         response

@@ -83,6 +83,11 @@ impl Handler for OttlaHealth {
             slow_brokers: reports
                 .map(|(broker_id, problem)| DiskReport { broker_id, problem })
                 .collect(),
+            waits_for: broker
+                .telemetry()
+                .health
+                .lack_of_quorum()
+                .unwrap_or_default(),
         }
     }
 }

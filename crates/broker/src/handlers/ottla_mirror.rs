@@ -10,6 +10,8 @@ use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
+use crate::telemetry::events::words::{listed, quoted};
+use crate::telemetry::events::{Action, NewEvent};
 
 /// The OttlaMirror API.
 #[derive(Debug)]
@@ -41,6 +43,12 @@ impl Handler for OttlaMirror {
             };
         }
         let mut response = broker.parts().mirrors.answer(&request).await;
+        if !request.resume.is_empty() {
+            let topics: Vec<_> = request.resume.iter().map(|it| quoted(it)).collect();
+            let (node, topics) = (broker.config().node_id(), listed(&topics));
+            let text = format!("asked broker {node} to resume the mirrors {topics}");
+            broker.record(context, NewEvent::new(Action::MirrorChanged, &text));
+        }
         // Whoever may promote must see all mirrors, or some would be left behind unnoticed.
         if !broker.authorize_quietly(context, Operation::Alter, Resource::Cluster) {
             response.topics.retain(|topic| {

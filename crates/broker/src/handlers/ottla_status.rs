@@ -1,9 +1,10 @@
 //! OttlaStatus, version 0: another broker asks for this one's part of a status page. It needs ClusterAction.
+//! With Describe on the cluster, `ottla cluster status` gets the urgent problems of the node, and nothing else.
 
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_status::{OttlaStatusRequest, OttlaStatusResponse};
+use ottla_protocol::declared::ottla_status::{NodeStatus, OttlaStatusRequest, OttlaStatusResponse};
 
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -32,10 +33,36 @@ impl Handler for OttlaStatus {
             error_code: error.code(),
             ..OttlaStatusResponse::default()
         };
-        if !broker.authorize(context, Operation::ClusterAction, Resource::Cluster) {
+        let only_node = OttlaStatusRequest {
+            node: true,
+            ..OttlaStatusRequest::default()
+        };
+        let gets_only_problems = request == only_node
+            && !broker.authorize_quietly(context, Operation::ClusterAction, Resource::Cluster);
+        let operation = match gets_only_problems {
+            true => Operation::Describe,
+            false => Operation::ClusterAction,
+        };
+        if !broker.authorize(context, operation, Resource::Cluster) {
             return refused(ResponseError::ClusterAuthorizationFailed);
         }
         let report = broker.telemetry().status_reporter.report(request).await;
-        report.unwrap_or_else(|| refused(ResponseError::BrokerNotAvailable))
+        match report {
+            Some(report) if gets_only_problems => urgent_problems(report),
+            Some(report) => report,
+            None => refused(ResponseError::BrokerNotAvailable),
+        }
+    }
+}
+
+fn urgent_problems(report: OttlaStatusResponse) -> OttlaStatusResponse {
+    let mut problems = report.node.unwrap_or_default().problems;
+    problems.retain(|problem| problem.is_urgent);
+    OttlaStatusResponse {
+        node: Some(NodeStatus {
+            problems,
+            ..NodeStatus::default()
+        }),
+        ..OttlaStatusResponse::default()
     }
 }

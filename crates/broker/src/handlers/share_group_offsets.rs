@@ -17,6 +17,7 @@ use ottla_protocol::declared::{
 };
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
 
+use super::group_events::{MovedOffset, offsets_deleted, offsets_set};
 use super::group_request::{ask, serves_share_groups};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -255,6 +256,15 @@ impl Handler for AlterShareGroupOffsets {
         let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(|topic| {
             broker.authorize(context, Operation::Read, Resource::Topic(&topic.topic_name))
         });
+        let mut moved = Vec::new();
+        for topic in &allowed {
+            moved.extend(topic.partitions.iter().map(|it| MovedOffset {
+                topic: topic.topic_name.clone(),
+                partition: it.partition_index,
+                from: None,
+                to: it.start_offset,
+            }));
+        }
         request.topics = allowed;
         let request = GroupRequest::AlterShareGroupOffsets(request);
         let altered = ask(broker, &group, request, |response| match response {
@@ -280,6 +290,13 @@ impl Handler for AlterShareGroupOffsets {
                 }
             }
         }
+        let results = response.responses.iter().flat_map(|topic| {
+            let done = topic.partitions.iter().filter(|it| it.error_code == 0);
+            done.map(|it| (&topic.topic_name, it.partition_index))
+        });
+        let done: BTreeSet<_> = results.collect();
+        moved.retain(|it| done.contains(&(&it.topic, it.partition)));
+        offsets_set(broker, context, &group, moved);
         let error = ResponseError::TopicAuthorizationFailed;
         response.responses.extend(denied.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter();
@@ -364,6 +381,9 @@ impl Handler for DeleteShareGroupOffsets {
             result(name, *topic, errors.get(topic).map(|error| error.code()))
         });
         let mut responses: Vec<_> = done.collect();
+        for done in responses.iter().filter(|it| it.error_code == 0) {
+            offsets_deleted(broker, context, &group, &done.topic_name, None);
+        }
         responses.extend(deleted.refused);
         let error = Some(ResponseError::TopicAuthorizationFailed);
         responses.extend(denied.iter().map(|name| result(name, TopicId::ZERO, error)));

@@ -14,6 +14,7 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::group_events::note_membership;
 use super::group_request::{ask, origin, serves_streams_protocol};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -60,6 +61,7 @@ impl Handler for StreamsGroupHeartbeat {
             return refused(error, message);
         }
         let request = GroupRequest::StreamsGroupHeartbeat(origin(context, version), request);
+        note_membership(broker, context, &group, &request);
         let heartbeat = ask(broker, &group, request, |response| match response {
             GroupResponse::StreamsGroupHeartbeat(heartbeat) => Some(*heartbeat),
             _ => None,

@@ -147,6 +147,8 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             shares,
             share_partitions,
             transactions,
+            left_groups: Default::default(),
+            committed_from_outside: Default::default(),
         }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(&clock))),
         config,

@@ -8,6 +8,8 @@ use tokio::time::sleep;
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::metadata::controller_server::ControllerServer;
+use crate::telemetry::events::words::counted;
+use crate::telemetry::events::{Action, NewEvent};
 
 /// Interval between checks for partitions that need an unclean election, as in Apache Kafka.
 const UNCLEAN_PERIOD: Duration = Duration::from_secs(300);
@@ -91,10 +93,11 @@ impl Task {
                 Self::ElectUnclean => {
                     let elected = server.decide(|it| it.elect_unclean_leaders());
                     if let Ok(partitions @ 1..) = elected.await {
-                        tracing::warn!(
-                            partitions,
-                            "elected leaders that may lack records (unclean.leader.election.enable)"
+                        let text = format!(
+                            "elected leaders that may lack records (unclean.leader.election.enable) in {}",
+                            counted(partitions, "partition")
                         );
+                        (server.event_log).record(NewEvent::new(Action::UncleanElection, &text));
                     }
                 }
                 Self::WriteNoOp if end() == before => {

@@ -33,6 +33,7 @@ pub(crate) fn start(broker: &Arc<Broker>, brokers: Option<Arc<Brokers>>) {
         metadata: Arc::clone(metadata),
         own_id,
         fetch: fetch_from(brokers.clone(), shutdown.clone()),
+        events: Arc::clone(&broker.telemetry().events),
         shutdown: shutdown.clone(),
     };
     scheduler::every("repair", PERIOD, shutdown, move || repair.run());

@@ -27,6 +27,8 @@ use super::voter::replica::Replica;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::lock::lock;
+use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::events::{Action, EventLog, NewEvent};
 use crate::telemetry::log::Repeats;
 
 /// An observer that has not fetched for this long is forgotten, ms (`LeaderState.OBSERVER_SESSION_TIMEOUT_MS`).
@@ -65,6 +67,7 @@ pub(crate) struct ControllerServer {
     pub(crate) replica: Arc<Replica>,
     node_id: BrokerId,
     clock: Arc<dyn Clock>,
+    pub(crate) event_log: Arc<EventLog>,
     /// Set when the node has first caught up with a leader.
     cluster_id: OnceLock<Arc<str>>,
     tenure: watch::Receiver<Option<Tenure>>,
@@ -95,6 +98,7 @@ impl ControllerServer {
         config: Arc<BrokerConfig>,
         clock: Arc<dyn Clock>,
         calls: mpsc::Receiver<ControllerCall>,
+        event_log: Arc<EventLog>,
     ) -> (Arc<Self>, impl Future<Output = ()> + Send) {
         let session_ms = u64::try_from(config.quorum.broker_session_timeout_ms);
         let session = Duration::from_millis(session_ms.unwrap_or(0));
@@ -107,6 +111,7 @@ impl ControllerServer {
             replica: Arc::clone(&replica),
             node_id: config.node_id(),
             clock: Arc::clone(&clock),
+            event_log: Arc::clone(&event_log),
             cluster_id: OnceLock::new(),
             tenure: tenure.subscribe(),
             leadership: watch::Sender::new(Leadership::UNKNOWN),
@@ -122,6 +127,7 @@ impl ControllerServer {
             config,
             clock,
             heartbeats,
+            event_log,
             calls,
             events: waiting,
             tenure,
@@ -321,14 +327,13 @@ impl ControllerServer {
         self.reported.notified().await;
         let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
         let elected = self.decide(move |controller| controller.elect_by_logs(&heartbeats, now));
-        if let Some(mut unclean) = elected.await.ok().filter(|names| !names.is_empty()) {
-            let partitions = unclean.len();
-            unclean.truncate(NAMED_PARTITIONS);
-            tracing::warn!(
-                partitions,
-                such_as = unclean.join(", "),
-                "no replica is known to have all committed records: elected the one with the longest log"
+        if let Some(unclean) = elected.await.ok().filter(|names| !names.is_empty()) {
+            let text = format!(
+                "no replica is known to have all committed records: elected the one with the longest log in {}: {}",
+                counted(unclean.len(), "partition"),
+                first_of(&unclean, NAMED_PARTITIONS)
             );
+            (self.event_log).record(NewEvent::new(Action::UncleanElection, &text));
         }
     }
 
@@ -371,7 +376,8 @@ impl ControllerServer {
             };
             for (broker, failure) in fenced {
                 self.heartbeats.note_failure(broker, now);
-                tracing::warn!(%broker, "fenced a broker that {failure}");
+                let text = format!("fenced a broker, node {broker}, that {failure}");
+                (self.event_log).record(NewEvent::new(Action::BrokerFenced, &text));
             }
         }
     }

@@ -36,6 +36,7 @@ use super::round::{self, Basis, Round};
 use super::size_limit::SizeLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
+use crate::telemetry::events::EventLog;
 
 /// The controller of this node. It is set up on the thread that starts the broker: [`Self::new`], [`Self::append`] for
 /// the first records of a new cluster, [`Self::register`], and then [`Self::run`].
@@ -47,6 +48,7 @@ pub struct EmbeddedController<L> {
     clock: Arc<dyn Clock>,
     publishers: Vec<Arc<dyn MetadataPublisher>>,
     cache: Arc<MetadataCache>,
+    event_log: Arc<EventLog>,
 }
 
 impl<L> fmt::Debug for EmbeddedController<L> {
@@ -74,6 +76,7 @@ impl<L: RecordLog> EmbeddedController<L> {
             log,
             loader,
             size_limit: SizeLimit::new(&config.quorum),
+            event_log: Arc::new(EventLog::new(config.node_id(), Arc::clone(&clock))),
             config,
             clock,
             publishers: Vec::new(),
@@ -84,6 +87,11 @@ impl<L: RecordLog> EmbeddedController<L> {
             controller.append(&[AbortTransactionRecord { reason }.into()])?;
         }
         Ok(controller)
+    }
+
+    /// The same controller, whose decisions are among the events of `event_log`.
+    pub(crate) fn reporting_to(self, event_log: Arc<EventLog>) -> Self {
+        Self { event_log, ..self }
     }
 
     /// The metadata log.
@@ -204,6 +212,7 @@ impl<L: RecordLog> EmbeddedController<L> {
             end_offset: self.log.end_offset(),
             kraft_version: self.cache.kraft_version(),
             heartbeats: None,
+            event_log: &self.event_log,
         });
         let mut next = Some(first);
         while let Some(call) = next {

@@ -3,8 +3,11 @@
 //! The records are replayed as they are decided, so the log gets no invalid one. They contain every time and id that was
 //! chosen, so applying them decides nothing. Whoever commits the records sends the replies.
 
+use std::sync::Arc;
+
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 
+use super::changes::Decided;
 use super::controller::{BrokerHeartbeatManager, Controller, Decision};
 use super::controller_client::{ControllerCall, ControllerRequest, ControllerResponse};
 use super::error::MetadataError;
@@ -15,6 +18,7 @@ use super::record::MetadataRecord;
 use super::size_limit::SizeLimit;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
+use crate::telemetry::events::{self, EventClient, EventLog};
 
 mod invariants;
 
@@ -40,6 +44,8 @@ pub(super) struct Basis<'a> {
     pub(super) kraft_version: i16,
     /// What the brokers have told a voter; `None` on a single node.
     pub(super) heartbeats: Option<&'a BrokerHeartbeatManager>,
+    /// Gets the events of the decisions, with their replies.
+    pub(super) event_log: &'a Arc<EventLog>,
 }
 
 /// What the controller has decided, and not yet committed.
@@ -85,24 +91,49 @@ impl<'a> Round<'a> {
             request => controller.decide(request),
         };
         let security = &self.basis.config.security;
-        let is_super_user = call
-            .requester
-            .is_some_and(|it| security.has_super_user(&it.user));
+        let requester = call.requester.as_deref();
+        let is_super_user = requester.is_some_and(|it| security.has_super_user(&it.user));
+        let client =
+            requester.map(|it| events::client(&it.user, it.client_id.as_deref(), it.address));
         let decision = limit.admit(self.basis.loader.latest(), decision, is_super_user);
         // The caller may no longer wait for it.
-        self.add(decision.map(|response| Box::new(|| drop(reply.send(response))) as Reply))
+        self.add(
+            decision.map(|response| Box::new(|| drop(reply.send(response))) as Reply),
+            client,
+        )
     }
 
     pub(super) fn add_event(&mut self, event: Event) -> Result<(), MetadataError> {
         let decision = event(&self.controller());
-        self.add(decision)
+        self.add(decision, None)
     }
 
-    fn add(&mut self, decision: Decision<Reply>) -> Result<(), MetadataError> {
+    fn add(
+        &mut self,
+        decision: Decision<Reply>,
+        client: Option<EventClient>,
+    ) -> Result<(), MetadataError> {
+        if decision.records.is_empty() {
+            self.replies.push(decision.response);
+            return Ok(());
+        }
+        let before = self.basis.loader.latest().clone();
         let at = (self.next_offset(), self.basis.epoch);
         replay(self.basis.loader, &decision.records, at, self.now)?;
+        let decided = Decided {
+            before: &before,
+            after: self.basis.loader.latest(),
+            records: &decision.records,
+            client,
+            is_single_node: self.basis.heartbeats.is_none(),
+        };
+        let (events, event_log) = (decided.events(), Arc::clone(self.basis.event_log));
         self.records.extend(decision.records);
-        self.replies.push(decision.response);
+        let reply = decision.response;
+        self.replies.push(Box::new(move || {
+            events.into_iter().for_each(|event| event_log.record(event));
+            reply();
+        }));
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! A listener: binds its address and accepts connections within the connection limits.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,6 +23,8 @@ use crate::security::tls::SslContext;
 use crate::telemetry::ListenerMetrics;
 use crate::telemetry::log::Repeats;
 
+mod waiting;
+
 /// Pause after a failed accept, to give other connections or files time to close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Minimum time between two log lines about a listener that cannot accept connections.
@@ -37,6 +40,8 @@ static HANDSHAKES: RepeatsByPeer = RepeatsByPeer::new();
 pub struct Listener {
     name: Arc<str>,
     socket: TcpListener,
+    /// Connections that were accepted before the broker ran.
+    kept: VecDeque<(TcpStream, SocketAddr)>,
 }
 
 impl Listener {
@@ -61,6 +66,7 @@ impl Listener {
         Ok(Self {
             name: name.into(),
             socket: TcpListener::from_std(socket.into())?,
+            kept: VecDeque::new(),
         })
     }
 
@@ -115,6 +121,9 @@ struct Acceptor {
 
 impl Acceptor {
     async fn run(&mut self) {
+        for (stream, peer) in std::mem::take(&mut self.listener.kept) {
+            self.admit(stream, peer).await;
+        }
         loop {
             match self.listener.socket.accept().await {
                 Ok((stream, _))

@@ -26,6 +26,7 @@ use crate::partition::Partition;
 use crate::partition::damage::{Outlook, offsets_of};
 use crate::partition::manager::PartitionManager;
 use crate::shutdown::Shutdown;
+use crate::telemetry::events::{Action, EventLog, NewEvent};
 
 /// The first version of Fetch with topic ids.
 const FETCH_VERSION: i16 = 13;
@@ -41,6 +42,7 @@ pub(crate) struct Repair {
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) own_id: BrokerId,
     pub(crate) fetch: Fetch,
+    pub(crate) events: Arc<EventLog>,
     pub(crate) shutdown: Shutdown,
 }
 
@@ -162,7 +164,11 @@ impl Repair {
                 if log.mends() > mends {
                     (self.partitions.replica_context().mended_segments)
                         .fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(partition = %partition.id, segment = %examined.from, damage = %first, "mended a segment");
+                    let what = format!(
+                        "mended a segment at offset {}, which was damaged: {first}",
+                        examined.from
+                    );
+                    self.announce(Action::ReplicaMended, partition, &what);
                 }
                 return;
             }
@@ -195,12 +201,20 @@ impl Repair {
         partition.postpone_mend(offsets_of(examined));
     }
 
+    fn announce(&self, action: Action, partition: &Partition, what: &str) {
+        let text = format!("{} on broker {}: {what}", partition.id, self.own_id);
+        (self.events).record(NewEvent::new(action, &text).topic(&partition.id.topic));
+    }
+
     /// Let the log start after records that no replica has any more.
     fn give_up_below(&self, partition: &Partition, offset: Offset) -> bool {
         if !partition.give_up_below(offset) {
             return false;
         }
-        tracing::warn!(partition = %partition.id, start = %offset, "no replica has the first records of the log any more: it starts after them");
+        let what = format!(
+            "no replica has the first records of the log any more: it starts after them, at offset {offset}"
+        );
+        self.announce(Action::RecordsLost, partition, &what);
         if let Err(error) = self
             .partitions
             .logs()

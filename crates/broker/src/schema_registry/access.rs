@@ -12,6 +12,8 @@ use crate::security::{Operation, Principal, Resource, Subject};
 pub(super) struct Caller {
     pub(super) principal: Principal,
     pub(super) host: IpAddr,
+    /// Its header `User-Agent`.
+    pub(super) agent: Option<String>,
 }
 
 /// The resource, and the operations of which one is enough.

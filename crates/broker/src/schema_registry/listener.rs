@@ -264,6 +264,8 @@ impl Listener {
         let caller = Caller {
             principal: principal?,
             host: peer.host,
+            agent: (head.headers.get(hyper::header::USER_AGENT))
+                .and_then(|it| Some(it.to_str().ok()?.to_owned())),
         };
         let len = body
             .size_hint()

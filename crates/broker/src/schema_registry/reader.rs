@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_protocol::record::stored::split_stored;
 use ottla_protocol::record::{RecordError, StoredRecords, ValidBatch};
+use ottla_schema::api;
 use ottla_schema::wire::SchemaId;
 use ottla_schema::{Error, Schema, State, Subject, TOPIC};
 use ottla_tiering::host::Fetched;
@@ -51,6 +52,27 @@ impl Snapshot {
 
     pub(super) fn is_same_as(&self, other: &Self) -> bool {
         (self.origin, self.next) == (other.origin, other.next)
+    }
+
+    /// What the API answers to a GET of a client that may read everything.
+    pub(super) fn get(&self, target: &str) -> Result<serde_json::Value, Error> {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let request = api::Request {
+            method: "GET".to_owned(),
+            path: path.to_owned(),
+            query: query.to_owned(),
+            body: Vec::new(),
+        };
+        let host = api::Host {
+            allows: &|_| true,
+            denial: &|_| String::new(),
+            is_late: &|| false,
+            cluster_id: "",
+            first_id: 0,
+            max_bytes: 0,
+        };
+        let answer = api::handle(&self.state, &request, &host)?;
+        Ok(serde_json::from_str(&answer.body).unwrap_or_default())
     }
 }
 
@@ -150,6 +172,10 @@ impl SchemaLog {
 impl SchemaSource for SchemaLog {
     fn schema(&self, id: SchemaId, subject: &Subject) -> Result<Schema, Error> {
         self.known().state.schema(id, subject)
+    }
+
+    fn look_up(&self, path: &str) -> Result<serde_json::Value, Error> {
+        self.known().get(path)
     }
 }
 

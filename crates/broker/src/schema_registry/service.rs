@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use uuid::Uuid;
 
 use super::access::Caller;
+use super::changes;
 use super::reader::{SchemaLog, Snapshot, topic_client};
 use crate::broker::Broker;
 use crate::client::Brokers;
@@ -21,6 +22,7 @@ use crate::computation::spawn;
 use crate::coordinator::topic_client::committed;
 use crate::metadata::controller::restore;
 use crate::partition::NotAppended;
+use crate::telemetry::events;
 
 /// The time for a request. It outlasts the election of a new leader for the topic.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -65,6 +67,21 @@ impl Call {
             max_bytes: self.max_bytes,
         };
         api::handle(state, &self.request, &host)
+    }
+
+    /// Record the events of an answer that was decided on `before`, and is written.
+    fn record(&self, before: &Snapshot, answer: &Answer) {
+        let Caller {
+            principal,
+            host,
+            agent,
+        } = &self.caller;
+        let client = events::client(principal.name(), agent.as_deref(), *host);
+        for record in &answer.records {
+            if let Some(event) = changes::event(record, &|path| before.get(path).ok()) {
+                (self.broker.telemetry().events).record(event.by(Some(client.clone())));
+            }
+        }
     }
 }
 
@@ -168,6 +185,7 @@ impl Service {
             }
             match self.commit(&snapshot, &answer).await {
                 Ok(true) => {
+                    call.record(&snapshot, &answer);
                     // The leader of the partition would win every race, so each broker leaves time to the others.
                     if self.others.is_some() {
                         *turn = Instant::now() + at_random(MAX_PAUSE.min(2 * began.elapsed()));

@@ -2,10 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::net::lookup_host;
 
+use super::metadata_source::Opening;
 use super::start_error::StartError;
 use crate::broker::Broker;
 use crate::computation::spawn;
@@ -21,6 +25,9 @@ use crate::schema_registry::BoundRegistry;
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
 use crate::telemetry::Telemetry;
+
+/// A start that takes longer than this seems to wait for something.
+const USUAL_START: Duration = Duration::from_secs(1);
 
 /// A listener's name, the address that was bound, and its protocol.
 pub(super) type BoundAddress = (Arc<str>, SocketAddr, SecurityProtocol);
@@ -121,6 +128,30 @@ pub(super) fn network_resources(
         handshakes: Handshakes::new(config),
         signing_keys,
     }))
+}
+
+/// Take a step of the start that may wait for the quorum. Meanwhile the listeners that everybody may use tell the commands
+/// what the node waits for.
+pub(super) async fn explaining_wait<T>(
+    opening: &Opening<'_>,
+    listeners: &mut BoundListeners,
+    step: Pin<Box<dyn Future<Output = T> + Send + '_>>,
+) -> T {
+    let (config, telemetry) = (opening.config, opening.telemetry);
+    let reason = || telemetry.health.failures().join("; ");
+    let explain = async {
+        tokio::time::sleep(USUAL_START).await;
+        let has_acls = !config.security.authorizer_class_name.is_empty();
+        let open = (listeners.iter_mut())
+            .filter(|(_, protocol)| *protocol == SecurityProtocol::Plaintext && !has_acls);
+        join_all(open.map(|(listener, _)| listener.explain_wait(&reason))).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        done = step => done,
+        never = explain => never,
+    }
 }
 
 /// Accept connections on `listeners` until the broker stops.

@@ -87,6 +87,7 @@ impl Opening<'_> {
         if config.is_single_node() {
             let identity = dirs.identity().clone();
             let controller = embedded_controller::open(fs, config, clock, dirs, identity)?;
+            let controller = controller.reporting_to(Arc::clone(&self.telemetry.events));
             return Ok(MetadataSource::Own(Box::new(controller)));
         }
         let joining = Joining {

@@ -132,14 +132,17 @@ pub(super) fn assemble(
     let Recovered {
         source, partitions, ..
     } = recovered;
-    let groups = Arc::new(GroupCoordinator::new(
-        config,
-        DecompressedLimit::new(&config.ottla).of_stored(),
-        source.image(),
-        Arc::clone(partitions),
-        Arc::clone(partitions.cluster_clock()) as _,
-        opening.shutdown.clone(),
-    ));
+    let groups = Arc::new(
+        GroupCoordinator::new(
+            config,
+            DecompressedLimit::new(&config.ottla).of_stored(),
+            source.image(),
+            Arc::clone(partitions),
+            Arc::clone(partitions.cluster_clock()) as _,
+            opening.shutdown.clone(),
+        )
+        .reporting_to(Arc::clone(&opening.telemetry.events)),
+    );
     groups.start();
     let metadata = MetadataService::new(
         Arc::clone(&recovered.cluster_id),
@@ -187,6 +190,8 @@ pub(super) fn assemble(
             shares,
             share_partitions,
             transactions,
+            left_groups: Default::default(),
+            committed_from_outside: Default::default(),
         }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock))),
         authorizer: Arc::new(authorizer),

@@ -163,6 +163,7 @@ impl RunningVoter {
             Arc::clone(config),
             Arc::clone(clock),
             calls,
+            Arc::clone(&opening.telemetry.events),
         );
         run_controller(&handle, controller, stop.clone())?;
         let authorizer = Authorizer::new(&config.security, Arc::clone(&cache));

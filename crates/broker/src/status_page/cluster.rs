@@ -9,6 +9,8 @@ use std::sync::Arc;
 use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
 use ottla_protocol::ids::BrokerId;
 
+use super::event_exchange::{Asked, EventExchange};
+use super::events::Events;
 use super::figure::Traffic;
 use super::peers::{Absence, Peers};
 use super::reader::Reader;
@@ -18,12 +20,16 @@ use crate::cluster_health::{Controllers, PartitionState, TopicState};
 use crate::computation::in_order::InOrder;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
+use crate::telemetry::events::Event;
 
 /// The cluster as this node can see it. All methods may block.
 pub(super) struct Cluster<'a> {
     pub(super) reader: Reader<'a>,
     pub(super) peers: &'a Peers,
+    pub(super) exchange: &'a EventExchange,
     pub(super) image: Arc<MetadataImage>,
+    /// Whether the reader of the page may see records, and so principals.
+    pub(super) may_see_records: bool,
 }
 
 impl Cluster<'_> {
@@ -95,6 +101,19 @@ impl Cluster<'_> {
         }
         let quorum = self.peers.ask_quorum(metadata.controller.clone());
         (self.ask(request), quorum.wait())
+    }
+
+    /// Ask the other nodes for their events, which they send while the page waits for their reports.
+    pub(super) fn ask_events(&self) -> Asked {
+        self.exchange.ask_all(self.reader.broker)
+    }
+
+    /// The events of the whole cluster for which `is_wanted`.
+    pub(super) fn events(&self, asked: Asked, is_wanted: &dyn Fn(&Event) -> bool) -> Events {
+        let broker = self.reader.broker;
+        asked.keep(broker);
+        let events = broker.telemetry().events.list(is_wanted);
+        Events::new(events, broker.now(), self.may_see_records)
     }
 
     /// All topics by name.

@@ -1,12 +1,13 @@
-//! The page of a consumer group: its lag, members and offsets.
+//! The page of a consumer group: its lag, members, offsets and last rebalances.
 
 use ottla_protocol::declared::ottla_status::{GroupStatus, MemberStatus, OffsetStatus};
 
 use super::curve;
+use super::events::Events;
 use super::figure::{Figure, number};
 use super::groups::{behind, behind_text, lag_text, records, state};
 use super::html::Html;
-use super::layout::{fact, topic_link};
+use super::layout::{fact, record_link, topic_link};
 use super::table::{self, Column, Listing, Row};
 use super::units::{counted, signed};
 
@@ -31,12 +32,13 @@ const MEMBERS: &[Column<MemberStatus>] = &[
 pub(super) fn unknown(id: &str, html: &mut Html) {
     html.markup("<h1>").name(id).markup(
         "</h1><section id=\"facts\" data-live><p>This group is unknown at the moment: its coordinator does not answer.</p>\
-         </section><section id=\"members\" data-live></section><section id=\"rows\" data-live></section>",
+         </section><section id=\"members\" data-live></section><section id=\"rows\" data-live></section>\
+         <section id=\"events\" data-live></section>",
     );
 }
 
 /// Write the page.
-pub(super) fn page(group: GroupStatus, listing: &Listing, html: &mut Html) {
+pub(super) fn page(group: GroupStatus, events: &Events, listing: &Listing, html: &mut Html) {
     html.markup("<h1>")
         .name(&group.id)
         .markup(
@@ -60,7 +62,13 @@ pub(super) fn page(group: GroupStatus, listing: &Listing, html: &mut Html) {
         0 => _ = html.markup("<p>No consumer is connected.</p>"),
         all => member_table(&group.members, all, html),
     }
-    html.markup("</section><section id=\"rows\" data-live><h2>Partitions</h2>");
+    partitions(group, listing, html.markup("</section>"));
+    events.of_group(html.markup("<section id=\"events\" data-live>"));
+    html.markup("</section>");
+}
+
+fn partitions(group: GroupStatus, listing: &Listing, html: &mut Html) {
+    html.markup("<section id=\"rows\" data-live><h2>Partitions</h2>");
     if group.offsets.is_empty() {
         html.markup(match group.protocol.as_str() {
             "share" => "<p>This page does not show the progress of share groups.</p></section>",
@@ -79,7 +87,13 @@ pub(super) fn page(group: GroupStatus, listing: &Listing, html: &mut Html) {
         Row::new(OFFSETS, html)
             .cell(|html| topic_link(&offset.topic, html))
             .cell(|html| _ = html.text(offset.partition))
-            .value(&if_committed(signed(offset.committed)))
+            .cell(|html| match offset.committed {
+                ..0 => _ = html.markup("–"),
+                committed => {
+                    record_link(offset, html);
+                    html.text(signed(committed)).markup("</a>");
+                }
+            })
             .value(&number(offset.end))
             .value(&if_committed(number(offset.lag)))
             .value(&if_committed(behind(

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::stalls::Stalls;
 use crate::computation::in_order::InOrder;
 use crate::lock::lock;
 use crate::telemetry::topic::{Traffic, TrafficSample};
@@ -126,6 +127,7 @@ pub(super) struct Samples {
     topics: HashMap<Arc<str>, Flow>,
     groups: HashMap<Arc<str>, Series>,
     refused: BTreeMap<(&'static str, String), Refused>,
+    pub(super) stalls: Stalls,
 }
 
 impl History {
@@ -138,6 +140,7 @@ impl History {
             topics: HashMap::new(),
             groups: HashMap::new(),
             refused: BTreeMap::new(),
+            stalls: Stalls::default(),
         }))
     }
 

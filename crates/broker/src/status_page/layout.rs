@@ -1,5 +1,10 @@
 //! The frame of every page, and what several pages share.
 
+use std::fmt::Display;
+
+use ottla_protocol::declared::ottla_status::OffsetStatus;
+
+use super::events::Events;
 use super::html::Html;
 
 /// The broker, for the head of every page.
@@ -12,11 +17,12 @@ pub(super) struct Identity {
 }
 
 /// The sections, with the path and title of each.
-const SECTIONS: [(&str, &str); 4] = [
+const SECTIONS: [(&str, &str); 5] = [
     ("/", "Overview"),
     ("/topics", "Topics"),
     ("/groups", "Groups"),
     ("/clients", "Clients"),
+    ("/events", "Events"),
 ];
 
 /// A whole document. `section` is the path of its section, `content` writes the main part. The script replaces elements
@@ -67,14 +73,21 @@ pub(super) fn document(
     html.finish()
 }
 
-/// A page that says that something does not exist.
-pub(super) fn not_found(identity: &Identity, section: &str, what: &str, name: &str) -> String {
+/// A page that says that something does not exist. `events` may say what has become of it.
+pub(super) fn not_found(
+    identity: &Identity,
+    section: &str,
+    what: &str,
+    name: &str,
+    events: &Events,
+) -> String {
     document(identity, section, "Not found", |html| {
         html.markup("<h1>Not found</h1><p>There is no ")
             .text(what)
             .markup(" ")
             .name(name)
             .markup(".</p>");
+        events.section(html);
     })
 }
 
@@ -99,6 +112,26 @@ pub(super) fn group_link(id: &str, html: &mut Html) {
         id => html.name(id),
     }
     .markup("</a>");
+}
+
+/// Begin a link to the record at a committed offset. The caller writes its text and `</a>`.
+pub(super) fn record_link(offset: &OffsetStatus, html: &mut Html) {
+    html.markup("<a href=\"/topics/")
+        .url_part(&offset.topic)
+        .markup("/records?partition=")
+        .text(offset.partition)
+        .markup("&amp;from=")
+        .text(offset.committed)
+        .markup("\">");
+}
+
+/// Begin a link to a schema, which is probably a version of `subject`. The caller writes its text and `</a>`.
+pub(super) fn schema_link(id: impl Display, subject: &str, html: &mut Html) {
+    html.markup("<a href=\"/schemas/")
+        .text(id)
+        .markup("?subject=")
+        .url_part(subject)
+        .markup("\">");
 }
 
 /// A line of a definition list.

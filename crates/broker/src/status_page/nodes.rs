@@ -151,7 +151,7 @@ pub(super) fn voters(controllers: &Controllers, html: &mut Html) {
 fn state(word: &'static str, is_well: bool, html: &mut Html) {
     match is_well {
         true => html.markup(word),
-        false => (html.markup("<span class=\"urgent\">").markup(word)).markup("</span>"),
+        false => (html.markup("<span class=\"tag warning\">").markup(word)).markup("</span>"),
     };
 }
 

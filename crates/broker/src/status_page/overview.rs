@@ -1,4 +1,4 @@
-//! The first page: what is wrong right now, traffic and disks, and the most important topics, groups and clients.
+//! The first page: what is wrong right now, traffic and disks, recent events, and the most important topics, groups and clients.
 
 use std::net::SocketAddr;
 
@@ -8,6 +8,7 @@ use ottla_protocol::declared::ottla_status::{
 use ottla_protocol::ids::BrokerId;
 
 use super::cluster::Cluster;
+use super::events::Events;
 use super::figure::Figure;
 use super::html::Html;
 use super::nodes::{self, BrokerRow};
@@ -16,7 +17,9 @@ use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
 use super::verdict::{self, Line};
 use super::{clients, groups, mirrors, remote_tier};
-use crate::cluster_health::{BrokerState, ClusterState, Controllers, Standing, replica_counts};
+use crate::cluster_health::{
+    BrokerState, ClusterState, Controllers, Impact, Standing, replica_counts,
+};
 use crate::config::Endpoint;
 
 /// Number of topics, groups and clients that are shown.
@@ -24,7 +27,9 @@ const SHOWN: usize = 10;
 
 /// Everything that the page shows.
 pub(super) struct Overview {
+    impact: Impact,
     verdict: Vec<Line>,
+    events: Events,
     reports: Reports,
     own_id: i32,
     /// Empty on a single node.
@@ -49,6 +54,7 @@ pub(super) struct Overview {
 impl Overview {
     /// Asks all nodes.
     pub(super) fn of(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
+        let asked = cluster.ask_events();
         let (mut reports, controllers) = cluster.ask_with_controllers(&OttlaStatusRequest {
             node: true,
             topics: true,
@@ -74,8 +80,8 @@ impl Overview {
         let cut_off = cluster
             .is_cut_off()
             .then(|| Line::cut_off(cluster.own_id()));
-        let mut verdict = Vec::from_iter(cut_off);
-        verdict.extend(verdict::of_cluster(&state, &reports, &groups));
+        let events = cluster.events(asked, &|_| true);
+        let verdict = verdict::of_cluster(&state, &reports, &groups, &events, cut_off);
 
         let topics = cluster.rows(&state.topics, &reports);
         let size = Figure::sum(topics.iter().map(|topic| topic.size));
@@ -86,7 +92,9 @@ impl Overview {
         let mut groups = first(groups);
         cluster.add_details(&mut topics.0, &mut groups.0, None);
         Self {
+            impact: state.impact(),
             verdict,
+            events,
             own_id: cluster.own_id(),
             brokers,
             controllers: state.controllers,
@@ -159,7 +167,7 @@ fn add_brokers(
 pub(super) fn page(overview: &Overview, html: &mut Html) {
     let reports = &overview.reports;
     html.markup("<div id=\"overview\" data-live>");
-    verdict::write(&overview.verdict, html);
+    verdict::write(&overview.impact, &overview.verdict, html);
     html.markup("<section class=\"tiles\">");
     reports.traffic().tiles(html);
     // In a cluster, the disks are in the table of the brokers.
@@ -175,6 +183,7 @@ pub(super) fn page(overview: &Overview, html: &mut Html) {
     } else {
         totals(overview, html);
     }
+    overview.events.section(html);
     if !overview.brokers.is_empty() {
         nodes::brokers(&overview.brokers, overview.own_id, html);
         nodes::voters(&overview.controllers, html);

@@ -77,6 +77,8 @@ impl From<ClientError> for Absence {
 enum Peer {
     Broker(i32),
     ActiveController,
+    /// A node that is only a controller.
+    Controller(i32),
 }
 
 type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -139,6 +141,17 @@ impl Peers {
         };
         let patience = Box::pin(async { sleep(QUORUM_WAIT).await });
         self.start(Peer::ActiveController, Box::pin(answer), patience)
+    }
+
+    /// Wait for the answer of a node that is only a controller.
+    pub(super) fn ask_controller<T: Send + 'static>(
+        &self,
+        id: i32,
+        answer: Task<Result<T, ClientError>>,
+    ) -> Pending<T> {
+        let answer = Box::pin(async { Ok(answer.await?) });
+        let patience = Box::pin(async { sleep(QUORUM_WAIT).await });
+        self.start(Peer::Controller(id), answer, patience)
     }
 
     /// The page waits for `answer` until `patience` ends. Dropping the sender tells it that there is none.

@@ -6,6 +6,7 @@ use ottla_protocol::declared::ottla_status::NodeProblem;
 
 use super::history::Refusals;
 use super::units::{bytes, counted, duration};
+use crate::cluster_health::{NO_CONTROLLER, NO_REGISTRY};
 use crate::partition::log_dirs::LogDirState;
 
 /// A disk with less free space than this share is reported.
@@ -98,7 +99,9 @@ pub(super) fn find(facts: &BrokerFacts) -> Vec<NodeProblem> {
         .filter(|(name, _)| !["replicas", "disks"].contains(name))
     {
         let (subject, advice) = finding(name);
-        add(true, format!("{subject}: {reason}."), advice);
+        // Clients notice neither of these. A cluster without any controller is in the verdict.
+        let is_urgent = subject != NO_CONTROLLER && *name != "mirrors";
+        add(is_urgent, format!("{subject}: {reason}."), advice);
     }
     facts.directories.iter().for_each(|directory| {
         if let Some((is_urgent, what, advice)) = of_directory(directory) {
@@ -179,8 +182,12 @@ fn finding(name: &str) -> (&'static str, &'static str) {
             "Transactions cannot be served",
             "Their producers wait. The log has the details.",
         ),
+        "schema-registry" => (
+            NO_REGISTRY,
+            "It needs the topic with the schemas. The log has the details.",
+        ),
         "controllers" | "quorum" => (
-            "It does not hear from the controllers",
+            NO_CONTROLLER,
             "Its metadata may be out of date. Look at the voters, and at the network between them and this node.",
         ),
         _ => ("A health check fails", "The log has the details."),

@@ -77,7 +77,7 @@ impl Reader<'_> {
         (report.topics).retain(|topic| room.take(topic.name.len() + ROW * topic.partitions.len()));
         if request.groups || !request.detailed_groups.is_empty() {
             let mut problems = Vec::new();
-            report.shards = self.shards(request, &mut room, &mut problems);
+            report.shards = self.shards(request, &mut room, &mut problems, &mut Vec::new());
             if !problems.is_empty() {
                 report
                     .node

@@ -70,7 +70,7 @@ pub(super) fn page(cluster: &Cluster<'_>, topic: &Topic, query: &str, html: &mut
     }
     match read(cluster, topic, &query) {
         Ok(outcome) if query.offset.is_empty() => {
-            view::list(&outcome, &query, html);
+            view::list(&outcome, &query, &topic.name, html);
             true
         }
         Ok(outcome) => view::single(&outcome, &query, &topic.name, html),

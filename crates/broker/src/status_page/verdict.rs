@@ -1,50 +1,91 @@
-//! The lines at the top of a page. The overview has the findings of `cluster_health`, as `ottla cluster status` has them,
-//! and adds the problems of single nodes and of groups. Other pages only say what they lack. No I/O.
+//! The lines at the top of a page. The overview says whether clients are affected, and has the causes of `cluster_health`
+//! as `ottla cluster status` has them. It adds the troubles of groups. Other pages only say what they lack. No I/O.
 
-use ottla_protocol::declared::ottla_status::GroupStatus;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use ottla_protocol::declared::ottla_status::OffsetStatus;
 use ottla_storage::TailKind;
 
+use super::events::Events;
+use super::group_troubles;
 use super::html::Html;
-use super::layout::group_link;
+use super::layout::{group_link, record_link};
 use super::peers::Absence;
 use super::reports::{Groups, Reports};
-use super::units::{count, counted};
-use crate::cluster_health::{ClusterState, Finding, KeptTails, Severity, Standing, assess, listed};
+use super::units::{count, counted, signed};
+use crate::cluster_health::{
+    Cause, ClusterState, Impact, KeptTails, Severity, Standing, explain, listed,
+};
 
-/// A group is behind if it has not read a record for this long, ms.
-const BEHIND_MS: i64 = 60_000;
-/// Number of groups that are named in a line.
-const NAMED_GROUPS: usize = 5;
-/// Number of lines about the partitions of single topics.
-const TOPIC_LINES: usize = 10;
+/// Number of groups or records that are named in a line.
+const NAMED: usize = 5;
+/// Number of details under a line.
+const DETAILS: usize = 100;
 
 /// Something to look at.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
     severity: Severity,
+    /// Whether clients are affected or data is in danger.
+    is_urgent: bool,
     /// What is wrong.
-    what: String,
+    pub(super) what: String,
     /// The groups it is about.
     groups: Vec<String>,
     /// What to do.
     advice: String,
+    /// The committed offsets it is about.
+    pub(super) records: Vec<OffsetStatus>,
+    /// The title under which the details are folded.
+    summary: String,
+    details: Vec<String>,
+}
+
+/// With a capital and a full stop.
+fn sentence(text: &str) -> String {
+    let mut text = format!("{text}.");
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
 }
 
 impl Line {
-    fn new(severity: Severity, what: String, advice: &str) -> Self {
+    pub(super) fn new(severity: Severity, what: String, advice: &str) -> Self {
         Self {
             severity,
+            is_urgent: false,
             what,
             groups: Vec::new(),
             advice: advice.to_owned(),
+            records: Vec::new(),
+            summary: String::new(),
+            details: Vec::new(),
         }
     }
 
-    fn of(mut finding: Finding) -> Self {
-        if let Some(first) = finding.text.get_mut(..1) {
-            first.make_ascii_uppercase();
+    pub(super) fn naming(self, groups: Vec<String>) -> Self {
+        Self { groups, ..self }
+    }
+
+    pub(super) fn with_details(self, summary: &str, details: impl Iterator<Item = String>) -> Self {
+        Self {
+            summary: summary.to_owned(),
+            details: details.map(|it| sentence(&it)).collect(),
+            ..self
         }
-        Self::new(finding.severity, finding.text + ".", finding.advice)
+    }
+
+    fn of(cause: Cause) -> Self {
+        let summary = match cause.effect.as_str() {
+            "" => "Consequences".to_owned(),
+            effect => format!("Consequences: {effect}"),
+        };
+        let line = Self {
+            is_urgent: cause.is_urgent,
+            ..Self::new(cause.severity, sentence(&cause.text), &cause.advice)
+        };
+        line.with_details(&summary, cause.consequences.into_iter())
     }
 
     /// The line of a node that may have missed changes of the metadata.
@@ -102,41 +143,38 @@ pub(super) fn add_reports(cluster: &mut ClusterState, reports: &Reports) {
             count: usize::try_from(tails.count).unwrap_or(0),
         });
         broker.kept_tails = tails.collect();
+        broker.reported.clone_from(&node.problems);
         let factors = node.default_replicas.iter();
         (cluster.default_replicas).add(factors.map(|factor| usize::try_from(*factor).unwrap_or(0)));
     }
 }
 
-/// The lines of the overview, the worst first.
-pub(super) fn of_cluster(cluster: &ClusterState, reports: &Reports, groups: &Groups) -> Vec<Line> {
-    let findings = assess(cluster).into_iter();
-    let (of_topics, others): (Vec<_>, Vec<_>) = findings.partition(|finding| finding.is_of_topic);
-    let more = of_topics.len().saturating_sub(TOPIC_LINES);
-    let shown = others
-        .into_iter()
-        .chain(of_topics.into_iter().take(TOPIC_LINES));
-    let mut lines: Vec<_> = shown.map(Line::of).collect();
-    if more > 0 {
-        let what = counted(more as u64, "more problem", "more problems") + " with partitions.";
-        let advice = "ottla cluster status lists all of them.";
-        lines.push(Line::new(Severity::Problem, what, advice));
-    }
-    for (id, node) in reports.nodes() {
-        for problem in &node.problems {
-            let severity = match problem.is_urgent {
-                true => Severity::Problem,
-                false => Severity::Warning,
-            };
-            let what = match cluster.brokers.len() {
-                0 | 1 => problem.what.clone(),
-                _ => format!("Node {id}: {}", problem.what),
-            };
-            lines.push(Line::new(severity, what, &problem.advice));
+/// The lines of the overview, the worst first. `cut_off` is the line of this node, if it is cut off.
+pub(super) fn of_cluster(
+    cluster: &ClusterState,
+    reports: &Reports,
+    groups: &Groups,
+    events: &Events,
+    cut_off: Option<Line>,
+) -> Vec<Line> {
+    let causes = explain(cluster);
+    let outage = causes.iter().position(|cause| cause.is_outage);
+    let mut lines: Vec<_> = causes.into_iter().map(Line::of).collect();
+    let unknown_lags = group_troubles::unknown_lags(&groups.known);
+    let gaps = [cut_off, unknown_lags, Line::of_missing(groups)];
+    for gap in gaps.into_iter().flatten() {
+        match outage {
+            Some(at) => {
+                lines[at]
+                    .details
+                    .push(format!("{} {}", gap.what.replace(':', "."), gap.advice))
+            }
+            None => lines.push(gap),
         }
     }
-    lines.extend(of_groups(&groups.known));
-    lines.extend(Line::of_missing(groups).into_iter().chain(of_cut(reports)));
-    lines.sort_by_key(|line| line.severity);
+    lines.extend(group_troubles::lines(&groups.known, events));
+    lines.extend(of_cut(reports));
+    lines.sort_by_key(|line| (!line.is_urgent, line.severity));
     lines
 }
 
@@ -156,51 +194,17 @@ fn of_cut(reports: &Reports) -> impl Iterator<Item = Line> {
     })
 }
 
-fn of_groups(groups: &[GroupStatus]) -> impl Iterator<Item = Line> {
-    let line =
-        |severity, is_wanted: fn(&GroupStatus) -> bool, [one, many, rest]: [&str; 3], advice| {
-            let wanted = groups.iter().filter(|group| is_wanted(group));
-            let groups: Vec<_> = wanted.map(|group| group.id.clone()).collect();
-            let what = format!("{} {rest}:", counted(groups.len() as u64, one, many));
-            Line {
-                groups,
-                ..Line::new(severity, what, advice)
-            }
-        };
-    let lines = [
-        line(
-            Severity::Warning,
-            |group| group.is_stuck && group.behind_ms >= BEHIND_MS,
-            ["group does", "groups do", "not catch up"],
-            "Its consumers read more slowly than producers write, or not at all. Add consumers, or look for one that is stuck.",
-        ),
-        line(
-            Severity::Warning,
-            |group| group.member_count == 0 && group.lag > 0,
-            [
-                "group has",
-                "groups have",
-                "no consumers, but records to read",
-            ],
-            "Start its consumers, or delete the group if it is no longer needed.",
-        ),
-        line(
-            Severity::Unknown,
-            // The coordinator never knows the lag of a share group.
-            |group| !group.is_lag_complete && group.protocol != "share",
-            ["group has", "groups have", "a lag that is unknown"],
-            "The leader of a partition has not told it yet.",
-        ),
-    ];
-    lines.into_iter().filter(|line| !line.groups.is_empty())
-}
-
 /// Write the verdict of the overview.
-pub(super) fn write(lines: &[Line], html: &mut Html) {
+pub(super) fn write(impact: &Impact, lines: &[Line], html: &mut Html) {
+    html.markup(match impact.is_affected {
+        true => "<p id=\"impact\" class=\"state bad\">",
+        false => "<p id=\"impact\" class=\"state good\">",
+    });
+    html.text(sentence(&impact.text));
     if lines.iter().all(|line| line.severity == Severity::Note) {
-        html.markup("<p class=\"state good\">Everything works.</p>");
+        html.markup(" Everything works.");
     }
-    list(lines, html);
+    list(lines, html.markup("</p>"));
 }
 
 /// Write the lines, if there are any.
@@ -210,42 +214,91 @@ pub(super) fn list(lines: &[Line], html: &mut Html) {
     }
     html.markup("<ul class=\"state\">");
     for line in lines {
-        html.markup(match line.severity {
-            Severity::Problem => "<li class=\"bad\"><strong>",
-            _ => "<li><strong>",
+        html.markup(match line.is_urgent {
+            true => "<li class=\"bad\"><strong>",
+            false => "<li><strong>",
         });
-        // Commands are between backticks.
-        for (number, part) in line.what.split('`').enumerate() {
-            match number % 2 {
-                0 => html.text(part),
-                _ => html.markup("<code>").text(part).markup("</code>"),
-            };
-        }
+        with_commands(&line.what, html);
         html.markup("</strong> ");
-        for (index, group) in line.groups.iter().take(NAMED_GROUPS).enumerate() {
-            if index > 0 {
-                html.markup(", ");
-            }
-            group_link(group, html);
+        groups(&line.groups, html);
+        with_commands(&line.advice, html);
+        for offset in line.records.iter().take(NAMED) {
+            let (topic, partition) = (&offset.topic, offset.partition);
+            record_link(offset, html.markup("<div>"));
+            html.text(format_args!(
+                "Show the record at offset {} of {topic}-{partition}",
+                signed(offset.committed)
+            ))
+            .markup("</a>, the first of ")
+            .text(counted(
+                offset.lag.unsigned_abs(),
+                "that waits",
+                "that wait",
+            ))
+            .markup(".</div>");
         }
-        match line.groups.len() {
-            0 => {}
-            1..=NAMED_GROUPS => _ = html.markup(". "),
-            all => {
-                html.markup(" and <a href=\"/groups?sort=lag\">")
-                    .text(count((all - NAMED_GROUPS) as u64))
-                    .markup(" more</a>. ");
-            }
-        }
-        html.text(&line.advice).markup("</li>");
+        details(line, html);
+        html.markup("</li>");
     }
     html.markup("</ul>");
+}
+
+/// Commands are between backticks.
+fn with_commands(text: &str, html: &mut Html) {
+    for (number, part) in text.split('`').enumerate() {
+        match number % 2 {
+            0 => html.text(part),
+            _ => html.markup("<code>").text(part).markup("</code>"),
+        };
+    }
+}
+
+fn groups(groups: &[String], html: &mut Html) {
+    for (index, group) in groups.iter().take(NAMED).enumerate() {
+        if index > 0 {
+            html.markup(", ");
+        }
+        group_link(group, html);
+    }
+    match groups.len() {
+        0 => {}
+        1..=NAMED => _ = html.markup(". "),
+        all => {
+            html.markup(" and <a href=\"/groups?sort=lag\">")
+                .text(count((all - NAMED) as u64))
+                .markup(" more</a>. ");
+        }
+    }
+}
+
+fn details(line: &Line, html: &mut Html) {
+    if line.details.is_empty() {
+        return;
+    }
+    // By this id, the script keeps them open while the figures in the line change.
+    let mut id = DefaultHasher::new();
+    (&line.advice, &line.groups).hash(&mut id);
+    html.markup("<details id=\"line-")
+        .text(id.finish())
+        .markup("\"><summary>")
+        .text(&line.summary)
+        .markup("</summary>");
+    for detail in line.details.iter().take(DETAILS) {
+        with_commands(detail, html.markup("<p>"));
+        html.markup("</p>");
+    }
+    if let more @ 1.. = line.details.len().saturating_sub(DETAILS) {
+        html.markup("<p>And ")
+            .text(count(more as u64))
+            .markup(" more.</p>");
+    }
+    html.markup("</details>");
 }
 
 #[cfg(test)]
 mod tests {
     use ottla_protocol::declared::ottla_status::{
-        DirectoryStatus, NodeProblem, NodeStatus, OttlaStatusResponse,
+        DirectoryStatus, GroupStatus, NodeProblem, NodeStatus, OttlaStatusResponse,
     };
 
     use super::*;
@@ -275,8 +328,9 @@ mod tests {
         };
         let reports = Reports(vec![(1, told(NodeStatus::default())), (2, second)]);
         add_reports(&mut cluster, &reports);
-        let (lines, mut html) = (of_cluster(&cluster, &reports, groups), Html::default());
-        write(&lines, &mut html);
+        let lines = of_cluster(&cluster, &reports, groups, &Events::default(), None);
+        let mut html = Html::default();
+        write(&cluster.impact(), &lines, &mut html);
         let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
         let texts = lines
             .iter()
@@ -353,18 +407,22 @@ mod tests {
     }
 
     #[test]
-    fn of_many_topics_only_the_first_have_a_line() {
+    fn many_topics_and_unknown_groups_are_folded_under_their_cause() {
         let topic = |number| TopicState {
             name: format!("t{number}"),
             partitions: vec![PartitionState {
                 leader: -1,
+                replicas: vec![2],
                 ..PartitionState::default()
             }],
             ..TopicState::default()
         };
-        let topics = (0..TOPIC_LINES + 2).map(topic).collect();
-        let (lines, _) = verdict(told(NodeStatus::default()), topics, &Groups::default());
-        assert_eq!(lines[0], "Topic t0 has no leader in partitions 0.");
-        assert_eq!(lines[TOPIC_LINES..], ["2 more problems with partitions."]);
+        let groups = Groups {
+            missing_shards: vec![7],
+            ..Groups::default()
+        };
+        let silent = Err(Absence::Silent("it hangs".to_owned()));
+        let (lines, _) = verdict(silent, (0..12).map(topic).collect(), &groups);
+        assert_eq!(lines, ["Broker 2 does not answer: it hangs."]);
     }
 }

@@ -75,6 +75,21 @@ impl Health {
             .collect()
     }
 
+    /// The reasons of the readiness checks that fail.
+    pub(crate) fn failures(&self) -> Vec<String> {
+        let results = self.results().into_iter();
+        results.filter_map(|(_, verdict)| verdict.err()).collect()
+    }
+
+    /// Why a running node has no active controller, if it has none. A voter knows best.
+    pub(crate) fn lack_of_quorum(&self) -> Option<String> {
+        let findings = self.findings();
+        let of = |check| findings.iter().find(|(name, _)| *name == check);
+        of("quorum")
+            .or_else(|| of("controllers"))
+            .map(|(_, reason)| reason.clone())
+    }
+
     /// Runs all warning checks and returns those that failed, with the reason.
     pub fn findings(&self) -> Vec<(&'static str, String)> {
         let verdicts = run(&self.warnings).into_iter();

@@ -12,7 +12,7 @@
 //! | `/version` | version and build information as JSON |
 //! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
 //! | `/` | status pages for people ([`StatusPages`]) |
-//! | `/topics/NAME/records` | the records of a topic, for those whom `record_access.rs` admits |
+//! | `/topics/NAME/records`, `/schemas/ID` | records and their schemas, for those whom `record_access.rs` admits |
 //!
 //! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
 //!
@@ -95,6 +95,14 @@ pub trait StatusPages: Send + Sync {
     /// As [`Self::render`], which shows no records, for those of `topic`. The caller has checked who asks for them.
     fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
         self.render(&format!("/topics/{topic}/records"), query)
+    }
+
+    /// As [`Self::render`], for a reader who may see records. Such a reader also sees schemas and principals.
+    fn render_in_full(&self, path: &str, query: &str) -> Option<StatusPage> {
+        match topic_of_records(path) {
+            Some(topic) => self.render_records(topic, query),
+            None => self.render(path, query),
+        }
     }
 }
 
@@ -394,14 +402,20 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
         "/status.svg" => asset("image/svg+xml", include_str!("http/status.svg")),
         path if is_status_page(path) => {
             let (uri, headers) = (request.uri(), request.headers());
-            if topic_of_records(path).is_some()
-                && let Some(reason) =
-                    record_access::refusal(&context.config, shared.is_loopback, uri, headers)
+            let refusal = record_access::refusal(&context.config, shared.is_loopback, uri, headers);
+            if let Some(reason) = refusal
+                && (topic_of_records(path).is_some() || path.starts_with("/schemas/"))
             {
                 let page = include_str!("http/no_records.html").replace("{reason}", reason);
                 return html(StatusCode::FORBIDDEN, page);
             }
-            status_page(shared, path, request.uri().query().unwrap_or_default()).await
+            status_page(
+                shared,
+                path,
+                uri.query().unwrap_or_default(),
+                refusal.is_none(),
+            )
+            .await
         }
         _ => text(
             StatusCode::NOT_FOUND,
@@ -498,16 +512,25 @@ fn ready(context: &HttpContext, uri: &Uri) -> Response<Full<Bytes>> {
 
 fn is_status_page(path: &str) -> bool {
     let section = path.split('/').nth(1);
-    path == "/" || matches!(section, Some("topics" | "groups" | "clients"))
+    path == "/"
+        || matches!(
+            section,
+            Some("topics" | "groups" | "clients" | "events" | "schemas")
+        )
 }
 
 /// The topic whose records are at `path`, as it is written there.
-fn topic_of_records(path: &str) -> Option<&str> {
+pub(crate) fn topic_of_records(path: &str) -> Option<&str> {
     path.strip_prefix("/topics/")?.strip_suffix("/records")
 }
 
 /// Renders a page on a blocking thread. While the broker starts or stops, there is only a short one.
-async fn status_page(shared: &SharedContext, path: &str, query: &str) -> Response<Full<Bytes>> {
+async fn status_page(
+    shared: &SharedContext,
+    path: &str,
+    query: &str,
+    may_see_records: bool,
+) -> Response<Full<Bytes>> {
     let Some(pages) = shared.context.telemetry.status_pages.get().cloned() else {
         return html(StatusCode::OK, starting_page(&shared.context));
     };
@@ -516,9 +539,9 @@ async fn status_page(shared: &SharedContext, path: &str, query: &str) -> Respons
     let rendering = tokio::task::spawn_blocking(move || {
         // Held until the page is complete, even if the client has disconnected.
         let _permit = permit;
-        match topic_of_records(&path) {
-            Some(topic) => pages.render_records(topic, &query),
-            None => pages.render(&path, &query),
+        match may_see_records {
+            true => pages.render_in_full(&path, &query),
+            false => pages.render(&path, &query),
         }
     });
     match rendering.await {
@@ -549,11 +572,19 @@ fn starting_page(context: &HttpContext) -> String {
         .iter()
         .map(|l| format!("{}://{}", l.name, l.endpoint))
         .collect();
+    let reasons = context.telemetry.health.failures().into_iter();
+    let reasons = reasons.map(|it| {
+        format!(
+            "<p class=\"state bad\">It is not ready: {}.</p>",
+            escape(&it)
+        )
+    });
     include_str!("http/starting.html")
         .replace("{version}", env!("CARGO_PKG_VERSION"))
         .replace("{node}", &context.config.node.node_id.to_string())
         .replace("{state}", state)
         .replace("{listeners}", &escape(&listeners.join(", ")))
+        .replace("{reasons}", &reasons.collect::<String>())
 }
 
 fn escape(text: &str) -> String {

@@ -427,3 +427,90 @@ async fn a_client_changes_the_log_level() {
         );
     }
 }
+
+#[test]
+fn offsets_are_shifted_and_deleted_and_each_change_is_logged() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let options = "--override ottla.log.level=info --override ottla.log.format=json --override num.partitions=2";
+    let broker = Broker::start_with(&words(options), log.reopen().unwrap().into());
+    for topic in ["t", "u"] {
+        broker.ok(&format!("produce {topic} -p 0"), "a\nb\nc\n");
+    }
+    broker.ok(
+        "group reset-offsets g -t t -t u --to beginning --execute",
+        "",
+    );
+    let offsets = || {
+        let rows = broker.ok("group describe g --json", "");
+        let rows = rows
+            .lines()
+            .map(|it| serde_json::from_str::<serde_json::Value>(it).unwrap());
+        Vec::from_iter(rows.map(|it| it["committedOffset"].as_i64().unwrap()))
+    };
+    for (change, expected) in [
+        ("reset-offsets g -t t:0 --shift-by 1", &[0, 0, 0, 0][..]),
+        (
+            "reset-offsets g -t t:0 --shift-by 1 --execute",
+            &[1, 0, 0, 0],
+        ),
+        ("reset-offsets g --shift-by 9 --execute", &[3, 0, 3, 0]),
+        (
+            "reset-offsets g -t u --shift-by -1 --execute",
+            &[3, 0, 2, 0],
+        ),
+        ("delete-offsets g -t t", &[3, 0, 2, 0]),
+        ("delete-offsets g -t t --execute", &[2, 0]),
+    ] {
+        broker.ok(&format!("group {change}"), "");
+        assert_eq!(offsets(), expected, "{change}");
+    }
+    for refused in ["delete-offsets g -t t", "reset-offsets g -t t --shift-by 1"] {
+        let (code, _, errors) = broker.run(&words(&format!("group {refused}")), b"");
+        assert!(code == 1 && errors.contains("no offsets there"), "{errors}");
+    }
+    assert_eq!(broker.ok("consume u --group g", ""), "c\n");
+    assert!(
+        broker
+            .ok("group describe g", "")
+            .contains("ottla at 127.0.0.1 (member …")
+    );
+    broker.ok("topic trim t --before 2 --execute", "");
+    broker.ok("quota set --user alice producer_byte_rate=7", "");
+    broker.ok("user add carol", "a-test-password\n");
+    broker.ok("group delete g", "");
+    broker.output(
+        &[
+            "group",
+            "config",
+            "a\nb",
+            "--set",
+            "share.auto.offset.reset=earliest",
+        ],
+        b"",
+    );
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    let lines = log
+        .lines()
+        .map(|it| serde_json::from_str::<serde_json::Value>(it).unwrap());
+    let changes: Vec<_> = lines.filter(|it| it["target"] == "ottla.changes").collect();
+    for message in [
+        "set the offsets of group g in topic t: partition 0 from 0 to 1",
+        "deleted the offsets of group g in topic t, in the partitions 0, 1",
+        "deleted records of topic t, by moving the start of partition 0 from 0 to 2",
+        "changed the quota producer_byte_rate of user alice from the default to 7",
+        "added the SCRAM-SHA-512 password of user carol",
+        "deleted group g with its offsets",
+        r#"changed share.auto.offset.reset of group "a\nb" from the default to earliest"#,
+    ] {
+        let line = changes.iter().find(|it| it["message"] == message);
+        let client =
+            line.map(|it| ["principal", "client_id", "address"].map(|field| it[field].as_str()));
+        assert_eq!(
+            client,
+            Some(["User:ANONYMOUS", "ottla", "127.0.0.1"].map(Some)),
+            "{message}: {log}"
+        );
+    }
+    assert!(!log.contains("a-test-password"));
+}

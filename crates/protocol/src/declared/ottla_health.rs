@@ -53,6 +53,8 @@ messages! {
         since_scrub_ms: i64 [0+] = -1,
         /// What is doubtful about its settings, in words.
         warnings: Vec<String> [0+] tag 0,
+        /// What it waits for, if it has not started or has no active controller; else empty.
+        waits_for: String [0+] tag 1,
         /// The typical time of a flush on its slowest disk, µs; -1 if that is unknown.
         flush_us: i64 [0+] tag 10 = -1,
         /// How long the current flush on one of its disks has waited, ms.

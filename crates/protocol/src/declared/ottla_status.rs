@@ -204,7 +204,8 @@ messages! {
         curve: Vec<f64> [0+],
         /// The first of its members.
         members: Vec<MemberStatus> [0+],
-        /// The partitions that it has read or is assigned, in their order.
+        /// The partitions that it has read or is assigned, in their order. Unless its members were asked for, only those in
+        /// which it does not get further.
         offsets: Vec<OffsetStatus> [0+],
     }
 

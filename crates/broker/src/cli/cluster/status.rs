@@ -6,6 +6,7 @@ use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_status::{NodeProblem, OttlaStatusRequest};
 use ottla_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataResponse,
 };
@@ -23,8 +24,8 @@ use crate::cli::table::Table;
 use crate::client::{Client, ClientError, Move, check};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
-    BrokerState, ClusterState, Controllers, DefaultReplicas, KeptTails, PartitionState, Severity,
-    Standing, TopicState, assess, replica_counts,
+    BrokerState, Cause, ClusterState, Controllers, DefaultReplicas, KeptTails, PartitionState,
+    Severity, Standing, TopicState, assess, explain, replica_counts,
 };
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
@@ -32,6 +33,10 @@ use crate::partition::kept_tail::LISTING;
 
 /// How long the active controller may take to answer. Brokers hold the request while there is none.
 const QUORUM_LIMIT: Duration = Duration::from_secs(10);
+/// How long a broker may take to say what only it can see.
+const REPORT_LIMIT: Duration = Duration::from_secs(3);
+/// Number of consequences that the text lists under a cause.
+const CONSEQUENCES: usize = 10;
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 struct Status {
@@ -84,7 +89,10 @@ pub(in crate::cli) async fn describe_quorum(
 ) -> Result<DescribeQuorumResponse, ClientError> {
     let brokers = metadata.brokers.iter().map(|broker| broker.node_id);
     let (connection, request) = (client.open_first(brokers).await?, Controllers::request());
-    let response = connection.send(&request, 2, QUORUM_LIMIT)?.await;
+    let response = connection.send(&request, 2, QUORUM_LIMIT)?;
+    let response = client
+        .waiting_for_controller(connection.endpoint(), response)
+        .await;
     // The broker has just answered the requests that open a connection, so it is not the one that is silent.
     let response = response.map_err(|error| match error {
         ClientError::Timeout { endpoint, seconds } => ClientError::NotAvailable(format!(
@@ -235,6 +243,7 @@ impl Status {
                 (self.cluster.unchecked).push(format!("replicas of broker {id}: {error}"))
             }
         }
+        broker.reported = urgent_problems(client, broker).await.unwrap_or_default();
         if layout::are_cordoned(&dirs) {
             broker.standing = Standing::Cordoned;
         }
@@ -293,15 +302,19 @@ impl Status {
                 Severity::Unknown | Severity::Note => notes.push(finding.text),
             }
         }
-        if self.has_stale_throttles {
-            let what = "throttles of finished moves are left: run the interrupted command again to complete it; `ottla cluster rebalance --cancel` only removes them";
-            notes.push(what.to_owned());
-        }
+        let stale_throttles = self.has_stale_throttles.then_some(
+            "throttles of finished moves are left: run the interrupted command again to complete it; `ottla cluster rebalance --cancel` only removes them",
+        );
+        notes.extend(stale_throttles.map(str::to_owned));
+        let (impact, causes) = (self.cluster.impact(), explain(&self.cluster));
         let is_healthy = problems.is_empty();
         if json {
             let object = json!({
                 "clusterId": cluster_id,
                 "healthy": is_healthy,
+                "clientsAffected": impact.is_affected,
+                "impact": impact.text,
+                "causes": causes.iter().map(object_of).collect::<Vec<_>>(),
                 "brokers": self.brokers.objects(),
                 "controllers": controllers.objects(),
                 "problems": problems,
@@ -310,25 +323,75 @@ impl Status {
             });
             return writeln!(stdout(), "{object}").map(|()| is_healthy);
         }
-        let mut text = String::new();
+        let mut text = format!("{}\n\n", printable(&impact.text));
         for table in [&self.brokers, &controllers] {
             if !table.is_empty() {
                 text += &format!("{}\n", table.text(stdout().is_terminal()));
             }
         }
-        for (kind, lines) in [
-            ("problem", problems),
-            ("warning", warnings),
-            ("note", notes),
-        ] {
-            for line in lines {
-                text += &format!("{kind}: {}\n", printable(&line));
-            }
-        }
+        text.extend(causes.iter().map(lines_of));
+        text.extend(stale_throttles.map(|what| format!("note: {what}\n")));
         let state = if is_healthy { "healthy" } else { "unhealthy" };
         let id = printable(cluster_id.unwrap_or("-"));
         writeln!(stdout(), "{text}cluster {id} is {state}").map(|()| is_healthy)
     }
+}
+
+fn object_of(cause: &Cause) -> Value {
+    json!({
+        "cause": cause.text,
+        "urgent": cause.is_urgent,
+        "next": cause.advice,
+        "consequences": cause.consequences,
+    })
+}
+
+/// A cause with its consequences under it, and the next step.
+fn lines_of(cause: &Cause) -> String {
+    let kind = match cause.severity {
+        Severity::Problem => "problem",
+        Severity::Warning => "warning",
+        Severity::Unknown | Severity::Note => "note",
+    };
+    let mut lines = vec![format!("{kind}: {}", cause.text)];
+    if !cause.effect.is_empty() {
+        lines.push(format!("  effect: {}", cause.effect));
+    }
+    let listed = cause.consequences.iter().take(CONSEQUENCES);
+    lines.extend(listed.map(|it| format!("  - {it}")));
+    if let more @ 1.. = cause.consequences.len().saturating_sub(CONSEQUENCES) {
+        lines.push(format!("  - and {more} more, which --json lists"));
+    }
+    if !cause.advice.is_empty() {
+        lines.push(format!("  next: {}", cause.advice));
+    }
+    printable(&(lines.join("\n") + "\n")).into_owned()
+}
+
+/// What else a broker knows of that its clients may notice, such as a full disk. Only Ottla tells it.
+async fn urgent_problems(
+    client: &Client,
+    broker: &BrokerState,
+) -> Result<Vec<NodeProblem>, ClientError> {
+    let request = OttlaStatusRequest {
+        node: true,
+        ..Default::default()
+    };
+    let connection = client.open(broker.id.into()).await?;
+    let mut problems = connection
+        .send(&request, 0, REPORT_LIMIT)?
+        .await?
+        .node
+        .unwrap_or_default()
+        .problems;
+    let is_known = |what: &str| {
+        broker
+            .problems
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(what.trim_end_matches('.')))
+    };
+    problems.retain(|it| it.is_urgent && !is_known(&it.what));
+    Ok(problems)
 }
 
 /// The replicas of a broker that have kept truncated records in files. Apache Kafka lists none.

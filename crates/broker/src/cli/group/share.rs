@@ -8,6 +8,9 @@ use ottla_protocol::declared::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
 };
+use ottla_protocol::declared::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic,
+};
 use ottla_protocol::declared::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
 };
@@ -129,6 +132,24 @@ pub(super) async fn set_offsets(
         check_group(one.error_code, &one.error_message, group)?;
     }
     Ok(())
+}
+
+/// Deletes the offsets of a share group without members in one topic.
+pub(super) async fn delete_offsets(
+    client: &Client,
+    group: &str,
+    topic: &str,
+) -> Result<(), ClientError> {
+    let request = DeleteShareGroupOffsetsRequest {
+        group_id: group.to_owned(),
+        topics: vec![DeleteShareGroupOffsetsRequestTopic {
+            topic_name: topic.to_owned(),
+        }],
+    };
+    let response = client.coordinator(group).await?.call(&request, 0).await?;
+    check_group(response.error_code, &response.error_message, group)?;
+    let mut results = response.responses.iter();
+    results.try_for_each(|it| check_group(it.error_code, &it.error_message, group))
 }
 
 fn check_group(code: i16, message: &Option<String>, group: &str) -> Result<(), ClientError> {

@@ -7,12 +7,11 @@ use std::path::Path;
 
 use super::librdkafka::{Texts, get};
 use super::{ClientConfig, ConfigFileError, texts, tls};
-use crate::client::schema_registry::{RegistryClient, basic};
+use crate::client::schema_registry::{DEFAULT_URL, RegistryClient, basic};
 use crate::config::providers::Lookup;
 use crate::config::{Password, SystemProperties};
 
 const PREFIX: &str = "schema.registry.";
-const DEFAULT_URL: &str = "http://localhost:8081";
 
 impl RegistryClient {
     /// A client with the settings of a properties file, which may be empty. `urls` take precedence over

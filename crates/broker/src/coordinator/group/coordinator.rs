@@ -37,6 +37,7 @@ use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Page;
+use crate::telemetry::events::EventLog;
 
 /// The group coordinator of this broker.
 pub struct GroupCoordinator {
@@ -51,6 +52,7 @@ pub struct GroupCoordinator {
     runtime: tokio::runtime::Handle,
     partitions: Arc<PartitionManager>,
     shards: CurrentRuntime<GroupShard>,
+    events: Option<Arc<EventLog>>,
 }
 
 /// The coordinator's settings from the broker configuration.
@@ -110,7 +112,14 @@ impl GroupCoordinator {
             runtime: tokio::runtime::Handle::current(),
             partitions: Arc::clone(&partitions),
             shards: CurrentRuntime::new(OFFSETS_TOPIC, partitions),
+            events: None,
         }
+    }
+
+    /// The same coordinator, whose rebalances are among these events.
+    pub(crate) fn reporting_to(mut self, events: Arc<EventLog>) -> Self {
+        self.events = Some(events);
+        self
     }
 
     /// Start the shards that this broker leads if the offsets topic exists, and return whether it does. From then on they
@@ -291,13 +300,14 @@ impl GroupCoordinator {
 
     fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<GroupShard> {
         let (config, view) = (self.config.clone(), self.view.clone());
-        let limits = self.limits.clone();
+        let (limits, events) = (self.limits.clone(), self.events.clone());
         let assignors = Assignor::configured(&view.config.groups.group_consumer_assignors);
         let new_shard = move || {
             let new_id = Box::new(Uuid::new_v4);
             GroupShard::new(config.clone(), view.clone(), view.clone(), new_id)
                 .limited_by(&limits)
                 .with_assignors(assignors.clone())
+                .reporting_to(events.clone())
         };
         let context = ShardContext {
             clock: Arc::clone(&self.clock),

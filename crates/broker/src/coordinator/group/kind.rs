@@ -94,6 +94,36 @@ impl Group {
         }
     }
 
+    /// A member of a consumer, streams or share group, for events.
+    pub(super) fn member_name(&self, id: &str) -> Option<String> {
+        match self {
+            Self::Classic(_) => None,
+            Self::Consumer(group) => group.member_name(id),
+            Self::Streams(group) => group.member_name(id),
+            Self::Share(group) => group.member_name(id),
+        }
+    }
+
+    /// Whether a member still lacks its assignment.
+    pub(super) fn is_rebalancing(&self) -> bool {
+        match self {
+            Self::Classic(group) => group.is_rebalancing(),
+            Self::Consumer(group) => group.is_rebalancing(),
+            Self::Streams(group) => group.is_rebalancing(),
+            Self::Share(group) => group.is_rebalancing(),
+        }
+    }
+
+    /// A member that the others wait for, for events.
+    pub(super) fn late_member(&self) -> Option<String> {
+        match self {
+            Self::Classic(group) => group.late_member(),
+            Self::Consumer(group) => group.late_member(),
+            Self::Streams(group) => group.late_member(),
+            Self::Share(_) => None,
+        }
+    }
+
     pub(super) fn footprint(&self) -> Footprint {
         match self {
             Self::Classic(group) => group.footprint(),

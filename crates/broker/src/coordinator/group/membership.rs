@@ -30,6 +30,9 @@ use crate::coordinator::shard::ReplyTo;
 /// per assignor, rarely more than two.
 const MAX_PROTOCOLS: usize = 100;
 
+/// The cause of the rebalance after a downgrade.
+pub(super) const DOWNGRADED: &str = "the last member with the consumer protocol is gone";
+
 /// When to try again to remove a member that has timed out.
 pub(super) const RETRY_MS: i64 = 500;
 
@@ -211,7 +214,7 @@ impl GroupShard {
                 );
                 group.handle_loaded(shard);
                 if downgrade.rebalance {
-                    group.prepare_rebalance(shard);
+                    group.rebalance_because(shard, DOWNGRADED);
                 }
             }
         }

@@ -11,6 +11,7 @@ use ottla_protocol::ResponseError;
 
 use super::heartbeat_error::{HeartbeatError, reject};
 use super::member_state::MemberState;
+use super::rebalances::member_name;
 use super::records::{ConsumerGroupKey, ConsumerGroupMemberKey, GroupRecord};
 use super::shard_state::ShardState;
 
@@ -43,6 +44,9 @@ pub(super) trait ModernMember {
     /// The epoch before; a delayed or retried request may still carry it.
     #[cfg(test)]
     fn previous_epoch(&self) -> i32;
+
+    /// Its client id and its host.
+    fn client(&self) -> (&str, &str);
 
     /// Its progress towards the target assignment.
     fn state(&self) -> MemberState;
@@ -194,6 +198,22 @@ impl<T: GroupType> ModernGroup<T> {
     /// Whether all members have their complete target assignment.
     pub(super) fn is_reconciled(&self) -> bool {
         self.members.values().all(|member| self.has_target(member))
+    }
+
+    /// Whether a member still lacks its part of the assignment for the group epoch.
+    pub(super) fn is_rebalancing(&self) -> bool {
+        !self.is_empty() && (self.needs_assignment() || !self.is_reconciled())
+    }
+
+    /// A member, for events.
+    pub(super) fn member_name(&self, id: &str) -> Option<String> {
+        let (client_id, host) = self.members.get(id)?.client();
+        Some(member_name(id, client_id, host))
+    }
+
+    /// A member that has yet to confirm a revocation, for events.
+    pub(super) fn late_member(&self) -> Option<String> {
+        self.member_name(self.members.keys().find(|id| self.is_revoking(id))?)
     }
 
     /// Whether the target assignment is older than the group epoch.

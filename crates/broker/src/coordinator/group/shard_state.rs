@@ -11,6 +11,7 @@ use super::assignor::Assignor;
 use super::config::{DynamicConfigs, GroupConfig};
 use super::memory::GroupMemory;
 use super::message::{AfterAppend, GroupResponse};
+use super::rebalances::Rebalances;
 use super::records::GroupRecord;
 use super::sample::Counts;
 use super::timer::TimerKey;
@@ -37,6 +38,7 @@ pub(super) struct ShardState {
     pub(super) memory: GroupMemory,
     /// `group.consumer.assignors`; the first is the default.
     pub(super) assignors: Vec<Assignor>,
+    pub(super) rebalances: Rebalances,
 }
 
 impl ShardState {

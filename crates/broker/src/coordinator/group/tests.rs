@@ -14,6 +14,7 @@ mod migration;
 mod migration_simulation;
 mod mixed_client;
 mod offsets;
+mod rebalances;
 mod requests;
 mod share;
 mod share_simulation;

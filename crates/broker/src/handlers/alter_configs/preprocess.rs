@@ -19,6 +19,7 @@ use crate::metadata::schema_topic;
 use crate::request::{RequestContext, forwarded};
 use crate::security::Operation;
 use crate::security::tls::check_store_change;
+use crate::telemetry::events::{Action, NewEvent};
 use crate::telemetry::log::loggers::{self, LoggerError};
 
 /// The type and name of a resource.
@@ -215,6 +216,7 @@ impl<'a> Preprocess<'a> {
                     "{operation} is not allowed for the BROKER_LOGGER resource"
                 ))
             })?;
+        let before = loggers::levels();
         loggers::alter(&changes, self.validate_only).map_err(|error| ApiError {
             error: match error {
                 LoggerError::Unknown(_) | LoggerError::Level { .. } => ResponseError::InvalidConfig,
@@ -223,7 +225,23 @@ impl<'a> Preprocess<'a> {
                 }
             },
             message: Some(error.to_string()),
-        })
+        })?;
+        let after = loggers::levels();
+        for (logger, _) in changes {
+            if let Some((from, to)) = before
+                .get(logger)
+                .zip(after.get(logger))
+                .filter(|(from, to)| from != to)
+            {
+                let text = format!(
+                    "changed the level of the logger {logger} of node {own} from {from} to {to}"
+                );
+                let event =
+                    NewEvent::new(Action::BrokerConfigChanged, &text).values(Some(from), Some(to));
+                self.broker.record(self.context, event);
+            }
+        }
+        Ok(())
     }
 }
 

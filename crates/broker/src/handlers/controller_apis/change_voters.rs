@@ -22,6 +22,8 @@ use crate::metadata::controller::error_text;
 use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::voter::applied::Applied;
 use crate::request::RequestContext;
+use crate::telemetry::events::words::listed;
+use crate::telemetry::events::{Action, NewEvent};
 
 /// The longest that a change may take. A broker waits 30 s for the answer to what it has passed on.
 const MAX_WAIT: Duration = Duration::from_secs(25);
@@ -87,7 +89,8 @@ async fn add(
         }
         error => refusal(&error),
     })?;
-    tracing::info!(voter = %node_id, "added a voter");
+    let text = format!("added node {node_id} to the voters {}", ids(&applied));
+    broker.record(context, NewEvent::new(Action::VotersChanged, &text));
     recorded(server, node_id, true).await;
     Ok(())
 }
@@ -143,7 +146,8 @@ async fn remove(
         }
         error => refusal(&error),
     })?;
-    tracing::info!(voter = %node_id, "removed a voter");
+    let text = format!("removed node {node_id} from the voters {}", ids(&applied));
+    broker.record(context, NewEvent::new(Action::VotersChanged, &text));
     if node_id != broker.config().node_id() {
         recorded(server, node_id, false).await;
     }
@@ -171,6 +175,10 @@ async fn recorded(server: &ControllerServer, id: BrokerId, is_voter: bool) {
     let says_so = |it: &Arc<Applied>| it.voter(id).is_some() == is_voter;
     let recorded = applied.wait_for(|applied| applied.as_ref().is_some_and(says_so));
     drop(timeout(RECORD_LIMIT, recorded).await);
+}
+
+fn ids(applied: &Applied) -> String {
+    listed(&Vec::from_iter(applied.voters.iter().map(|it| it.voter_id)))
 }
 
 fn keys(applied: &Applied) -> String {

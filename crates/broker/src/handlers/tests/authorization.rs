@@ -646,6 +646,25 @@ async fn starting_a_scrub_needs_more_than_asking_about_it() {
 }
 
 #[tokio::test]
+async fn the_events_of_the_cluster_need_more_than_those_of_a_group() {
+    use ottla_protocol::declared::ottla_events::OttlaEventsRequest;
+    for (group, need, denied) in [
+        (None, (Alter, Cluster), E::ClusterAuthorizationFailed),
+        (
+            Some("g"),
+            (Describe, Group("g")),
+            E::GroupAuthorizationFailed,
+        ),
+    ] {
+        let request = OttlaEventsRequest {
+            rebalances_of: group.map(str::to_owned),
+            ..Default::default()
+        };
+        check(0, request, &[need], denied, |response| response.error_code).await;
+    }
+}
+
+#[tokio::test]
 async fn resuming_a_mirror_needs_more_than_asking_about_it() {
     for (operation, resume) in [(Describe, vec![]), (Alter, vec!["t".to_owned()])] {
         let request = ottla_protocol::declared::ottla_mirror::OttlaMirrorRequest {
@@ -667,6 +686,16 @@ async fn resuming_a_mirror_needs_more_than_asking_about_it() {
 async fn the_report_for_a_status_page_is_for_brokers() {
     let request = ottla_protocol::declared::ottla_status::OttlaStatusRequest::default();
     let (needs, denied) = ([(ClusterAction, Cluster)], E::ClusterAuthorizationFailed);
+    check(0, request, &needs, denied, |response| response.error_code).await;
+}
+
+#[tokio::test]
+async fn the_problems_of_a_node_are_for_those_who_may_describe_the_cluster() {
+    let request = ottla_protocol::declared::ottla_status::OttlaStatusRequest {
+        node: true,
+        ..Default::default()
+    };
+    let (needs, denied) = ([(Describe, Cluster)], E::ClusterAuthorizationFailed);
     check(0, request, &needs, denied, |response| response.error_code).await;
 }
 

@@ -29,6 +29,7 @@ use crate::metadata::record::MetadataRecord;
 use crate::metadata::record::control::ControlRecord;
 use crate::metadata::round::{Basis, Event, Reply, Round};
 use crate::metadata::size_limit::SizeLimit;
+use crate::telemetry::events::{Action, EventLog, NewEvent};
 use crate::telemetry::log::Repeats;
 
 /// The epochs that the first claim after `ottla quorum recover` leaves out. Brokers may have seen them, with records that
@@ -47,6 +48,7 @@ pub(in crate::metadata) struct ActiveController {
     pub(in crate::metadata) config: Arc<BrokerConfig>,
     pub(in crate::metadata) clock: Arc<dyn Clock>,
     pub(in crate::metadata) heartbeats: Arc<BrokerHeartbeatManager>,
+    pub(in crate::metadata) event_log: Arc<EventLog>,
     pub(in crate::metadata) calls: mpsc::Receiver<ControllerCall>,
     pub(in crate::metadata) events: mpsc::Receiver<Event>,
     /// Set while it is active.
@@ -140,7 +142,8 @@ impl ActiveController {
         }
         (self.heartbeats).activate(&applied.image.cluster, self.clock.monotonic());
         self.tenure.send_replace(Some(tenure));
-        tracing::info!(%epoch, "this node is the active controller");
+        let text = format!("node {own} is the active controller, in epoch {epoch}");
+        (self.event_log).record(NewEvent::new(Action::ControllerElected, &text));
         Ok(())
     }
 
@@ -193,6 +196,7 @@ impl ActiveController {
             end_offset: applied.end.offset,
             kraft_version: applied.kraft_version,
             heartbeats: Some(&self.heartbeats),
+            event_log: &self.event_log,
         });
         let mut next = Some(first);
         while let Some(work) = next.take() {

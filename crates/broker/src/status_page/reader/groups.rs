@@ -14,6 +14,7 @@ use crate::coordinator::group::lag::{GroupLags, PartitionLag, sample_shards};
 use crate::coordinator::group::sample::GroupView;
 use crate::status_page::history::SAMPLES;
 use crate::status_page::problems::is_stuck;
+use crate::status_page::stalls::{MAX_POSITIONS, Position};
 use crate::status_page::table::ROWS;
 use crate::status_page::units::{counted, to_i64};
 
@@ -22,18 +23,21 @@ const MAX_STUCK: usize = 20;
 
 impl Reader<'_> {
     /// The shards that answer in time, with the groups that `request` wants. The problems of groups whose members it
-    /// wants are added to `problems`.
+    /// wants are added to `problems`, and the offsets with records after them to `waiting`.
+    ///
+    /// Unless it wants the members, the `offsets` of a group are those at which it is stalled.
     pub(super) fn shards(
         &self,
         request: &OttlaStatusRequest,
         room: &mut Room,
         problems: &mut Vec<NodeProblem>,
+        waiting: &mut Vec<(Position, bool)>,
     ) -> Vec<ShardStatus> {
         let detailed = request.detailed_groups.iter().take(ROWS);
         let detailed: HashSet<_> = detailed.map(String::as_str).collect();
         let samples = spawn::block_on(self.runtime, sample_shards(self.broker.groups()));
         let mut lags = GroupLags::new(self.broker.leaders());
-        let (mut shards, mut stuck) = (Vec::new(), 0);
+        let (mut shards, mut stuck, mut stalled) = (Vec::new(), 0, 0);
         for (index, sample) in (0..).zip(samples) {
             let Some(sample) = sample else { continue };
             let mut groups = Vec::new();
@@ -52,7 +56,14 @@ impl Reader<'_> {
                 if request.lag_in.is_some() && view.offsets.is_empty() {
                     continue;
                 }
-                let mut group = summary(&view, &mut lags);
+                let (mut group, positions) = summary(&view, &mut lags);
+                let wants_stalls = request.node || (is_detailed && !request.members);
+                if wants_stalls && stalled < MAX_STUCK && self.is_stalled(&view, &positions) {
+                    self.add_stalls(&view, &mut lags, &mut group, room);
+                    stalled += usize::from(!group.offsets.is_empty());
+                }
+                let positions = positions.into_iter().take(MAX_POSITIONS - waiting.len());
+                waiting.extend(positions.map(|at| (at, view.members > 0)));
                 group.is_stuck = request.node && stuck < MAX_STUCK && self.is_stuck(&group);
                 stuck += usize::from(group.is_stuck);
                 if is_detailed || group.is_stuck {
@@ -81,6 +92,36 @@ impl Reader<'_> {
         group.lag > 0
             && group.member_count > 0
             && (self.history.lock().group(&group.id)).is_some_and(|it| is_stuck(&it.last(SAMPLES)))
+    }
+
+    fn is_stalled(&self, view: &GroupView, positions: &[Position]) -> bool {
+        let (samples, now) = (self.history.lock(), self.broker.clock().monotonic());
+        view.members > 0
+            && positions
+                .iter()
+                .any(|at| samples.stalls.is_stalled(at, now))
+    }
+
+    /// Add the partitions in which the group is stalled. One that no member reads any more is not among them.
+    fn add_stalls(
+        &self,
+        view: &GroupView,
+        lags: &mut GroupLags<'_>,
+        group: &mut GroupStatus,
+        room: &mut Room,
+    ) {
+        self.add_members(view, lags, group, room);
+        group.members.clear();
+        let (samples, now) = (self.history.lock(), self.broker.clock().monotonic());
+        group.offsets.retain(|it| {
+            let position = Position {
+                group: Arc::clone(&view.id),
+                topic: it.topic.as_str().into(),
+                partition: it.partition,
+                offset: Offset(it.committed),
+            };
+            it.client_id.is_some() && it.lag > 0 && samples.stalls.is_stalled(&position, now)
+        });
     }
 
     /// Add how long the oldest unread record of a group has waited.
@@ -161,13 +202,16 @@ impl Reader<'_> {
         group.members = shown.collect();
     }
 
-    /// The lag of each group for which it is known, and whether that is so for all groups of this broker.
+    /// The lag of each group for which it is known, and whether that is so for all groups of this broker. This also is a
+    /// sample of where they stand.
     pub(in crate::status_page) fn lags(&self) -> (HashMap<Arc<str>, i64>, bool) {
         let request = OttlaStatusRequest {
             groups: true,
             ..OttlaStatusRequest::default()
         };
-        let shards = self.shards(&request, &mut Room::of(usize::MAX), &mut Vec::new());
+        let (room, mut waiting) = (&mut Room::of(usize::MAX), Vec::new());
+        let shards = self.shards(&request, room, &mut Vec::new(), &mut waiting);
+        (self.history.lock().stalls).sample(self.broker.clock().monotonic(), waiting);
         let mut is_complete = shards.len() >= self.broker.groups().led_shards().len();
         let mut lags = HashMap::new();
         for group in shards.into_iter().flat_map(|shard| shard.groups) {
@@ -199,7 +243,9 @@ fn missed_offsets(missed: &BTreeMap<Arc<str>, i64>) -> Option<NodeProblem> {
     })
 }
 
-fn summary(view: &GroupView, lags: &mut GroupLags<'_>) -> GroupStatus {
+/// Also returns its offsets that have records after them.
+fn summary(view: &GroupView, lags: &mut GroupLags<'_>) -> (GroupStatus, Vec<Position>) {
+    let mut positions = Vec::new();
     let mut group = GroupStatus {
         id: view.id.to_string(),
         protocol: view.protocol.to_owned(),
@@ -212,9 +258,18 @@ fn summary(view: &GroupView, lags: &mut GroupLags<'_>) -> GroupStatus {
     };
     for (topic, index, at) in &view.offsets {
         match lags.of(&view.id, topic, *index, *at) {
-            Some(PartitionLag { lag, .. }) => group.lag = group.lag.saturating_add(lag.records),
+            Some(PartitionLag { lag, .. }) if lag.records > 0 => {
+                group.lag = group.lag.saturating_add(lag.records);
+                positions.push(Position {
+                    group: Arc::clone(&view.id),
+                    topic: Arc::clone(topic),
+                    partition: *index,
+                    offset: *at,
+                });
+            }
+            Some(_) => {}
             None => group.is_lag_complete = false,
         }
     }
-    group
+    (group, positions)
 }

@@ -4,12 +4,14 @@
 use std::borrow::Cow;
 
 use ottla_protocol::record::Record;
+use ottla_schema::wire::SchemaId;
 
 use super::batch;
 use crate::client::filter::{Filter, deserialized};
 use crate::client::json_escapes::{escapes, has_escapes, readable};
 use crate::client::schema_decoder::{Decoded, Side};
 use crate::status_page::html::Html;
+use crate::status_page::indent::indent;
 
 /// How much is shown of a record.
 struct Room {
@@ -48,8 +50,19 @@ pub(super) struct Contents {
     pub(super) more_headers: usize,
     /// Bytes in key, value and headers.
     pub(super) size: usize,
-    /// Which schemas the key and the value name, in words.
-    pub(super) schemas: Vec<String>,
+    /// The schemas that the key and the value name.
+    pub(super) schemas: Vec<NamedSchema>,
+}
+
+/// The schema that a key or a value names.
+#[derive(Debug)]
+pub(super) struct NamedSchema {
+    pub(super) side: Side,
+    pub(super) id: SchemaId,
+    /// Whether there is a registry to look it up in.
+    pub(super) has_registry: bool,
+    /// Why it did not decode the record.
+    pub(super) failure: Option<String>,
 }
 
 /// A part of some bytes.
@@ -74,15 +87,13 @@ impl Contents {
     ) -> Self {
         let record = decoded.shown(stored);
         let schemas = Side::BOTH.into_iter().filter_map(|side| {
-            let failure = decoded
-                .error(side)
-                .map(|error| format!(", not decoded: {error}"));
-            Some(format!(
-                "{} schema {}{}",
-                side.name(),
-                decoded.get(side)?.id,
-                failure.unwrap_or_default()
-            ))
+            let encoded = decoded.get(side)?;
+            Some(NamedSchema {
+                side,
+                id: encoded.id,
+                has_registry: encoded.json.is_some(),
+                failure: decoded.error(side).map(ToString::to_string),
+            })
         });
         let room = if is_whole { WHOLE } else { PREVIEW };
         let mut left = WHOLE.value;
@@ -245,33 +256,7 @@ impl Excerpt {
             Err(error) if !(error.is_eof() && self.left > 0) => return None,
             _ => {}
         }
-        let mut shown = String::new();
-        let (mut depth, mut is_quoted, mut is_escaped, mut last) = (0_usize, false, false, ' ');
-        for character in text.chars() {
-            if is_quoted {
-                is_quoted = is_escaped || character != '"';
-                is_escaped = !is_escaped && character == '\\';
-            } else if character.is_ascii_whitespace() {
-                continue;
-            } else {
-                let (has_opened, closes) =
-                    (matches!(last, '{' | '['), matches!(character, '}' | ']'));
-                depth = (depth + usize::from(has_opened)).saturating_sub(closes.into());
-                if has_opened != closes || last == ',' {
-                    shown.push('\n');
-                    shown.extend(std::iter::repeat_n("  ", depth));
-                } else if last == ':' {
-                    shown.push(' ');
-                }
-                (is_quoted, last) = (character == '"', character);
-            }
-            shown.push(character);
-            // Deep nesting would make it a hundred times as large.
-            if shown.len() > 8 * text.len() + 4096 {
-                return None;
-            }
-        }
-        Some(shown)
+        indent(text)
     }
 
     /// Lines with the position, the bytes in hex, and those that are ASCII.

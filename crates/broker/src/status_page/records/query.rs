@@ -6,6 +6,7 @@
 //! | `from` | a [`Place`], from which on the oldest record comes first; without it the newest does |
 //! | `key`, `text` | the filter |
 //! | `older`, `newer` | where another page has ended: an offset for each partition, with dots between them |
+//! | `follow` | with any value, the list of the newest records updates itself |
 //! | `offset` | one record of `partition`, in full |
 
 use std::ops::Range;
@@ -26,6 +27,8 @@ pub(super) struct Query {
     pub(super) key: String,
     pub(super) text: String,
     pub(super) offset: String,
+    /// Whether the list is to update itself.
+    follow: bool,
     /// Where to continue.
     pub(super) page: Option<(Direction, Vec<i64>)>,
 }
@@ -55,8 +58,24 @@ impl Query {
             key: text("key"),
             text: trimmed("text"),
             offset,
+            follow: !text("follow").is_empty(),
             page: page("older", Direction::Older).or_else(|| page("newer", Direction::Newer)),
         }
+    }
+
+    /// Whether the list updates itself; `None` if it cannot. A search would run again and again.
+    pub(super) fn follows(&self) -> Option<bool> {
+        let is_newest = self.page.is_none()
+            && [&self.from, &self.key, &self.text]
+                .iter()
+                .all(|it| it.is_empty());
+        is_newest.then_some(self.follow)
+    }
+
+    /// Whether the list begins at one certain record.
+    pub(super) fn names_record(&self) -> bool {
+        let is_one = self.partition.parse::<u32>().is_ok();
+        is_one && self.page.is_none() && matches!(self.place(), Ok(Place::Offset(_)))
     }
 
     /// The partitions to read, of a topic with `count`.

@@ -1,17 +1,17 @@
-//! The HTML of the pages of records: the form, a list, and one record in full.
+//! The HTML of the pages of records: the form, a list with a row for each record, and one record in full.
 
 use time::UtcDateTime;
 
-use super::excerpt::Contents;
+use super::excerpt::{Contents, NamedSchema};
 use super::query::{MAX_PARTITIONS, Query};
 use super::scan::{Direction, Entry, MAX_TIME, MAX_WORK};
 use crate::client::filter::Filter;
 use crate::status_page::html::Html;
-use crate::status_page::layout::topic_link;
+use crate::status_page::layout::{schema_link, topic_link};
 use crate::status_page::units::{bytes, counted, signed};
 
 /// Lines of a value in a list without a filter. With one, the text that was found must not be cut off.
-const LINES: usize = 12;
+const LINES: usize = 40;
 /// Number of partitions that a note names.
 const NAMED: usize = 10;
 
@@ -120,7 +120,11 @@ pub(super) fn form(query: &Query, partitions: usize, html: &mut Html) {
 }
 
 /// The records of a page, with links to the pages around it.
-pub(super) fn list(outcome: &Outcome, query: &Query, html: &mut Html) {
+pub(super) fn list(outcome: &Outcome, query: &Query, topic: &str, html: &mut Html) {
+    html.markup(match query.follows() {
+        Some(true) => "<section id=\"records\" data-live data-follow>",
+        _ => "<section id=\"records\">",
+    });
     notes(&outcome.notes, html);
     let [older, covered, newer] = outcome.offsets;
     let offsets = |number: i64| counted(number.unsigned_abs(), "offset", "offsets");
@@ -160,15 +164,37 @@ pub(super) fn list(outcome: &Outcome, query: &Query, html: &mut Html) {
         });
     }
     html.markup("</span>");
+    if let Some(follows) = query.follows() {
+        html.markup("<a id=\"follow\" href=\"?partition=")
+            .url_part(&query.partition);
+        html.markup(match follows {
+            true => "\" title=\"The list waits while a record is open\">Stop following</a>",
+            false => "&amp;follow=1\">Follow new records</a>",
+        });
+    }
     neighbours(outcome, query, html);
     html.markup("</p>");
     let lines = if is_search { usize::MAX } else { LINES };
-    for entry in &outcome.entries {
-        if record(entry, &outcome.filter, lines, html) {
+    if !outcome.entries.is_empty() {
+        html.markup(
+            "<div class=\"row titles\" aria-hidden=\"true\"><span>Partition</span><span>Offset</span>\
+             <span>Time (UTC)</span><span>Key</span><span>Value</span></div>",
+        );
+    }
+    for (number, entry) in outcome.entries.iter().enumerate() {
+        // What was searched for may be in a header, or far into the value.
+        let is_only_find = is_search && outcome.entries.len() == 1;
+        row(
+            entry,
+            &outcome.filter,
+            is_only_find || (number == 0 && query.names_record()),
+            html,
+        );
+        if record(entry, topic, &outcome.filter, lines, html) {
             address(entry, html.markup("<p class=\"note\"><a href=\""));
             html.markup("\">Show the whole record</a></p>");
         }
-        html.markup("</article>");
+        html.markup("</article></details>");
     }
     if outcome.entries.len() > 3 {
         neighbours(
@@ -178,6 +204,40 @@ pub(super) fn list(outcome: &Outcome, query: &Query, html: &mut Html) {
         );
         html.markup("</p>");
     }
+    html.markup("</section>");
+}
+
+/// Begin the `details` of an entry in a list, with its row.
+fn row(entry: &Entry, filter: &Filter, is_open: bool, html: &mut Html) {
+    html.markup(match is_open {
+        true => "<details class=\"entry\" open>",
+        false => "<details class=\"entry\">",
+    });
+    html.markup("<summary class=\"row\"><span>")
+        .text(entry.partition)
+        .markup("</span> <span>")
+        .text(signed(entry.offset))
+        .markup("</span> <span>");
+    let Ok(contents) = &entry.contents else {
+        html.markup("</span> <code></code> <span class=\"urgent\">unreadable</span></summary>");
+        return;
+    };
+    html.text(time(entry.timestamp).trim_end_matches(" UTC"))
+        .markup("</span> <code>");
+    if let Some(key) = &contents.key {
+        key.inline(filter, html);
+    }
+    html.markup("</code> <code>");
+    if entry.is_aborted {
+        html.markup("<span class=\"tag bad\">aborted</span> ");
+    } else if entry.is_unstable {
+        html.markup("<span class=\"tag warning\">uncommitted</span> ");
+    }
+    match &contents.value {
+        Some(value) => value.inline(filter, html),
+        None => _ = html.markup("<i>null</i>"),
+    }
+    html.markup("</code></summary>");
 }
 
 /// Links to the previous and the next page, if there are offsets for them.
@@ -223,7 +283,7 @@ pub(super) fn single(outcome: &Outcome, query: &Query, topic: &str, html: &mut H
     match entry {
         None if is_unknown => notes(&outcome.notes, html),
         Some(entry) => {
-            if record(entry, &outcome.filter, usize::MAX, html) {
+            if record(entry, topic, &outcome.filter, usize::MAX, html) {
                 html.markup("<p class=\"note\">The rest is too large for this page. This command prints all of it:</p><pre>")
                     .text(format_args!(
                         "ottla consume --partition {} --from {offset} --max-messages 1 --uncommitted --json -- {topic}",
@@ -257,7 +317,7 @@ fn address(entry: &Entry, html: &mut Html) {
 }
 
 /// Begin an `article` with an entry. Returns whether a part of it is left out.
-fn record(entry: &Entry, filter: &Filter, lines: usize, html: &mut Html) -> bool {
+fn record(entry: &Entry, topic: &str, filter: &Filter, lines: usize, html: &mut Html) -> bool {
     html.markup("<article class=\"record\"><p class=\"about\">");
     let contents = match &entry.contents {
         Ok(contents) => contents,
@@ -294,9 +354,7 @@ fn record(entry: &Entry, filter: &Filter, lines: usize, html: &mut Html) -> bool
         );
     }
     for schema in &contents.schemas {
-        html.markup(" <span class=\"tag\">")
-            .text(schema)
-            .markup("</span>");
+        named_schema(schema, topic, html);
     }
     labels(contents, filter, html.markup("</p>"));
     let has_more_lines = match &contents.value {
@@ -307,6 +365,22 @@ fn record(entry: &Entry, filter: &Filter, lines: usize, html: &mut Html) -> bool
         }
     };
     has_more_lines || contents.is_cut()
+}
+
+fn named_schema(schema: &NamedSchema, topic: &str, html: &mut Html) {
+    let name = format!("{} schema {}", schema.side.name(), schema.id);
+    html.markup(" <span class=\"tag\">");
+    match schema.has_registry {
+        true => {
+            schema_link(schema.id, schema.side.subject(topic).as_str(), html);
+            html.text(name).markup("</a>")
+        }
+        false => html.text(name),
+    };
+    if let Some(failure) = &schema.failure {
+        html.text(format_args!(", not decoded: {failure}"));
+    }
+    html.markup("</span>");
 }
 
 /// Key and headers.

@@ -2,7 +2,8 @@
 // Everything else stays as it is, such as the text in the search field, and so does the place on the page.
 "use strict";
 
-const PERIOD_MS = 5000;
+const IS_FOLLOWING = document.querySelector("[data-follow]") !== null;
+const PERIOD_MS = IS_FOLLOWING ? 1000 : 5000;
 let timer;
 let latest = 0;
 
@@ -14,6 +15,9 @@ function focusedLink() {
 
 function show(page) {
   const focused = focusedLink();
+  for (const open of document.querySelectorAll("[data-live] details[id][open]")) {
+    page.getElementById(open.id)?.setAttribute("open", "");
+  }
   for (const old of document.querySelectorAll("[data-live]")) {
     const fresh = page.getElementById(old.id);
     if (fresh) {
@@ -25,17 +29,21 @@ function show(page) {
   }
 }
 
+/** Whether an update would take away what somebody is reading or copying. */
+function isInUse() {
+  return document.getSelection()?.type === "Range" || document.querySelector("[data-follow] details[open]") !== null;
+}
+
 async function update() {
   clearTimeout(timer);
   const number = ++latest;
-  const isSelecting = document.getSelection()?.type === "Range";
-  if (!document.hidden && !isSelecting) {
+  if (!document.hidden && !isInUse()) {
     let isStale = false;
     try {
       const response = await fetch(location.href, { cache: "no-store" });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       // A later request may have been faster.
-      if (number === latest) {
+      if (number === latest && !isInUse()) {
         show(page);
       }
     } catch {
@@ -48,10 +56,10 @@ async function update() {
   }
 }
 
-// Records stay as they are while they are read, and a search runs only when it is asked for.
+// Records stay as they are unless they are followed, and a search runs only when it is asked for.
 if (document.querySelector("[data-live]")) {
   // The list follows what is typed or chosen, without the button.
-  const form = document.querySelector("form");
+  const form = document.querySelector("form[role=search]");
   form?.addEventListener("input", () => {
     history.replaceState(null, "", `?${new URLSearchParams(new FormData(form))}`);
     clearTimeout(timer);

@@ -11,6 +11,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
 use crate::lock::lock;
+use crate::telemetry::events::{CHANGES, CLUSTER, REBALANCES};
 
 /// Replaces the filter of the running log.
 pub(super) type SetFilter = Box<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>;
@@ -28,9 +29,12 @@ const LEVELS: [(&str, LevelFilter); 6] = [
 ];
 
 /// The targets that are loggers even if the configuration does not name them. The empty one is `root`.
-const TARGETS: [&str; 23] = [
+const TARGETS: [&str; 26] = [
     "",
     "kafka.authorizer.logger",
+    CHANGES,
+    CLUSTER,
+    REBALANCES,
     "ottla_broker",
     "ottla_broker::client",
     "ottla_broker::cluster",

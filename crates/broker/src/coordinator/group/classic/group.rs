@@ -152,7 +152,7 @@ impl ClassicGroup {
         }
         if self.members.len() > shard.config.max_size {
             // The limit was lowered: a rebalance removes the excess members.
-            self.prepare_rebalance(shard);
+            self.rebalance_because(shard, "it has more members than group.max.size");
         }
     }
 

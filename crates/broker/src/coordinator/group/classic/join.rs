@@ -10,9 +10,10 @@ use super::footprint;
 use super::group::ClassicGroup;
 use super::member::{Member, Protocol};
 use super::state::State;
-use crate::coordinator::group::consumer_protocol::PROTOCOL_TYPE;
+use crate::coordinator::group::consumer_protocol::{PROTOCOL_TYPE, subscribed_topics};
 use crate::coordinator::group::footprint::Footprint;
 use crate::coordinator::group::message::Origin;
+use crate::coordinator::group::rebalances::said;
 use crate::coordinator::group::shard_state::{ShardState, optional_text, text};
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::shard::ReplyTo;
@@ -232,7 +233,8 @@ impl ClassicGroup {
             awaiting_sync: None,
             is_new: true,
         };
-        self.members.insert(id, member);
+        self.members.insert(id.clone(), member);
+        self.note_cause(shard, &id, "joined");
         self.rebalance_or_complete_join(shard);
     }
 
@@ -269,10 +271,29 @@ impl ClassicGroup {
             State::Empty => {
                 shard.reply(reply_to, error_response(id, ResponseError::UnknownMemberId))
             }
-            _ => {
+            state => {
+                // During a rebalance every member rejoins, which is no cause of it.
+                if !state.is_preparing() {
+                    let (what, reason) = (
+                        self.change_of(id, &protocols),
+                        said(request.reason.as_deref()),
+                    );
+                    self.note_cause(shard, id, format_args!("{what}{reason}"));
+                }
                 self.update_member(shard, request, protocols, id, reply_to);
                 self.rebalance_or_complete_join(shard);
             }
+        }
+    }
+
+    /// Why a member that joins with these protocols seems to want a rebalance.
+    fn change_of(&self, id: &str, protocols: &[Protocol]) -> &'static str {
+        let topics = |protocols: &[Protocol]| subscribed_topics(&protocols.first()?.metadata);
+        let before = self.members.get(id).map_or(&[][..], |it| &it.protocols);
+        match self.is_consumer_group() {
+            true if topics(before) != topics(protocols) => "changed its subscription",
+            true => "rejoined, as it does for new partitions or to hand some over",
+            false => "rejoined",
         }
     }
 

@@ -5,6 +5,7 @@ use ottla_protocol::messages::leave_group_request::MemberIdentity;
 use ottla_protocol::messages::leave_group_response::MemberResponse;
 
 use super::group::ClassicGroup;
+use crate::coordinator::group::rebalances::said;
 use crate::coordinator::group::shard_state::ShardState;
 
 impl ClassicGroup {
@@ -39,15 +40,22 @@ impl ClassicGroup {
         identity: &MemberIdentity,
     ) -> Result<(), ResponseError> {
         let instance_id = identity.group_instance_id.as_deref();
+        let reason = said(identity.reason.as_deref());
         if identity.member_id.is_empty() {
             let id = instance_id.and_then(|instance_id| self.static_members.get(instance_id));
             let id = id.cloned().ok_or(ResponseError::UnknownMemberId)?;
+            self.note_cause(
+                shard,
+                &id,
+                format_args!("was removed by an administrator{reason}"),
+            );
             self.remove(&id, shard);
             return Ok(());
         }
         if !self.pending_joins.contains(&*identity.member_id) {
             self.check_member(&identity.member_id, instance_id)?;
         }
+        self.note_cause(shard, &identity.member_id, format_args!("left{reason}"));
         self.remove(&identity.member_id, shard);
         Ok(())
     }

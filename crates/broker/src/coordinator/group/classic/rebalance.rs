@@ -1,5 +1,6 @@
 //! Rebalances, from the first JoinGroup to the new generation.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -8,8 +9,10 @@ use super::group::ClassicGroup;
 use super::join::error_response;
 use super::state::{InitialDelay, State};
 use crate::coordinator::group::message::AfterAppend;
+use crate::coordinator::group::rebalances::member_name;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
+use crate::telemetry::events::words::span;
 
 impl ClassicGroup {
     /// Whether the member is the leader.
@@ -39,6 +42,37 @@ impl ClassicGroup {
             && (self.members.values()).all(|member| member.awaiting_join.is_some())
     }
 
+    pub(in crate::coordinator::group) fn is_rebalancing(&self) -> bool {
+        !matches!(self.state, State::Stable | State::Empty)
+    }
+
+    /// A member that has not rejoined yet, for events.
+    pub(in crate::coordinator::group) fn late_member(&self) -> Option<String> {
+        let late = self.members.values().find(|it| it.awaiting_join.is_none());
+        let late = late.filter(|_| self.state.is_preparing())?;
+        Some(member_name(&late.id, &late.client_id, &late.client_host))
+    }
+
+    /// What a member has done is a cause of the next rebalance, or of the current one.
+    pub(super) fn note_cause(&self, shard: &mut ShardState, id: &str, what: impl Display) {
+        let name = match self.members.get(id) {
+            Some(member) => member_name(id, &member.client_id, &member.client_host),
+            None if self.is_empty() => return,
+            None => "a client that had not completed its join".to_owned(),
+        };
+        (shard.rebalances).cause(&self.id, shard.now.monotonic, format_args!("{name} {what}"));
+    }
+
+    /// Start a rebalance that no single member has caused.
+    pub(in crate::coordinator::group) fn rebalance_because(
+        &mut self,
+        shard: &mut ShardState,
+        cause: &str,
+    ) {
+        (shard.rebalances).cause(&self.id, shard.now.monotonic, cause);
+        self.prepare_rebalance(shard);
+    }
+
     /// Start a rebalance, or complete the current one if all members have joined.
     pub(super) fn rebalance_or_complete_join(&mut self, shard: &mut ShardState) {
         match self.state {
@@ -48,7 +82,7 @@ impl ClassicGroup {
     }
 
     /// Start a rebalance. An empty group waits for the initial delay, other groups until all members have rejoined.
-    pub(in crate::coordinator::group) fn prepare_rebalance(&mut self, shard: &mut ShardState) {
+    pub(super) fn prepare_rebalance(&mut self, shard: &mut ShardState) {
         if self.state == State::CompletingRebalance {
             self.reset_assignment(shard, ResponseError::RebalanceInProgress);
         }
@@ -114,6 +148,15 @@ impl ClassicGroup {
             .map(|member| member.id.clone())
             .collect();
         for id in late {
+            let limit = self
+                .members
+                .get(&id)
+                .map_or(0, |it| it.rebalance_timeout_ms.unsigned_abs());
+            let what = format_args!(
+                "did not rejoin within its max.poll.interval.ms of {}",
+                span(limit.into())
+            );
+            self.note_cause(shard, &id, what);
             self.remove(&id, shard);
         }
         if !self.members.is_empty() && !self.elect_leader() {
@@ -177,6 +220,7 @@ impl ClassicGroup {
             return;
         }
         for id in std::mem::take(&mut self.pending_syncs) {
+            self.note_cause(shard, &id, "did not fetch its assignment in time");
             self.remove(&id, shard);
         }
         self.prepare_rebalance(shard);

@@ -8,6 +8,7 @@ use super::member::Member;
 use super::state::State;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
+use crate::telemetry::events::words::span;
 
 /// Refuse a timeout outside of `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
 pub(in crate::coordinator::group) fn check_session_timeout(
@@ -49,7 +50,12 @@ impl ClassicGroup {
         match self.members.get(id) {
             Some(member) if member.awaits_response() => {}
             None if !self.pending_joins.contains(id) => {}
-            _ => {
+            member => {
+                let silence = member.map(|it| span(it.session_timeout_ms.unsigned_abs().into()));
+                let silence = silence.map_or_else(String::new, |it| {
+                    format!(", because it sent no heartbeats for {it}")
+                });
+                self.note_cause(shard, id, format_args!("timed out{silence}"));
                 self.remove(id, shard);
                 self.member_removed(shard);
             }

@@ -64,7 +64,10 @@ impl ClassicGroup {
                 shard.append(vec![self.current_record()], then);
             }
             // The leader is computing an assignment for the old member id.
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(shard),
+            State::Stable | State::CompletingRebalance => {
+                self.note_cause(shard, &id, "replaced its previous instance");
+                self.prepare_rebalance(shard);
+            }
             State::PreparingRebalance { .. } | State::Empty => self.maybe_complete_join(shard),
         }
     }

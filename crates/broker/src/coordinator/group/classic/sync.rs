@@ -116,7 +116,7 @@ impl ClassicGroup {
             }
             (Err(error), State::CompletingRebalance) => {
                 self.reset_assignment(shard, error);
-                self.prepare_rebalance(shard);
+                self.rebalance_because(shard, "its assignment could not be stored");
             }
             _ => {}
         }

@@ -54,6 +54,10 @@ impl ModernMember for Member {
         self.previous_epoch
     }
 
+    fn client(&self) -> (&str, &str) {
+        (&self.client_id, &self.client_host)
+    }
+
     fn state(&self) -> MemberState {
         self.state
     }

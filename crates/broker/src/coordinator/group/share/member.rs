@@ -36,6 +36,10 @@ impl ModernMember for ShareMember {
         self.previous_epoch
     }
 
+    fn client(&self) -> (&str, &str) {
+        (&self.client_id, &self.client_host)
+    }
+
     fn state(&self) -> MemberState {
         // It has its whole target assignment at once.
         MemberState::Stable

@@ -92,6 +92,11 @@ impl AclsImage {
         self.by_content.iter().map(|content| content.0.as_ref())
     }
 
+    /// The ACL with this id.
+    pub(crate) fn get(&self, id: Uuid) -> Option<&AccessControlEntryRecord> {
+        self.entries.get(&id).map(|it| &**it)
+    }
+
     /// The number of ACLs.
     pub fn len(&self) -> usize {
         self.entries.size()

@@ -195,7 +195,12 @@ impl Process {
             calls,
         });
         let (client, mailbox) = ControllerClient::new();
-        let (server, controller) = ControllerServer::new(quorum, replica, config, clock, mailbox);
+        let events = Arc::new(crate::telemetry::events::EventLog::new(
+            config.node_id(),
+            clock.clone(),
+        ));
+        let (server, controller) =
+            ControllerServer::new(quorum, replica, config, clock, mailbox, events);
         let follower = Arc::clone(&server);
         let follow = async move { follower.follow_leadership().await };
         Self {

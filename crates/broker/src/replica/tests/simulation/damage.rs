@@ -96,6 +96,7 @@ impl Simulation {
             partitions: Arc::clone(&node.manager),
             metadata: Arc::new(MetadataCache::new(Arc::new(self.metadata.image.clone()))),
             own_id: id,
+            events: Arc::clone(&node.manager.telemetry().events),
             fetch: Box::new(move |broker, request| {
                 Some(answer(replicas[broker.0 as usize - 1].as_ref()?, request))
             }),

@@ -1,0 +1,235 @@
+//! `ottla group reset-offsets` and `delete-offsets`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{Offset, TopicPartition};
+use ottla_protocol::messages::OffsetDeleteRequest;
+use ottla_protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use serde_json::{Value, json};
+
+use super::share;
+use crate::cli::connect::CommandError;
+use crate::cli::exit::Exit;
+use crate::cli::place::{Place, Readers};
+use crate::cli::table::Table;
+use crate::client::{Client, GroupMember, check, group_id, topic_name};
+
+/// Where a group is to continue.
+#[derive(Args, Clone, Copy, Debug)]
+#[group(required = true, multiple = false)]
+pub(in crate::cli) struct Target {
+    /// Where the group continues: `beginning`, `end`, an offset, -N for the last N records of each partition, or a
+    /// time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to now, such
+    /// as -2h
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
+    to: Option<Place>,
+    /// Move the committed offsets by N, or back by -N, but not beyond the ends of the log. To skip one record, use
+    /// --shift-by 1 with --topic TOPIC:PARTITION
+    #[arg(long, value_name = "N", allow_hyphen_values = true)]
+    shift_by: Option<i64>,
+}
+
+/// The partitions of `--topic`, by topic. `None` stands for all of a topic.
+struct Selected(BTreeMap<String, Option<Vec<i32>>>);
+
+impl Selected {
+    /// Each of `topics` is `TOPIC` or `TOPIC:PARTITION`. Names of topics have no colon.
+    fn parse(topics: &[String]) -> Result<Self, CommandError> {
+        let mut selected = BTreeMap::new();
+        for text in topics {
+            let Some((topic, partition)) = text.split_once(':') else {
+                selected.insert(text.clone(), None);
+                continue;
+            };
+            let invalid = || {
+                CommandError::Config(format!(
+                    "--topic {text}: it must be TOPIC or TOPIC:PARTITION"
+                ))
+            };
+            let partition = partition.parse().map_err(|_| invalid())?;
+            if let Some(partitions) = selected.entry(topic.to_owned()).or_insert(Some(Vec::new())) {
+                partitions.push(partition);
+            }
+        }
+        Ok(Self(selected))
+    }
+
+    fn has(&self, partition: &TopicPartition) -> bool {
+        let selected = self.0.get(&partition.topic);
+        selected.is_some_and(|only| {
+            only.as_ref()
+                .is_none_or(|it| it.contains(&partition.partition.0))
+        })
+    }
+}
+
+/// Whether it is a share group, and its offsets.
+async fn committed(
+    client: &Client,
+    group: &str,
+) -> Result<(bool, BTreeMap<TopicPartition, Offset>), CommandError> {
+    Ok(match share::describe(client, group).await? {
+        Some(share) => (true, share.offsets),
+        None => (false, client.committed_offsets(group).await?),
+    })
+}
+
+fn none_committed(group: &str) -> CommandError {
+    CommandError::Failed(format!(
+        "group {group} has committed no offsets there; `ottla group describe` shows where it has"
+    ))
+}
+
+pub(super) async fn reset(
+    client: &Client,
+    group: &str,
+    target: Target,
+    topics: &[String],
+    execute: bool,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let (is_share, committed) = committed(client, group).await?;
+    let mut wanted = Selected::parse(topics)?;
+    if topics.is_empty() {
+        wanted
+            .0
+            .extend(committed.keys().map(|it| (it.topic.clone(), None)));
+    }
+    if wanted.0.is_empty() {
+        return Err(match target.to {
+            Some(_) => CommandError::Failed(format!(
+                "group {group} has committed no offsets: name the topics with --topic"
+            )),
+            None => none_committed(group),
+        });
+    }
+    let names: Vec<_> = wanted.0.keys().cloned().collect();
+    let located = (target.to.unwrap_or(Place::End))
+        .locate_for(client, &names, Readers::Unknown, &|it| wanted.has(it))
+        .await?;
+    let mut table = Table::new(
+        json,
+        &[
+            "group",
+            "topic",
+            "partition",
+            "committedOffset",
+            "newOffset",
+        ],
+    );
+    let mut offsets = BTreeMap::new();
+    for (partition, located) in located.into_iter().filter(|(it, _)| wanted.has(it)) {
+        let old = committed.get(&partition).map(|offset| offset.0);
+        let new = match (target.shift_by, old) {
+            (None, _) => located.offset,
+            (Some(shift), Some(old)) => Offset(old.saturating_add(shift))
+                .min(located.end)
+                .max(located.start),
+            (Some(_), None) => continue,
+        };
+        table.row([
+            group.into(),
+            partition.topic.clone().into(),
+            partition.partition.0.into(),
+            json!(old),
+            Value::from(new.0),
+        ]);
+        offsets.insert(partition, new);
+    }
+    if offsets.is_empty() {
+        return Err(match target.to {
+            Some(_) => CommandError::Failed("there is no such partition".to_owned()),
+            None => none_committed(group),
+        });
+    }
+    if execute && is_share {
+        share::set_offsets(client, group, &offsets).await?;
+    } else if execute {
+        client
+            .commit_offsets(group, &GroupMember::NONE, &offsets)
+            .await?;
+    }
+    table.print()?;
+    if !execute {
+        eprintln!("Nothing is changed yet; --execute commits these offsets.");
+    }
+    Ok(Exit::Success)
+}
+
+pub(super) async fn delete(
+    client: &Client,
+    group: &str,
+    topics: &[String],
+    execute: bool,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let wanted = Selected::parse(topics)?;
+    let (is_share, mut committed) = committed(client, group).await?;
+    if is_share && wanted.0.values().any(Option::is_some) {
+        return Err(CommandError::Config(
+            "the offsets of a share group are deleted for whole topics only".to_owned(),
+        ));
+    }
+    committed.retain(|partition, _| wanted.has(partition));
+    let has_some = |topic: &String| committed.keys().any(|it| it.topic == *topic);
+    if !wanted.0.keys().all(has_some) {
+        return Err(none_committed(group));
+    }
+    for topic in wanted.0.keys() {
+        let (mut table, mut indexes) = (
+            Table::new(json, &["group", "topic", "partition", "committedOffset"]),
+            Vec::new(),
+        );
+        for (partition, offset) in committed.iter().filter(|(it, _)| it.topic == *topic) {
+            table.row([
+                group.into(),
+                topic.as_str().into(),
+                partition.partition.0.into(),
+                offset.0.into(),
+            ]);
+            indexes.push(partition.partition.0);
+        }
+        if execute && is_share {
+            share::delete_offsets(client, group, topic).await?;
+        } else if execute {
+            delete_in(client, group, topic, &indexes).await?;
+        }
+        table.print()?;
+    }
+    if !execute {
+        eprintln!("Nothing is changed yet; --execute deletes these offsets.");
+    }
+    Ok(Exit::Success)
+}
+
+async fn delete_in(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    indexes: &[i32],
+) -> Result<(), CommandError> {
+    let partitions = indexes
+        .iter()
+        .map(|it| OffsetDeleteRequestPartition::default().with_partition_index(*it));
+    let of_topic = OffsetDeleteRequestTopic::default()
+        .with_name(topic_name(topic))
+        .with_partitions(partitions.collect());
+    let request = OffsetDeleteRequest::default()
+        .with_group_id(group_id(group))
+        .with_topics(vec![of_topic]);
+    let response = client.coordinator(group).await?.call(&request, 0).await?;
+    check(response.error_code, None, format!("group {group}"))?;
+    for result in response.topics.iter().flat_map(|it| &it.partitions) {
+        if result.error_code == ResponseError::GroupSubscribedToTopic.code() {
+            return Err(CommandError::Failed(format!(
+                "group {group} has members that read {topic}: stop them first"
+            )));
+        }
+        check(result.error_code, None, format!("topic {topic}"))?;
+    }
+    Ok(())
+}

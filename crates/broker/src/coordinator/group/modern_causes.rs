@@ -1,0 +1,107 @@
+//! Why the epoch of a consumer, share or streams group rises. The records before the new epoch, in the same batch, tell it.
+
+use super::GroupShard;
+use super::kind::Group;
+use super::rebalances::member_name;
+use super::records::GroupRecord;
+use super::timer::TimerKey;
+use crate::telemetry::events::words::quoted;
+
+/// What the batch that is being replayed has done so far.
+#[derive(Debug, Default)]
+pub(super) struct ModernCauses {
+    /// The records of a log that is being loaded are history.
+    pub(super) is_loaded: bool,
+    /// Why a timer removes a member; `None` during a request.
+    timeout: Option<&'static str>,
+    causes: Vec<String>,
+}
+
+impl ModernCauses {
+    /// A request is handled next, or this timer.
+    pub(super) fn begin(&mut self, timer: Option<&TimerKey>) {
+        self.causes.clear();
+        self.timeout = timer.map(|timer| match timer {
+            TimerKey::ConsumerRebalance(..) | TimerKey::StreamsRebalance(..) => {
+                "did not give up its partitions within its max.poll.interval.ms"
+            }
+            TimerKey::ConsumerJoin(..) | TimerKey::ConsumerSync(..) => {
+                "did not rejoin within its max.poll.interval.ms"
+            }
+            _ => "timed out, because it sent no heartbeats",
+        });
+    }
+}
+
+impl GroupShard {
+    /// Look at a record of the group `id` before it is applied.
+    pub(super) fn note_cause(&mut self, id: &str, record: &GroupRecord) {
+        use GroupRecord as R;
+        let batch = &mut self.modern_causes;
+        if !batch.is_loaded {
+            return;
+        }
+        let (member, client) = match record {
+            R::ConsumerGroupMemberMetadata(key, value) => (
+                &key.member_id,
+                value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+            ),
+            R::ShareGroupMemberMetadata(key, value) => (
+                &key.member_id,
+                value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+            ),
+            R::StreamsGroupMemberMetadata(key, value) => (
+                &key.member_id,
+                value.as_ref().map(|it| (&it.client_id, &it.client_host)),
+            ),
+            R::ConsumerGroupRegularExpression(key, Some(_)) => {
+                let pattern = quoted(&key.regular_expression);
+                return batch
+                    .causes
+                    .push(format!("the pattern {pattern} matches other topics"));
+            }
+            R::ConsumerGroupMetadata(_, Some(_))
+            | R::ShareGroupMetadata(_, Some(_))
+            | R::StreamsGroupMetadata(_, Some(_)) => {
+                if batch.causes.is_empty() {
+                    batch.causes.push(
+                        "its topics, their partitions or its configs have changed".to_owned(),
+                    );
+                }
+                let (id, now) = (id.into(), self.shard.now.monotonic);
+                for cause in batch.causes.drain(..) {
+                    self.shard.rebalances.cause(&id, now, cause);
+                }
+                return;
+            }
+            _ => return,
+        };
+        let known = self
+            .groups
+            .get(id)
+            .and_then(|group| group.member_name(member));
+        batch.causes.push(match (known, client) {
+            (None, Some((client_id, host))) => {
+                format!("{} joined", member_name(member, client_id, host))
+            }
+            (Some(name), Some(_)) => format!("{name} changed its subscription or its settings"),
+            (Some(name), None) => format!("{name} {}", batch.timeout.unwrap_or("left")),
+            (None, None) => return,
+        });
+    }
+
+    /// Report the rebalance of a group of any kind if it is over, or takes long.
+    pub(super) fn follow_rebalance(&mut self) {
+        let (id, now) = (&*self.current, self.shard.now.monotonic);
+        let rebalances = &mut self.shard.rebalances;
+        if !rebalances.is_open(id) {
+            return;
+        }
+        match self.groups.get(id) {
+            Some(group) if group.is_rebalancing() => {
+                rebalances.check(id, now, &|| group.late_member())
+            }
+            group => rebalances.end(id, now, group.map_or(0, Group::member_count)),
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Follows each rebalance of a shard's groups from its first cause to its end, and then reports it as one event.
+//!
+//! A classic group names the causes where it decides on a rebalance. For the other kinds they are read from the records
+//! that raise the group's epoch (`modern_causes.rs`). Such a rebalance ends when all members have their assignment.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use crate::coordinator::shard::Deadline;
+use crate::telemetry::events::words::{counted, quoted, span};
+use crate::telemetry::events::{Action, EventLog, NewEvent};
+
+/// Number of causes that an event names.
+const NAMED: usize = 5;
+/// Number of rebalances that a shard follows at a time. Further ones are reported when they begin.
+const MAX_OPEN: usize = 100;
+/// A rebalance that takes longer is also reported before its end.
+const LONG_MS: u64 = 30_000;
+
+/// The rebalances that are under way.
+#[derive(Debug, Default)]
+pub(super) struct Rebalances {
+    events: Option<Arc<EventLog>>,
+    open: HashMap<Arc<str>, Rebalance>,
+}
+
+#[derive(Debug)]
+struct Rebalance {
+    began: Deadline,
+    causes: Vec<String>,
+    /// Number of causes that are not named.
+    more: usize,
+    is_reported: bool,
+}
+
+impl Rebalance {
+    fn causes(&self) -> String {
+        match self.more {
+            0 => self.causes.join("; "),
+            more => format!("{}; and {more} more", self.causes.join("; ")),
+        }
+    }
+}
+
+/// A member as its operator knows it. The end of its id tells it from others with the same client id.
+pub(super) fn member_name(id: &str, client_id: &str, host: &str) -> String {
+    let end = &id[id.ceil_char_boundary(id.len().saturating_sub(8))..];
+    let host = host.trim_start_matches('/');
+    format!(
+        "{} at {} (member …{})",
+        quoted(client_id),
+        quoted(host),
+        quoted(end)
+    )
+}
+
+/// The reason that a client has given (KIP-800), to be appended to a cause.
+pub(super) fn said(reason: Option<&str>) -> String {
+    let reason = reason.filter(|it| !it.is_empty());
+    reason.map_or_else(String::new, |it| format!(", saying {}", quoted(it)))
+}
+
+impl Rebalances {
+    pub(super) fn reporting_to(events: Arc<EventLog>) -> Self {
+        Self {
+            events: Some(events),
+            open: HashMap::new(),
+        }
+    }
+
+    pub(super) fn is_open(&self, group: &str) -> bool {
+        self.open.contains_key(group)
+    }
+
+    /// A group begins to rebalance, or has one more reason for it.
+    pub(super) fn cause(&mut self, group: &Arc<str>, now: Deadline, cause: impl Display) {
+        if self.open.len() >= MAX_OPEN && !self.is_open(group) {
+            let text = format!("group {} rebalances: {cause}", quoted(group));
+            return self.report(NewEvent::new(Action::Rebalanced, &text).group(group));
+        }
+        let rebalance = self.open.entry(Arc::clone(group)).or_insert(Rebalance {
+            began: now,
+            causes: Vec::new(),
+            more: 0,
+            is_reported: false,
+        });
+        let cause = cause.to_string();
+        match rebalance.causes.len() {
+            _ if rebalance.causes.contains(&cause) => {}
+            ..NAMED => rebalance.causes.push(cause),
+            _ => rebalance.more += 1,
+        }
+    }
+
+    /// The rebalance of a group is over, if it had one.
+    pub(super) fn end(&mut self, group: &str, now: Deadline, members: usize) {
+        let Some(rebalance) = self.open.remove(group) else {
+            return;
+        };
+        let ms = now.0.saturating_sub(rebalance.began.0);
+        let text = format!(
+            "group {} has rebalanced in {} to {}: {}",
+            quoted(group),
+            span(ms),
+            counted(members, "member"),
+            rebalance.causes()
+        );
+        self.report(
+            NewEvent::new(Action::Rebalanced, &text)
+                .group(group)
+                .took(ms),
+        );
+    }
+
+    /// Report the rebalance of a group once if it takes long. `late` names a member that it waits for.
+    pub(super) fn check(&mut self, group: &str, now: Deadline, late: &dyn Fn() -> Option<String>) {
+        let rebalance = self.open.get_mut(group).filter(|it| !it.is_reported);
+        let Some(rebalance) = rebalance.filter(|it| now.0 >= it.began.0 + LONG_MS) else {
+            return;
+        };
+        rebalance.is_reported = true;
+        let text = format!(
+            "group {} has been rebalancing for {}{}. It began because {}",
+            quoted(group),
+            span(now.0 - rebalance.began.0),
+            late().map_or_else(String::new, |it| format!(", and waits for {it} to poll")),
+            rebalance.causes()
+        );
+        self.report(NewEvent::new(Action::RebalanceDelayed, &text).group(group));
+    }
+
+    fn report(&self, event: NewEvent) {
+        if let Some(events) = &self.events {
+            events.record(event);
+        }
+    }
+}

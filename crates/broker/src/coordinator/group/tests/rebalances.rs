@@ -1,0 +1,105 @@
+//! Each rebalance is one event, with its causes and its duration.
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::BrokerId;
+
+use super::consumer_client::{Client, harness, heartbeat_until_stable};
+use super::harness::*;
+use super::streams_client::Thread;
+use super::{share, streams_client};
+use crate::clock::SystemClock;
+use crate::coordinator::group::config::GroupConfig;
+use crate::coordinator::group::message::GroupRequest;
+use crate::coordinator::group::rebalances::Rebalances;
+use crate::telemetry::events::EventLog;
+
+/// Returns a function that checks that there is one new event, with these words.
+fn watch(h: &mut Harness) -> impl FnMut(&[&str]) + use<> {
+    let log = Arc::new(EventLog::new(BrokerId(1), Arc::new(SystemClock)));
+    h.shard.shard.rebalances = Rebalances::reporting_to(Arc::clone(&log));
+    let mut seen = 0;
+    move |words| {
+        let new = log.list(&|event| event.number > seen);
+        seen += 1;
+        let is_right = matches!(&new[..], [it] if words.iter().all(|word| it.text.contains(word)));
+        assert!(is_right, "{words:?}: {new:#?}");
+    }
+}
+
+#[test]
+fn classic_members_join_leave_and_time_out() {
+    let mut h = Harness::new(GroupConfig::default());
+    let mut expect = watch(&mut h);
+    let (members, _) = h.stable_group(2);
+    expect(&[
+        "group g has rebalanced in",
+        "to 2 members",
+        "joined; ",
+        "joined",
+    ]);
+    let mut request = leave_request(&[(&members[1], None)]);
+    request.members[0].reason = Some(text("consumer poll timeout has expired."));
+    h.ask(GroupRequest::LeaveGroup(origin_of(5), request));
+    h.sleep(600_000);
+    expect(&[
+        "to 0 members",
+        "left, saying \"consumer poll timeout has expired.\"; ",
+        "timed out, because it sent no heartbeats for",
+    ]);
+}
+
+#[test]
+fn a_rebalance_that_takes_long_says_for_whom_it_waits() {
+    let mut h = harness();
+    let mut expect = watch(&mut h);
+    let (mut a, mut b) = (Client::new("a", &["t"]), Client::new("b", &["t"]));
+    a.heartbeat(&mut h);
+    expect(&["in 0 ms to 1 member", "(member …a) joined"]);
+    b.heartbeat(&mut h);
+    super::consumer_client::send(&mut h, a.request());
+    h.now.monotonic.0 += 30_000;
+    b.heartbeat(&mut h);
+    expect(&[
+        "has been rebalancing for 30 s",
+        "(member …a) to poll",
+        "(member …b) joined",
+    ]);
+}
+
+#[test]
+fn the_records_of_a_consumer_group_tell_the_cause() {
+    let mut h = harness();
+    let mut expect = watch(&mut h);
+    let (mut a, mut b) = (Client::new("a", &["t"]), Client::new("b", &["t"]));
+    a.heartbeat(&mut h);
+    expect(&["(member …a) joined"]);
+    heartbeat_until_stable(&mut h, &mut [&mut b, &mut a]);
+    expect(&["to 2 members", "(member …b) joined"]);
+    h.topics.set("t", 8);
+    heartbeat_until_stable(&mut h, &mut [&mut a, &mut b]);
+    expect(&["their partitions"]);
+    b.leave(&mut h, -1);
+    heartbeat_until_stable(&mut h, &mut [&mut a]);
+    expect(&["to 1 member", "(member …b) left"]);
+    h.sleep(600_000);
+    expect(&["to 0 members", "(member …a) timed out"]);
+}
+
+#[test]
+fn share_and_streams_groups_report_too() {
+    let mut h = harness();
+    let mut expect = watch(&mut h);
+    share::heartbeat(&mut h, share::request("a", 0, Some(&["t"])));
+    expect(&["(member …a) joined"]);
+    h.sleep(600_000);
+    expect(&["(member …a) timed out"]);
+
+    let mut h = streams_client::harness();
+    let mut expect = watch(&mut h);
+    let mut thread = Thread::new("p", "a");
+    thread.heartbeat(&mut h);
+    h.sleep(3_000);
+    thread.heartbeat(&mut h);
+    expect(&["in 3 s to 1 member", "joined"]);
+}

@@ -1,0 +1,177 @@
+//! The events of groups that depend on the connection, which a coordinator's shard does not know.
+
+use ottla_protocol::messages::offset_commit_request::OffsetCommitRequest;
+use ottla_protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+
+use crate::broker::Broker;
+use crate::coordinator::group::message::{GroupRequest, GroupResponse};
+use crate::request::RequestContext;
+use crate::response_budget::ResponseBudget;
+use crate::telemetry::events::words::{listed, quoted, span};
+use crate::telemetry::events::{Action, NewEvent};
+
+/// Record a consumer that leaves its group and joins it again on the same connection. It was not restarted, then, but has
+/// most likely polled too late. Only Java's client says so itself.
+pub(super) fn note_membership(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    group: &str,
+    request: &GroupRequest,
+) {
+    let joins = |epoch: i32, timeout_ms| (epoch <= 0).then_some((epoch == 0).then_some(timeout_ms));
+    let change = match request {
+        GroupRequest::LeaveGroup(..) => Some(None),
+        GroupRequest::JoinGroup(_, it) => Some(Some(it.rebalance_timeout_ms)),
+        GroupRequest::ConsumerGroupHeartbeat(_, it) => {
+            joins(it.member_epoch, it.rebalance_timeout_ms)
+        }
+        GroupRequest::StreamsGroupHeartbeat(_, it) => {
+            joins(it.member_epoch, it.rebalance_timeout_ms)
+        }
+        _ => None,
+    };
+    let Some(joins_with_timeout_ms) = change else {
+        return;
+    };
+    let (left, peer) = (&broker.parts().left_groups, context.connection.peer_addr);
+    let now = broker.clock().monotonic();
+    let Some(timeout_ms) = joins_with_timeout_ms else {
+        left.insert(peer, group, now);
+        return;
+    };
+    if let Some(ago) = left.remove(peer, group, now) {
+        let text = format!(
+            "{} at {} left group {} and came back {} later, without a restart. Consumers do that when they take \
+             longer than their max.poll.interval.ms{} between two polls, or subscribe anew",
+            quoted(context.client()),
+            peer.ip().to_canonical(),
+            quoted(group),
+            span(u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
+            u64::try_from(timeout_ms)
+                .map_or_else(|_| String::new(), |ms| format!(" of {}", span(ms))),
+        );
+        (broker.telemetry().events)
+            .record(NewEvent::new(Action::ConsumerReturned, &text).group(group));
+    }
+}
+
+/// The offset of a partition before and after a commit.
+pub(super) struct MovedOffset {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    /// `None` if it is unknown, and negative if there was none.
+    pub(super) from: Option<i64>,
+    pub(super) to: i64,
+}
+
+/// The offsets of a commit that an administrator seems to make, in the order of the request; else none.
+///
+/// A consumer that assigns its own partitions sends the same request as a tool that resets offsets, but again and again.
+/// So only the first such commit of a connection counts, unless the client calls itself an admin.
+pub(super) async fn reset_by(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    request: &OffsetCommitRequest,
+) -> Vec<MovedOffset> {
+    if request.generation_id_or_member_epoch >= 0 || !request.member_id.is_empty() {
+        return Vec::new();
+    }
+    let (group, now) = (&request.group_id, broker.clock().monotonic());
+    let is_repeated =
+        (broker.parts().committed_from_outside).insert(context.connection.peer_addr, group, now);
+    if is_repeated && !context.client().contains("admin") {
+        return Vec::new();
+    }
+    let topics = request.topics.iter().map(|topic| {
+        OffsetFetchRequestTopics::default()
+            .with_name(topic.name.clone())
+            .with_partition_indexes(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| it.partition_index)
+                    .collect(),
+            )
+    });
+    let fetch = OffsetFetchRequestGroup::default()
+        .with_group_id(group.clone())
+        .with_topics(Some(topics.collect()));
+    let fetch = GroupRequest::OffsetFetch(fetch, false, ResponseBudget::default());
+    let fetched = match broker.groups().ask(group, fetch).await {
+        Ok(GroupResponse::OffsetFetch(fetched)) => fetched.topics,
+        _ => Vec::new(),
+    };
+    let mut before = fetched.iter().flat_map(|topic| &topic.partitions);
+    let mut offsets = Vec::new();
+    for topic in &request.topics {
+        offsets.extend(topic.partitions.iter().map(|partition| MovedOffset {
+            topic: topic.name.to_string(),
+            partition: partition.partition_index,
+            from: before.next().map(|it| it.committed_offset),
+            to: partition.committed_offset,
+        }));
+    }
+    offsets
+}
+
+/// Record offsets that a client has set, with an event for each topic.
+pub(super) fn offsets_set(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    group: &str,
+    mut offsets: Vec<MovedOffset>,
+) {
+    offsets.retain(|it| it.from != Some(it.to));
+    for of_topic in offsets.chunk_by(|one, next| one.topic == next.topic) {
+        let moves = of_topic.iter().map(
+            |MovedOffset {
+                 partition,
+                 from,
+                 to,
+                 ..
+             }| match from {
+                None => format!("partition {partition} to {to}"),
+                Some(..0) => format!("partition {partition} from none to {to}"),
+                Some(from) => format!("partition {partition} from {from} to {to}"),
+            },
+        );
+        let (topic, moves) = (&of_topic[0].topic, listed(&Vec::from_iter(moves)));
+        let text = format!(
+            "set the offsets of group {} in topic {}: {moves}",
+            quoted(group),
+            quoted(topic)
+        );
+        broker.record(
+            context,
+            NewEvent::new(Action::OffsetsSet, &text)
+                .group(group)
+                .topic(topic),
+        );
+    }
+}
+
+/// Record that a client has deleted the offsets of a group in a topic. Without `partitions`, in all of them.
+pub(super) fn offsets_deleted(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    group: &str,
+    topic: &str,
+    partitions: Option<&[i32]>,
+) {
+    let partitions = partitions.map_or_else(String::new, |it| {
+        format!(", in the partitions {}", listed(it))
+    });
+    let text = format!(
+        "deleted the offsets of group {} in topic {}{partitions}",
+        quoted(group),
+        quoted(topic)
+    );
+    broker.record(
+        context,
+        NewEvent::new(Action::OffsetsDeleted, &text)
+            .group(group)
+            .topic(topic),
+    );
+}

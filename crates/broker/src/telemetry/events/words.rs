@@ -1,0 +1,106 @@
+//! The parts of the text of an event. Clients choose names of any length and with any characters, but must neither begin a
+//! line of the log nor pass for another part of one.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+/// Maximum length of a name or value, bytes. The name of a topic always fits.
+const MAX_NAME: usize = 250;
+/// Maximum length of a text, bytes.
+const MAX_TEXT: usize = 2000;
+/// Number of items that a list names.
+const LISTED: usize = 30;
+
+fn cut(text: &str, max: usize) -> Cow<'_, str> {
+    match text.len() > max {
+        true => format!("{}…", &text[..text.floor_char_boundary(max)]).into(),
+        false => text.into(),
+    }
+}
+
+/// The beginning of a name or value.
+pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+    cut(name, MAX_NAME)
+}
+
+/// A name or value as a part of a text. Unless it is one plain word, it is in quotes and has escapes.
+pub(crate) fn quoted(name: &str) -> String {
+    let name = shortened(name);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:,*/@".contains(c);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.into_owned(),
+        false => format!("{name:?}"),
+    }
+}
+
+/// A text of limited length, with its control characters as escapes.
+pub(super) fn one_line(text: &str) -> String {
+    let mut line = String::new();
+    for character in cut(text, MAX_TEXT).chars() {
+        match character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
+            true => line.extend(character.escape_default()),
+            false => line.push(character),
+        }
+    }
+    line
+}
+
+/// A number with a noun whose plural ends in s.
+pub(crate) fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// The first `most` items with commas between them, and how many more there are.
+pub(crate) fn first_of(items: &[impl Display], most: usize) -> String {
+    let named: Vec<_> = items.iter().take(most).map(ToString::to_string).collect();
+    match items.len().saturating_sub(most) {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}
+
+/// As [`first_of`], for the details of a change.
+pub(crate) fn listed(items: &[impl Display]) -> String {
+    first_of(items, LISTED)
+}
+
+/// A time in the unit that suits it.
+pub(crate) fn span(ms: u64) -> String {
+    match ms {
+        ..1000 => format!("{ms} ms"),
+        1000..120_000 if ms.is_multiple_of(1000) => format!("{} s", ms / 1000),
+        1000..120_000 => format!("{:.1} s", ms as f64 / 1000.0),
+        _ => format!("{} min", ms / 60_000),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
+    use super::*;
+
+    #[test]
+    fn no_name_leaves_its_quotes_or_its_line() {
+        assert_eq!(quoted("orders.v1"), "orders.v1");
+        assert_eq!(quoted("a principal=\"x\"\n"), r#""a principal=\"x\"\n""#);
+        let parts = [
+            "a", " ", "=", "\"", "\\", "\n", "\r", "\u{1b}", "\u{2028}", "ä",
+        ];
+        for seed in seeds(100) {
+            let mut random = Random(seed);
+            let name: String = (0..random.index(400))
+                .map(|_| random.one_of(&parts))
+                .collect();
+            for text in [quoted(&name), one_line(&name)] {
+                assert!(
+                    !text.contains(['\n', '\r', '\u{1b}', '\u{2028}']),
+                    "seed {seed}"
+                );
+            }
+            let bare = quoted(&name).replace("\\\\", "").replace("\\\"", "");
+            assert!(matches!(bare.matches('"').count(), 0 | 2), "seed {seed}");
+            assert!(shortened(&name).len() <= MAX_NAME + "…".len());
+        }
+    }
+}
