@@ -1,6 +1,6 @@
 //! Whether clients can read and write: the first line of `ottla cluster status` and of the status page.
 
-use super::{ClusterState, Controllers, PartitionState, Standing, TopicState};
+use super::{BrokerState, ClusterState, Controllers, PartitionState, TopicState};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::telemetry::events::words::{counted, first_of};
 
@@ -61,6 +61,14 @@ impl ClusterState {
                     "clients may be affected by a problem of {whose}, although every partition has a leader"
                 ),
             )
+        } else if self.is_hidden {
+            let text = "whether clients can read and write is unknown: this user may not describe the cluster";
+            (false, text.to_owned())
+        } else if self.topics.is_empty() && self.brokers.iter().any(BrokerState::is_absent) {
+            (
+                false,
+                "no topic is seen whose clients could be affected".to_owned(),
+            )
         } else {
             (false, "clients can read and write".to_owned())
         };
@@ -75,12 +83,7 @@ impl ClusterState {
     ) -> Option<Loss> {
         let is_absent = |id: &i32| {
             let at = self.brokers.binary_search_by_key(id, |broker| broker.id);
-            at.is_ok_and(|at| {
-                matches!(
-                    self.brokers[at].standing,
-                    Standing::Down | Standing::Unreachable(_)
-                )
-            })
+            at.is_ok_and(|at| self.brokers[at].is_absent())
         };
         if partition.leader < 0 || is_absent(&partition.leader) {
             return Some(Loss::Everything);

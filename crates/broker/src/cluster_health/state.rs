@@ -24,6 +24,8 @@ pub(crate) struct ClusterState {
     pub(crate) moving: usize,
     /// What could not be found out, and why.
     pub(crate) unchecked: Vec<String>,
+    /// Whether the user may not describe the cluster. Then it can have faults that are not seen.
+    pub(crate) is_hidden: bool,
 }
 
 /// A broker.
@@ -45,6 +47,10 @@ pub(crate) struct BrokerState {
 }
 
 impl BrokerState {
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.standing, Standing::Down | Standing::Unreachable(_))
+    }
+
     /// Whether it says that something is wrong which its clients may notice.
     pub(super) fn is_troubled(&self) -> bool {
         !self.problems.is_empty() || self.reported.iter().any(|it| it.is_urgent)

@@ -242,6 +242,15 @@ fn a_node_that_is_down_is_one_cause_and_urgent_only_if_clients_notice() {
 }
 
 #[test]
+fn what_a_user_cannot_see_is_not_said_to_work() {
+    let mut state = cluster(3, Vec::new());
+    state.brokers[0].standing = Standing::Down;
+    assert!(state.impact().text.starts_with("no topic is seen"));
+    state.is_hidden = true;
+    assert!(state.impact().text.contains("is unknown"));
+}
+
+#[test]
 fn without_a_quorum_the_metadata_is_not_taken_at_its_word() {
     let mut state = cluster(3, vec![topic("a", 3), topic("b", 3), topic("c", 1)]);
     state.topics[1].partitions[0].leader = 2;

@@ -69,7 +69,8 @@ pub(super) struct MovedOffset {
 /// The offsets of a commit that an administrator seems to make, in the order of the request; else none.
 ///
 /// A consumer that assigns its own partitions sends the same request as a tool that resets offsets, but again and again.
-/// So only the first such commit of a connection counts, unless the client calls itself an admin.
+/// So a later commit of a connection counts only if it goes back, unless the client calls itself an admin. Most
+/// consumers name the leader epoch of their records, and their commits are not looked at.
 pub(super) async fn reset_by(
     broker: &Broker,
     context: &RequestContext<'_>,
@@ -81,7 +82,9 @@ pub(super) async fn reset_by(
     let (group, now) = (&request.group_id, broker.clock().monotonic());
     let is_repeated =
         (broker.parts().committed_from_outside).insert(context.connection.peer_addr, group, now);
-    if is_repeated && !context.client().contains("admin") {
+    let may_be_routine = is_repeated && !context.client().to_ascii_lowercase().contains("admin");
+    let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    if may_be_routine && partitions.any(|it| it.committed_leader_epoch >= 0) {
         return Vec::new();
     }
     let topics = request.topics.iter().map(|topic| {
@@ -112,6 +115,10 @@ pub(super) async fn reset_by(
             from: before.next().map(|it| it.committed_offset),
             to: partition.committed_offset,
         }));
+    }
+    let goes_back = |it: &MovedOffset| it.from.is_some_and(|from| from > it.to);
+    if may_be_routine && !offsets.iter().any(goes_back) {
+        offsets.clear();
     }
     offsets
 }

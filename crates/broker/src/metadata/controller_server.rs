@@ -352,10 +352,17 @@ impl ControllerServer {
         let (heartbeats, now) = (Arc::clone(&self.heartbeats), self.clock.monotonic());
         let broker = request.broker_id;
         heartbeats.arrived(BrokerId(broker), request.broker_epoch, now);
+        let was_serving = (self.replica.cache.image().cluster.broker(BrokerId(broker)))
+            .is_some_and(|it| !it.record().fenced && !it.record().in_controlled_shutdown);
         let response = self.decide(move |it| it.broker_heartbeat(&request, &heartbeats, now));
         let response = response.await;
         if response.as_ref().is_ok_and(|it| it.should_shut_down) {
             tracing::info!(broker, "a broker has completed its controlled shutdown");
+            // The records of a broker that has nothing to hand over are those of one that has failed.
+            if was_serving {
+                let text = format!("broker {broker} was told to stop, and leads no partitions");
+                (self.event_log).record(NewEvent::new(Action::BrokerStopped, &text));
+            }
         }
         response.unwrap_or_else(|_| BrokerHeartbeatResponse {
             error_code: ResponseError::NotController.code(),

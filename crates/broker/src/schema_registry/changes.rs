@@ -1,5 +1,7 @@
 //! Puts the records that the registry writes into words, for the events of the cluster. No event has the text of a schema.
 
+use std::collections::BTreeSet;
+
 use ottla_schema::Record;
 use serde_json::Value;
 
@@ -17,13 +19,15 @@ pub(super) fn event(record: &Record, before: &dyn Fn(&str) -> Option<Value>) -> 
     let whose = subject.map_or("the registry".to_owned(), |it| {
         format!("subject {}", quoted(it))
     });
-    let setting = |what: &str, path: &str, member: &str| {
+    let settings = |path: &str| {
         let subject = crate::client::schema_registry::escaped(subject.unwrap_or_default());
-        let old = before(&format!("/{path}/{subject}"));
-        let [old, new] = [&old, &value].map(|it| it.as_ref()?[member].as_str());
-        let [from, to] = [old, new].map(|it| it.map_or("the default".to_owned(), quoted));
-        let text = format!("changed the {what} of {whose} from {from} to {to}");
-        NewEvent::new(Action::SchemaChanged, &text).values(old, new)
+        changed_settings(
+            &whose,
+            [
+                before(&format!("/{path}/{subject}")).as_ref(),
+                value.as_ref(),
+            ],
+        )
     };
     let version = &key["version"];
     let text = match (key["keytype"].as_str()?, &value) {
@@ -36,11 +40,45 @@ pub(super) fn event(record: &Record, before: &dyn Fn(&str) -> Option<Value>) -> 
             it["id"]
         ),
         ("DELETE_SUBJECT", Some(_)) => format!("deleted {whose}"),
-        ("CONFIG", _) => return Some(setting("compatibility", "config", "compatibilityLevel")),
-        ("MODE", _) => return Some(setting("mode", "mode", "mode")),
+        ("CONFIG", _) => return settings("config"),
+        ("MODE", _) => return settings("mode"),
         _ => return None,
     };
     Some(NewEvent::new(Action::SchemaChanged, &text))
+}
+
+/// The members in which a config or a mode differs before and after, if any. Rules and metadata are only named.
+fn changed_settings(whose: &str, states: [Option<&Value>; 2]) -> Option<NewEvent> {
+    let objects = states.into_iter().flatten().filter_map(Value::as_object);
+    let members: BTreeSet<_> = objects.flat_map(|it| it.keys()).collect();
+    let (mut changes, mut values) = (Vec::new(), [None, None]);
+    for member in members.into_iter().filter(|it| *it != "subject") {
+        let both = states.map(|it| it?.get(member).filter(|it| !it.is_null()));
+        if both[0] == both[1] {
+            continue;
+        }
+        values = both.map(|it| {
+            Some(match it? {
+                Value::String(text) => text.clone(),
+                Value::Array(_) | Value::Object(_) => "...".to_owned(),
+                other => other.to_string(),
+            })
+        });
+        let [from, to] = values
+            .each_ref()
+            .map(|it| it.as_deref().map_or("the default".to_owned(), quoted));
+        let what = quoted(member.trim_end_matches("Level"));
+        changes.push(format!("the {what} of {whose} from {from} to {to}"));
+    }
+    let event = NewEvent::new(
+        Action::SchemaChanged,
+        &format!("changed {}", changes.join(", and ")),
+    );
+    match changes.len() {
+        0 => None,
+        1 => Some(event.values(values[0].as_deref(), values[1].as_deref())),
+        _ => Some(event),
+    }
 }
 
 #[cfg(test)]
@@ -80,6 +118,13 @@ mod tests {
                 json!({"compatibilityLevel": "NONE"})
             ),
             "changed the compatibility of subject a from FULL to NONE"
+        );
+        assert_eq!(
+            said(
+                json!({"keytype": "CONFIG", "subject": "a"}),
+                json!({"subject": "a", "compatibilityLevel": "FULL", "alias": "b"})
+            ),
+            "changed the alias of subject a from the default to b"
         );
         assert_eq!(said(json!({"keytype": "NOOP"}), json!({})), "");
     }

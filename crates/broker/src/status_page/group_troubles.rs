@@ -128,8 +128,10 @@ pub(super) fn of_group(group: &GroupStatus, events: &Events) -> Option<Line> {
         };
         let what = format!("{what} for over a minute, in the group");
         let advice = format!(
-            "The application fails or hangs at the next record or soon after it, or waits for an open transaction. To skip a record, \
-             stop the consumers and run `ottla group reset-offsets GROUP --topic {place} --shift-by 1 --execute`."
+            "The application fails or hangs at a record near the committed offset, or waits for an open transaction. With \
+             automatic commits it may be the record before, which a restart skips. So restart the consumer first. If it gets \
+             stuck at the same offset again, stop it and skip one record: \
+             `ottla group reset-offsets GROUP --topic {place} --shift-by 1 --execute`."
         );
         line(what, &advice)
     } else {

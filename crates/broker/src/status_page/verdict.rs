@@ -71,7 +71,7 @@ impl Line {
     pub(super) fn with_details(self, summary: &str, details: impl Iterator<Item = String>) -> Self {
         Self {
             summary: summary.to_owned(),
-            details: details.map(|it| sentence(&it)).collect(),
+            details: details.collect(),
             ..self
         }
     }
@@ -85,7 +85,7 @@ impl Line {
             is_urgent: cause.is_urgent,
             ..Self::new(cause.severity, sentence(&cause.text), &cause.advice)
         };
-        line.with_details(&summary, cause.consequences.into_iter())
+        line.with_details(&summary, cause.consequences.iter().map(|it| sentence(it)))
     }
 
     /// The line of a node that may have missed changes of the metadata.
@@ -224,16 +224,21 @@ pub(super) fn list(lines: &[Line], html: &mut Html) {
         with_commands(&line.advice, html);
         for offset in line.records.iter().take(NAMED) {
             let (topic, partition) = (&offset.topic, offset.partition);
-            record_link(offset, html.markup("<div>"));
+            // A client that commits automatically has committed the record that it is processing.
+            let from = OffsetStatus {
+                committed: (offset.committed - 1).max(0),
+                ..offset.clone()
+            };
+            record_link(&from, html.markup("<div>"));
             html.text(format_args!(
-                "Show the record at offset {} of {topic}-{partition}",
+                "Show the records around offset {} of {topic}-{partition}",
                 signed(offset.committed)
             ))
-            .markup("</a>, the first of ")
+            .markup("</a>: ")
             .text(counted(
                 offset.lag.unsigned_abs(),
-                "that waits",
-                "that wait",
+                "record waits",
+                "records wait",
             ))
             .markup(".</div>");
         }

@@ -464,9 +464,14 @@ fn offsets_are_shifted_and_deleted_and_each_change_is_logged() {
         broker.ok(&format!("group {change}"), "");
         assert_eq!(offsets(), expected, "{change}");
     }
-    for refused in ["delete-offsets g -t t", "reset-offsets g -t t --shift-by 1"] {
+    for refused in [
+        "delete-offsets g -t t",
+        "reset-offsets g -t t --shift-by 1",
+        "delete-offsets g -t u:0 -t u:7 --execute",
+        "reset-offsets g -t u:0 -t t --shift-by 1 --execute",
+    ] {
         let (code, _, errors) = broker.run(&words(&format!("group {refused}")), b"");
-        assert!(code == 1 && errors.contains("no offsets there"), "{errors}");
+        assert!(code == 1 && errors.contains("no offsets in "), "{errors}");
     }
     assert_eq!(broker.ok("consume u --group g", ""), "c\n");
     assert!(

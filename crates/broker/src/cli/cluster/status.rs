@@ -60,6 +60,8 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
         slow_brokers: BTreeMap::new(),
     };
     let quorum = describe_quorum(client, &metadata).await;
+    let refusal = quorum.as_ref().err().and_then(ClientError::code);
+    status.cluster.is_hidden = refusal == Some(ResponseError::ClusterAuthorizationFailed);
     status.cluster.controllers = match status.allowed(quorum, "the controllers") {
         Ok(Some(quorum)) => Controllers::of(&quorum),
         Ok(None) => Controllers::Unchecked,
@@ -312,7 +314,7 @@ impl Status {
             let object = json!({
                 "clusterId": cluster_id,
                 "healthy": is_healthy,
-                "clientsAffected": impact.is_affected,
+                "clientsAffected": (impact.is_affected || !self.cluster.is_hidden).then_some(impact.is_affected),
                 "impact": impact.text,
                 "causes": causes.iter().map(object_of).collect::<Vec<_>>(),
                 "brokers": self.brokers.objects(),

@@ -65,6 +65,21 @@ impl Selected {
                 .is_none_or(|it| it.contains(&partition.partition.0))
         })
     }
+
+    /// The first `--topic` that names none of the partitions of `offsets`.
+    fn unmatched(&self, offsets: &BTreeMap<TopicPartition, Offset>) -> Option<String> {
+        self.0.iter().find_map(|(topic, only)| {
+            let of_topic = offsets.keys().filter(|it| it.topic == *topic);
+            let found: Vec<_> = of_topic.map(|it| it.partition.0).collect();
+            match only {
+                None => found.is_empty().then(|| topic.clone()),
+                Some(only) => {
+                    let missing = only.iter().find(|it| !found.contains(it))?;
+                    Some(format!("{topic}:{missing}"))
+                }
+            }
+        })
+    }
 }
 
 /// Whether it is a share group, and its offsets.
@@ -78,9 +93,9 @@ async fn committed(
     })
 }
 
-fn none_committed(group: &str) -> CommandError {
+fn none_committed(group: &str, place: &str) -> CommandError {
     CommandError::Failed(format!(
-        "group {group} has committed no offsets there; `ottla group describe` shows where it has"
+        "group {group} has committed no offsets in {place}; `ottla group describe` shows where it has"
     ))
 }
 
@@ -104,7 +119,7 @@ pub(super) async fn reset(
             Some(_) => CommandError::Failed(format!(
                 "group {group} has committed no offsets: name the topics with --topic"
             )),
-            None => none_committed(group),
+            None => none_committed(group, "any topic"),
         });
     }
     let names: Vec<_> = wanted.0.keys().cloned().collect();
@@ -140,10 +155,11 @@ pub(super) async fn reset(
         ]);
         offsets.insert(partition, new);
     }
-    if offsets.is_empty() {
+    let unmatched = wanted.unmatched(&offsets);
+    if let Some(name) = unmatched.filter(|_| !topics.is_empty() || offsets.is_empty()) {
         return Err(match target.to {
-            Some(_) => CommandError::Failed("there is no such partition".to_owned()),
-            None => none_committed(group),
+            Some(_) => CommandError::Failed(format!("{name}: there is no such partition")),
+            None => none_committed(group, &name),
         });
     }
     if execute && is_share {
@@ -175,9 +191,8 @@ pub(super) async fn delete(
         ));
     }
     committed.retain(|partition, _| wanted.has(partition));
-    let has_some = |topic: &String| committed.keys().any(|it| it.topic == *topic);
-    if !wanted.0.keys().all(has_some) {
-        return Err(none_committed(group));
+    if let Some(name) = wanted.unmatched(&committed) {
+        return Err(none_committed(group, &name));
     }
     for topic in wanted.0.keys() {
         let (mut table, mut indexes) = (

@@ -19,7 +19,7 @@ use crate::metadata::schema_topic;
 use crate::request::{RequestContext, forwarded};
 use crate::security::Operation;
 use crate::security::tls::check_store_change;
-use crate::telemetry::events::{Action, NewEvent};
+use crate::telemetry::events::{self, Action, NewEvent};
 use crate::telemetry::log::loggers::{self, LoggerError};
 
 /// The type and name of a resource.
@@ -217,6 +217,22 @@ impl<'a> Preprocess<'a> {
                 ))
             })?;
         let before = loggers::levels();
+        if !self.validate_only {
+            // The new levels may silence the event below.
+            let connection = self.context.connection;
+            let client = events::client(
+                connection.user(),
+                self.context.client_id.as_deref(),
+                connection.peer_addr.ip(),
+            );
+            let (principal, client_id) = (client.principal.as_str(), client.id.as_str());
+            tracing::warn!(
+                principal,
+                client_id,
+                address = client.address,
+                "a client asks to change the log levels"
+            );
+        }
         loggers::alter(&changes, self.validate_only).map_err(|error| ApiError {
             error: match error {
                 LoggerError::Unknown(_) | LoggerError::Level { .. } => ResponseError::InvalidConfig,

@@ -301,7 +301,10 @@ impl Fetcher {
         let state = match leader {
             Ok(leader) => match truncation_out_of_range(leader, own_end) {
                 Some(truncation) => {
-                    tracing::warn!(partition = %followed.partition.id, end = %own_end, ?leader, ?truncation, "the log does not overlap with the leader's");
+                    // A new replica begins where its leader's log does.
+                    if own_end > Offset(0) {
+                        tracing::warn!(partition = %followed.partition.id, end = %own_end, ?leader, ?truncation, "the log does not overlap with the leader's");
+                    }
                     self.truncate_to_leader(followed, truncation, leader.start, delayed)
                 }
                 None => FetchState::Ready,

@@ -26,6 +26,12 @@ impl Kind {
     }
 }
 
+/// Whether an event is of an action that [may flood](Action::may_flood).
+pub(super) fn is_frequent(event: &Event) -> bool {
+    let mut frequent = TABLE.iter().filter(|(.., flags)| flags & FLOODS != 0);
+    frequent.any(|(_, name, _)| *name == event.action)
+}
+
 const PLAIN: u8 = 0;
 /// The event is a fault.
 const WARNING: u8 = 1;

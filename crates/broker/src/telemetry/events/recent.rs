@@ -1,23 +1,25 @@
 //! The bounded list of the recent events of all nodes. No I/O.
 //!
-//! Each kind of event has its own room, so that rebalances cannot push out who has deleted a topic. Likewise a group that
-//! keeps rebalancing pushes out only its own events.
+//! Each kind of event has a room for its rare actions and one for its frequent ones, so that neither rebalances nor commits
+//! can push out who has deleted a topic. Likewise a group that keeps rebalancing pushes out only its own events.
 
 use std::collections::{HashMap, VecDeque};
 
+use super::action::is_frequent;
 use super::{Event, Kind, KnownEvents};
 
-/// Number of events of each kind.
-const PER_KIND: usize = 500;
-/// Number of events of one group within a kind.
+/// Number of events in each room.
+const PER_ROOM: usize = 500;
+/// Number of events of one group within a room.
 const PER_GROUP: usize = 20;
+const ROOMS: usize = 2 * Kind::ALL.len();
 /// With more processes than this, those are forgotten of which no event is left.
-const MAX_PROCESSES: usize = 4 * PER_KIND;
+const MAX_PROCESSES: usize = (ROOMS + 1) * PER_ROOM;
 
 #[derive(Debug, Default)]
 pub(super) struct Recent {
-    /// For each kind, the oldest first.
-    events: [VecDeque<Event>; Kind::ALL.len()],
+    /// For each room, the oldest first.
+    events: [VecDeque<Event>; ROOMS],
     /// The highest number of each process.
     known: HashMap<i64, i64>,
 }
@@ -34,10 +36,8 @@ impl Recent {
             return;
         }
         *known = event.number;
-        let (events, group) = (
-            &mut self.events[Kind::of(&event) as usize],
-            event.group.clone(),
-        );
+        let room = 2 * Kind::of(&event) as usize + usize::from(is_frequent(&event));
+        let (events, group) = (&mut self.events[room], event.group.clone());
         let at = events.partition_point(|other| order(other) <= order(&event));
         events.insert(at, event);
         let mut of_group = (0..events.len()).filter(|at| events[*at].group == group);
@@ -47,7 +47,7 @@ impl Recent {
         {
             events.remove(oldest);
         }
-        if events.len() > PER_KIND {
+        if events.len() > PER_ROOM {
             events.pop_front();
         }
         if self.known.len() > MAX_PROCESSES {
@@ -77,6 +77,7 @@ mod tests {
     use ottla_protocol::testing::{Random, seeds};
 
     use super::*;
+    use crate::telemetry::events::Action;
 
     fn event(process: i64, number: i64, kind: Kind, group: Option<String>) -> Event {
         Event {
@@ -110,6 +111,19 @@ mod tests {
             numbers(&recent),
             Vec::from_iter((2501..=3000).rev().chain([1]))
         );
+    }
+
+    #[test]
+    fn commits_do_not_push_out_other_changes() {
+        let mut recent = Recent::default();
+        recent.add(event(1, 1, Kind::Change, None));
+        for number in 2..=1000 {
+            let mut commit = event(1, number, Kind::Change, Some(number.to_string()));
+            commit.action = Action::OffsetsSet.name().to_owned();
+            recent.add(commit);
+        }
+        let kept = recent.list(&|_| true);
+        assert_eq!((kept.len(), kept[PER_ROOM].number), (PER_ROOM + 1, 1));
     }
 
     #[test]
