@@ -183,7 +183,8 @@ impl Repair {
                 return partition.postpone_mend(offsets_of(examined));
             }
         };
-        let is_at_start = first.from <= partition.reader().log_start_offset();
+        // A compacted log keeps its start, because consumers may stand in the gap.
+        let is_at_start = first.from <= partition.reader().log_start_offset() && !is_lost();
         if is_at_start && others.all_lack(&first) && self.give_up_below(partition, first.below) {
             return;
         }
@@ -195,7 +196,8 @@ impl Repair {
             outlook => outlook,
         };
         if is_whole_loss && has_only_gaps && outlook == Outlook::NoCopy {
-            tracing::error!(partition = %partition.id, "{first}, and no replica has them. The log goes on without them; a backup may have them");
+            let what = format!("{first}, and no replica has them. The log goes on without them");
+            self.announce(Action::RecordsLost, partition, &what);
         }
         partition.set_outlook(examined, outlook);
         partition.postpone_mend(offsets_of(examined));

@@ -20,6 +20,7 @@ use crate::lock::lock;
 use crate::network::NetworkResources;
 use crate::partition::disk_health::{Ailment, DiskHealth, DiskLimits};
 use crate::shutdown::Shutdown;
+use crate::telemetry::events::{Action, NewEvent};
 
 /// The file has this name only for a moment.
 const FILE_NAME: &str = "ottla.probe";
@@ -136,11 +137,15 @@ impl Watch {
             // This comes last, because the log may be on the disk that hangs.
             let kind = ailment.as_ref().map(std::mem::discriminant);
             if std::mem::replace(&mut logged, kind) != kind {
-                match (ailment, problem) {
-                    (Some(Ailment::OnProbation), Some(problem)) => tracing::info!("{problem}"),
-                    (_, Some(problem)) => tracing::error!("{problem}"),
-                    (_, None) => tracing::info!("the disks work normally again"),
-                }
+                let action = match ailment {
+                    None | Some(Ailment::OnProbation) => Action::DiskRecovered,
+                    Some(_) => Action::DiskSick,
+                };
+                let what = problem
+                    .as_deref()
+                    .unwrap_or("the disks work normally again");
+                let text = format!("broker {}: {what}", broker.config.node_id());
+                (broker.telemetry.events).record(NewEvent::new(action, &text));
             }
         }
     }

@@ -87,6 +87,8 @@ actions! {
     ReassignmentCompleted: Cluster, "reassignment completed", FLOODS;
     UncleanElection: Cluster, "unclean election", WARNING;
     ReplicaMended: Cluster, "replica mended", WARNING;
+    DiskSick: Cluster, "disk sick", WARNING;
+    DiskRecovered: Cluster, "disk recovered", PLAIN;
     RecordsLost: Cluster, "records lost", WARNING;
 }
 

@@ -17,6 +17,7 @@ use crate::metadata::cache::MetadataCache;
 use crate::partition::Partition;
 use crate::replica::repair::Repair;
 use crate::shutdown::Shutdown;
+use crate::telemetry::events::EventLog;
 
 /// Where the bytes begin that the checksum of a batch covers, and a length that each batch has.
 const CHECKED: std::ops::Range<u64> = 21..61;
@@ -96,7 +97,7 @@ impl Simulation {
             partitions: Arc::clone(&node.manager),
             metadata: Arc::new(MetadataCache::new(Arc::new(self.metadata.image.clone()))),
             own_id: id,
-            events: Arc::clone(&node.manager.telemetry().events),
+            events: Arc::new(EventLog::new(id, self.clock.clone())),
             fetch: Box::new(move |broker, request| {
                 Some(answer(replicas[broker.0 as usize - 1].as_ref()?, request))
             }),
