@@ -69,9 +69,9 @@ pub(crate) struct BrokerParts {
     pub(crate) share_partitions: Arc<SharePartitionManager>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     /// The connections on which a member has left its group.
-    pub(crate) left_groups: RecentConnections,
+    pub(crate) left_groups: Box<RecentConnections>,
     /// The connections that have committed offsets without being members.
-    pub(crate) committed_from_outside: RecentConnections,
+    pub(crate) committed_from_outside: Box<RecentConnections>,
 }
 
 impl Broker {

@@ -9,11 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ottla_storage::fs::{File, Fs, OpenMode, write_all_at};
 
 use crate::broker::Broker;
+use crate::clock::{Clock, SystemClock};
 use crate::cluster::Membership;
 use crate::config::dynamic::broker_number;
 use crate::lock::lock;
@@ -34,7 +35,7 @@ const TICK: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 struct Progress {
     ended: Vec<Duration>,
-    writing_since: Option<Instant>,
+    writing_since: Option<Duration>,
     /// The directory is offline, so the thread ends.
     has_failed: bool,
 }
@@ -85,12 +86,12 @@ fn probe(fs: &dyn Fs, dir: &Path, progress: &Mutex<Progress>, shutdown: &Shutdow
         if shutdown.is_requested() || lock(progress).has_failed {
             return;
         }
-        let began = Instant::now();
+        let began = SystemClock.monotonic();
         lock(progress).writing_since = Some(began);
         // A disk that fails is no case for this watch: the logs notice that themselves.
         file = write(fs, dir, file).ok();
         let mut progress = lock(progress);
-        progress.ended.push(began.elapsed());
+        progress.ended.push(SystemClock.monotonic() - began);
         progress.writing_since = None;
     }
 }
@@ -172,7 +173,7 @@ impl Watch {
             }
             // At most one tick counts, so that a pause of the whole process is not blamed on the disk.
             if let Some(since) = progress.writing_since {
-                health.waited(disk, since.elapsed().min(TICK));
+                health.waited(disk, (SystemClock.monotonic() - since).min(TICK));
             }
             if failures.next().is_some_and(|it| it.error().is_some()) {
                 progress.has_failed = true;
