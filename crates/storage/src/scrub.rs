@@ -18,6 +18,7 @@ mod window;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
@@ -27,7 +28,7 @@ pub use mend::{Mended, mend};
 
 use crate::checkpoint::{CLEANER_FILE, Offsets};
 use crate::error::ReadError;
-use crate::fs::Source;
+use crate::fs::{File, Source};
 use crate::log::recovery::files::is_removed;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
@@ -222,6 +223,13 @@ pub fn segment_in(error: &ReadError) -> Option<Offset> {
         return None;
     };
     parse_offset(path.file_stem()?.to_str()?)
+}
+
+/// The base offset of the segment whose batches a reader has got in `file`, if it is one of this log.
+pub fn segment_with(log: &PartitionLog, file: &Arc<dyn File>) -> Option<Offset> {
+    let set = log.reader().segment_set();
+    let found = set.all().iter().find(|segment| segment.log.is(file));
+    found.map(|segment| segment.base())
 }
 
 /// The number of bytes in the segments from the one with offset `from` on.

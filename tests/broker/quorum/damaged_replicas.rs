@@ -117,6 +117,19 @@ fn a_new_replica_makes_its_leader_find_a_corrupt_batch() {
 }
 
 #[test]
+fn a_segment_that_fails_while_it_is_sent_is_mended() {
+    let (nodes, lines) = filled();
+    let leader = leader(&nodes[0]);
+    let whole = segments(&log_dir(&nodes[leader]));
+    // Only the last bytes are gone, so a fetch finds the headers that it needs.
+    let path = segment_path(&nodes[leader], 1);
+    let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+    file.set_len(whole[1].1.len() as u64 - 100).unwrap();
+    reads(&nodes[leader], &lines);
+    are_equal(&nodes, &whole);
+}
+
+#[test]
 fn records_that_went_missing_during_a_stop_are_copied_back() {
     let (mut nodes, lines) = filled();
     let whole = segments(&log_dir(&nodes[0]));

@@ -32,7 +32,7 @@ use crate::network::drop_behind::{DropBehind, Stale};
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
-use crate::network::send::Sender;
+use crate::network::send::{Sender, Unreadable};
 use crate::network::transport::Transport;
 use crate::platform;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
@@ -243,6 +243,12 @@ impl Connection {
                 Ok(()) => served = self.serve_requests().await,
             }
         };
+        if let Closed::Send(error) = &closed
+            && let Some(file) = Unreadable::file_of(error)
+            && self.broker.controller_server().is_none()
+        {
+            self.broker.partitions().suspect_file(file);
+        }
         let peer = self.context.peer_addr;
         if matches!(closed, Closed::Idle) {
             self.metrics.idle_connection_closed();

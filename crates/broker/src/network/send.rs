@@ -24,6 +24,9 @@ use crate::platform;
 use crate::request::response::Part;
 
 mod encrypted;
+mod unreadable;
+
+pub(super) use unreadable::Unreadable;
 
 /// Bytes per `sendfile` call: smaller calls wake the consumer more often, larger ones occupy the worker thread longer.
 const QUANTUM: u64 = 1 << 20;
@@ -98,7 +101,10 @@ impl<'a> Sender<'a> {
             let more = parts.peek().is_some();
             match part {
                 Part::Bytes(bytes) => self.send(&bytes, more).await?,
-                Part::File(range) => self.send_file(&range, &mut sent).await?,
+                Part::File(range) => {
+                    let outcome = self.send_file(&range, &mut sent).await;
+                    outcome.map_err(|error| Unreadable::wrap(error, &range))?;
+                }
             }
         }
         if is_held {

@@ -129,12 +129,14 @@ impl DamageState {
     }
 
     /// A leader also waits a little for replicas that are starting, before it lets consumers skip a gap. A follower does not,
-    /// so that its leader can learn that it has the same gap.
-    fn withheld(&self, leads: bool) -> Vec<Range<Offset>> {
+    /// so that its leader can learn that it has the same gap. A compacted log that `has_lost` records withholds them until
+    /// it knows more, because others would take that gap for one of compaction, and copy it.
+    fn withheld(&self, leads: bool, has_lost: bool) -> Vec<Range<Offset>> {
         let soon = self.known.values().filter(|it| match it.outlook {
             Outlook::Unknown | Outlook::Mending => true,
             Outlook::Waiting => {
-                leads && it.damage.kind == DamageKind::Gap && it.backoff <= GAP_PATIENCE
+                it.damage.kind == DamageKind::Gap
+                    && (has_lost || leads && it.backoff <= GAP_PATIENCE)
             }
             Outlook::NoCopy => false,
         });
@@ -172,8 +174,11 @@ impl Partition {
         {
             state.steps_down_until = Some(self.context().now() + STEP_DOWN_TIME);
         }
-        self.reader()
-            .withhold(state.withheld(self.assignment().is_leader()));
+        let (leads, has_lost) = (
+            self.assignment().is_leader(),
+            !self.log.lost_ranges().is_empty(),
+        );
+        self.reader().withhold(state.withheld(leads, has_lost));
         result
     }
 

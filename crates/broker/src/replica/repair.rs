@@ -193,6 +193,9 @@ impl Repair {
         let has_only_gaps = examined.damage.iter().all(|it| it.kind == DamageKind::Gap);
         let outlook = match outlook {
             Outlook::Waiting if has_only_gaps && !is_at_start && is_shared() => Outlook::NoCopy,
+            Outlook::Waiting if has_only_gaps && is_lost() && others.all_withhold(&first) => {
+                Outlook::NoCopy
+            }
             outlook => outlook,
         };
         if is_whole_loss && has_only_gaps && outlook == Outlook::NoCopy {
@@ -249,6 +252,13 @@ impl OtherReplicas<'_> {
         };
         let mut brokers = self.brokers.iter().copied();
         !self.brokers.is_empty() && brokers.all(|it| self.skips(it, damage) || has_deleted(it))
+    }
+
+    /// Whether each of them is in sync, and cannot serve these records either.
+    fn all_withhold(&self, damage: &Damage) -> bool {
+        let fails = |index| self.fetch(index, damage.from) == Fetched::Damaged;
+        let mut brokers = self.brokers.iter().enumerate();
+        brokers.all(|(index, broker)| self.isr.contains(broker) && fails(index))
     }
 
     /// Whether the log of `broker` has later records, but none of the damaged ones.

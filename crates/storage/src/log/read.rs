@@ -306,6 +306,10 @@ impl LogReader {
         let Some(mut at) = self.start(set, from, source)? else {
             return Ok(slice);
         };
+        if at.base_offset >= below && below < wanted.below.min(end) {
+            // Only a gap lies before the offsets that are withheld.
+            self.before_withheld(below, end)?;
+        }
         slice.first_batch_base_offset = at.base_offset;
         slice.segments = Some(Arc::clone(set));
         for segment in at.segments {

@@ -84,8 +84,8 @@ impl Copies<'_> {
             }
             let before = next;
             for (header, bytes) in self.good_batches(&records, next) {
-                // After a gap, another replica may have more.
-                let follows = next == before || header.base_offset() == next;
+                // After a gap that is not one of compaction, another replica may have more.
+                let follows = self.is_compacted || next == before || header.base_offset() == next;
                 if header.next_offset() > damage.below || !follows {
                     break;
                 }

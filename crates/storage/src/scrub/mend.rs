@@ -96,10 +96,6 @@ pub fn mend(
     }
     // The journal names positions in the old segment, and recovery must not take a gap for the end of the log.
     flush(logs, log)?;
-    if plan.iter().any(|(.., fit)| *fit == Fit::WithOtherSegments) {
-        mending.replace_around(walk.segment.base(), pace)?;
-        return Ok(Mended::Changed);
-    }
     // Missing segments get files of their own, because together they may be larger than a segment can be.
     let is_after_segment = |it: &Damage| it.kind == DamageKind::Gap && it.below == walk.end;
     if walk.segment.size() > 0 {
@@ -109,6 +105,9 @@ pub fn mend(
         true => {
             let _names = log.hold_names();
             (log.lock()).insert_empty(&walk.segment, first.from, walk.generation)?;
+        }
+        false if plan.iter().any(|(.., fit)| *fit == Fit::WithOtherSegments) => {
+            mending.replace_around(walk.segment.base(), pace)?;
         }
         false => mending.rewrite(&mut walk, &plan, pace)?,
     }

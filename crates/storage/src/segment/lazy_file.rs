@@ -127,6 +127,11 @@ impl LazyFile {
         replaced
     }
 
+    /// Whether it is open, and `file` is its descriptor.
+    pub(crate) fn is(&self, file: &Arc<dyn File>) -> bool {
+        (self.open.load().as_deref()).is_some_and(|open| Arc::ptr_eq(open, file))
+    }
+
     /// Length of the file, without opening it; 0 if it does not exist.
     pub(crate) fn len(&self) -> io::Result<u64> {
         match &*self.open.load() {

@@ -325,14 +325,11 @@ fn a_copy_that_was_compacted_further_replaces_earlier_records_if_a_tombstone_can
 #[test]
 fn a_copy_that_was_compacted_less_comes_with_the_tombstones_that_are_gone_here() {
     let one = compacted_in(&[&[0, 2], &[3, 5], &[6]], 1_000);
-    let (same, less) = (
-        compacted(&[0, 2, 3, 5, 6], 1),
-        compacted(&[0, 1, 2, 3, 4, 5, 6], 1),
-    );
+    let less = compacted(&[0, 1, 2, 3, 4, 5, 6], 1);
     let checkpoint = one.root.join("cleaner-offset-checkpoint");
     write_atomically(&*one.fs, &checkpoint, b"0\n1\nt 0 6\n").unwrap();
     one.remove(Offset(0));
-    one.heal(&[&same, &less]);
+    one.heal(&[&less]);
     assert!(one.content() == less.content());
     let one = one.restarted();
     assert_eq!(LogCleaner::new(&one.manager).cleaned_up_to(&one.log), None);
@@ -364,6 +361,17 @@ fn a_compacted_log_gets_back_the_segments_that_it_has_lost_during_a_stop() {
         assert!(one.content() == other.content(), "{lost:?}");
         assert_eq!(one.suspects(), []);
     }
+}
+
+#[test]
+fn segments_that_another_program_has_compacted_away_are_not_lost() {
+    let one = compacted_in(&[&[0, 2], &[5, 6], &[12]], 1_000);
+    one.log.save_segment_list().unwrap();
+    let (bases, size) = (one.bases(), one.content().0[0].len() as u64);
+    one.remove(bases[1]);
+    let first = one.fs.open(&one.path(bases[0], "log"), OpenMode::Write);
+    first.unwrap().set_len(size).unwrap();
+    assert_eq!(gaps_at_start(&one.restarted().log), []);
 }
 
 #[test]

@@ -33,7 +33,8 @@ impl Sender<'_> {
             match part {
                 Part::Bytes(bytes) => self.encrypt(&mut unsent, &bytes).await?,
                 Part::File(range) => {
-                    self.encrypt_file(&mut unsent, &range).await?;
+                    let outcome = self.encrypt_file(&mut unsent, &range).await;
+                    outcome.map_err(|error| super::Unreadable::wrap(error, &range))?;
                     sent.by_copy += u64::from(range.len);
                 }
             }

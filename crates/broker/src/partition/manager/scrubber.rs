@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_storage::checkpoint::Offsets;
-use ottla_storage::scrub::{bytes_from, scrub, suspects_at_start};
+use ottla_storage::fs::File;
+use ottla_storage::scrub::{bytes_from, scrub, segment_with, suspects_at_start};
 
 use super::PartitionManager;
 use crate::config::dynamic::broker_number;
@@ -65,6 +66,17 @@ impl PartitionManager {
     /// The open replica of a partition.
     pub(crate) fn replica(&self, id: &TopicPartition) -> Option<Arc<Partition>> {
         self.topic(&id.topic)?.replica(id.partition).ok().cloned()
+    }
+
+    /// Have the segment examined whose file could not be sent.
+    pub(crate) fn suspect_file(&self, file: &Arc<dyn File>) {
+        for topic in self.topics() {
+            for partition in topic.partitions() {
+                if let Some(base) = segment_with(partition.log(), file) {
+                    return partition.suspect(base);
+                }
+            }
+        }
     }
 
     /// Begin a pass over all logs, also if one is under way.

@@ -1,9 +1,9 @@
 //! The list of a compacted log's segments, by which a start tells lost records from those that compaction has removed.
 //!
-//! The file `ottla.segments` in the log's directory has one line `FROM BELOW` for each range of offsets in which the log
-//! has batches, or has lost them. It is written soon after a roll, and removed before compaction changes the segments. So
-//! a range without any batch is lost. Apache Kafka ignores the file. If it compacts the log, a range may be taken for lost
-//! that is not; the log is then copied from the other replicas without need.
+//! The file `ottla.segments` in the log's directory has one line `FROM BELOW BYTES` for each closed segment with batches,
+//! and one with 0 bytes for each range that is lost. It is written soon after a roll, and removed before compaction changes
+//! the segments. So a range without any batch is lost. Apache Kafka and earlier releases leave the file alone when they
+//! compact the log, so the segments count only if those that exist still have their sizes.
 
 use std::fmt::Write;
 use std::io;
@@ -23,12 +23,15 @@ const FILE_NAME: &str = "ottla.segments";
 /// Enough for a million segments.
 const MAX_FILE: usize = 40 << 20;
 
+/// The offsets and the size of a segment.
+type Line = (Range<Offset>, u32);
+
 #[derive(Debug, Default)]
 pub(super) struct SegmentList {
     /// The directory and the content of the file, if this process has written it.
-    saved: Option<(Arc<PathBuf>, Vec<Range<Offset>>)>,
-    /// Compaction has removed the file.
-    is_removed: bool,
+    saved: Option<(Arc<PathBuf>, Vec<Line>)>,
+    /// The log has had the file, or has lost batches. It is kept up to date from then on.
+    is_kept: bool,
     /// In ascending order.
     lost: Vec<Range<Offset>>,
 }
@@ -47,12 +50,30 @@ impl PartitionLog {
         };
         let path = dir.join(FILE_NAME);
         let text = read_small(&*fs, &path, MAX_FILE).ok().flatten();
-        let mut expected = parse(&String::from_utf8_lossy(&text.unwrap_or_default()));
+        let (exists, set) = (text.is_some(), self.reader.segment_set());
+        let mut lines = parse(&String::from_utf8_lossy(&text.unwrap_or_default()));
+        let has_changed = |(offsets, size): &Line| {
+            let segment = &set.from(offsets.start)[0];
+            *size > 0 && segment.base() == offsets.start && ![0, *size].contains(&segment.size())
+        };
+        if lines.iter().any(has_changed) {
+            lines.retain(|(_, size)| *size == 0);
+        }
+        let mut expected: Vec<_> = lines.into_iter().map(|(offsets, _)| offsets).collect();
         expected.extend(cut_out_since(&*fs, &dir, &path).unwrap_or_default());
         let mut lost: Vec<_> = expected.iter().filter_map(|it| self.gap_at(it)).collect();
         lost.sort_by_key(|range| range.start);
         lost.dedup_by_key(|range| range.end);
-        self.segment_list().lost = lost;
+        let has_lost = !lost.is_empty();
+        *self.segment_list() = SegmentList {
+            saved: None,
+            is_kept: exists || has_lost,
+            lost,
+        };
+        if has_lost {
+            // Mending changes the sizes, and may be interrupted.
+            self.restore_segment_list();
+        }
     }
 
     /// The offsets up to the next batch or segment, if the log has no batch in `expected`.
@@ -95,20 +116,22 @@ impl PartitionLog {
         let _names = self.hold_names();
         let set = self.reader.segment_set();
         let filled = set.all().windows(2).filter(|pair| pair[0].size() > 0);
-        let mut ranges: Vec<_> = filled.map(|pair| pair[0].base()..pair[1].base()).collect();
-        ranges.extend(self.lost_ranges());
-        if ranges.is_empty() && self.mends() == 0 && self.segment_list().saved.is_none() {
+        let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
+        let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
+        let lines: Vec<Line> = segments.chain(lost).collect();
+        if lines.is_empty() && !self.segment_list().is_kept {
             return Ok(());
         }
+        self.segment_list().is_kept = true;
         let (fs, dir) = {
             let locked = self.lock();
             (locked.fs(), locked.dir())
         };
-        let list = (dir, ranges);
+        let list = (dir, lines);
         if self.segment_list().saved.as_ref() != Some(&list) {
             let mut text = String::new();
-            for range in &list.1 {
-                let _cannot_fail = writeln!(text, "{} {}", range.start, range.end);
+            for (range, size) in &list.1 {
+                let _cannot_fail = writeln!(text, "{} {} {size}", range.start, range.end);
             }
             write_atomically(&*fs, &list.0.join(FILE_NAME), text.as_bytes())?;
             self.segment_list().saved = Some(list);
@@ -118,27 +141,27 @@ impl PartitionLog {
 
     /// Remove the list, because compaction is about to replace segments. The caller holds the names, and syncs `dir`.
     pub(crate) fn remove_segment_list(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        let mut list = self.segment_list();
-        list.is_removed |= list.saved.take().is_some();
-        drop(list);
+        self.segment_list().saved = None;
         remove_if_exists(fs, &dir.join(FILE_NAME))
     }
 
-    /// Write the list again after a compaction, if the log had one.
+    /// Write the list again now, if the log has had one.
     pub(crate) fn restore_segment_list(&self) {
-        if std::mem::take(&mut self.segment_list().is_removed) {
+        if self.segment_list().is_kept {
             // Its owner tries again.
             let _ = self.save_segment_list();
         }
     }
 }
 
-fn parse(text: &str) -> Vec<Range<Offset>> {
-    let range = |line: &str| {
-        let (from, below) = line.split_once(' ')?;
-        Some(Offset(from.parse().ok()?)..Offset(below.parse().ok()?))
+fn parse(text: &str) -> Vec<Line> {
+    let parsed = |line: &str| {
+        let (from, rest) = line.split_once(' ')?;
+        let (below, size) = rest.split_once(' ')?;
+        let offsets = Offset(from.parse().ok()?)..Offset(below.parse().ok()?);
+        Some((offsets, size.parse().ok()?))
     };
-    text.lines().filter_map(range).collect()
+    text.lines().filter_map(parsed).collect()
 }
 
 /// The first offset of each batch that a repair has moved to a file in `dir`, unless the list at `list` is newer.
