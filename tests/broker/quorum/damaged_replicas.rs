@@ -100,6 +100,7 @@ fn a_scrub_mends_three_replicas_that_are_damaged_in_different_places() {
     for node in &nodes {
         assert_eq!(metric(node, "ottla_segments_mended_total").unwrap(), "1");
         assert_eq!(metric(node, "ottla_replicas_damaged").unwrap(), "0");
+        assert_eq!(metric(node, "ottla_log_dir_hung").unwrap(), "0");
     }
 }
 

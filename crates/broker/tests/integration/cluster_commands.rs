@@ -479,7 +479,7 @@ fn offsets_are_shifted_and_deleted_and_each_change_is_logged() {
             .ok("group describe g", "")
             .contains("ottla at 127.0.0.1 (member …")
     );
-    broker.ok("topic trim t --before 2 --execute", "");
+    broker.ok("topic trim t --partition 0 --before 2 --execute", "");
     broker.ok("quota set --user alice producer_byte_rate=7", "");
     broker.ok("user add carol", "a-test-password\n");
     broker.ok("group delete g", "");

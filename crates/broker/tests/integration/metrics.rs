@@ -271,6 +271,8 @@ async fn client_requests_are_counted() {
         "ottla_certificate_expiry_seconds",
         "ottla_client_metric",
         "ottla_consumergroup_missed_offsets",
+        "ottla_log_dir_hung",
+        "ottla_log_dir_slow",
         "ottla_schema_registry_",
         "ottla_mirror_",
         "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_count",

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use ottla_protocol::messages::fetch_request::FetchPartition;
 use ottla_protocol::messages::fetch_response::{
     EpochEndOffset, FetchableTopicResponse, PartitionData,
@@ -117,6 +117,9 @@ impl Node {
         let manager =
             PartitionManager::open(config, clock.clone(), telemetry, fs, dirs, lost, &image);
         let manager = Arc::new(manager.unwrap());
+        // The settings are those of a single node, which would let a log start at its first segment.
+        let (topic, partition) = (TOPIC.to_owned(), ONLY);
+        (manager.logs()).set_replicated([TopicPartition { topic, partition }].into());
         manager.load();
         let mut node = Self {
             id,

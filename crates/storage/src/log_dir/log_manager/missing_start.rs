@@ -13,7 +13,7 @@ use super::{LogManager, Opening};
 use crate::error::OpenError;
 use crate::lock::lock;
 use crate::log::leader_epoch::LeaderEpochs;
-use crate::log::recovery::files::SWAP_SUFFIX;
+use crate::log::recovery::files::{CLEANED_SUFFIX, SWAP_SUFFIX};
 use crate::segment::{LOG_SUFFIX, create_empty_files, file_name, parse_offset};
 
 impl LogManager {
@@ -36,11 +36,20 @@ impl LogManager {
         // What cannot be read here is reported when the log is opened.
         let entries = self.fs.list(dir).unwrap_or_default();
         let names = entries.iter().map(|entry| &entry.name);
-        // Compaction and mending replace the first segment in several steps, which the start completes.
-        if names.clone().any(|name| name.ends_with(SWAP_SUFFIX)) {
-            return Ok(());
-        }
-        let bases = names.filter_map(|name| parse_offset(name.strip_suffix(LOG_SUFFIX)?));
+        // The start completes the replacement of a segment, unless one of its files is still being written.
+        let is_unfinished = |base: &str| {
+            let mut names = names.clone();
+            names.any(|name| name.starts_with(base) && name.ends_with(CLEANED_SUFFIX))
+        };
+        let bases = names
+            .clone()
+            .filter_map(|name| match name.strip_suffix(SWAP_SUFFIX) {
+                Some(name) => name
+                    .strip_suffix(LOG_SUFFIX)
+                    .filter(|it| !is_unfinished(it)),
+                None => name.strip_suffix(LOG_SUFFIX),
+            });
+        let bases = bases.filter_map(parse_offset);
         let Some(first) = bases.min().filter(|base| *base > opening.log_start_offset) else {
             return Ok(());
         };
