@@ -133,20 +133,10 @@ impl Mirrors {
     }
 }
 
-impl Collect for std::sync::Weak<Mirrors> {
+impl Collect for Mirrors {
     fn collect(&self, page: &mut Page) {
-        if let Some(mirrors) = self.upgrade() {
-            let max_topics = mirrors
-                .broker
-                .metadata
-                .config
-                .ottla
-                .metrics_topic_series_max;
-            report::write_metrics(
-                &mirrors.report(),
-                usize::try_from(max_topics).unwrap_or(0),
-                page,
-            );
-        }
+        let max_topics = self.broker.metadata.config.ottla.metrics_topic_series_max;
+        let max_topics = usize::try_from(max_topics).unwrap_or(0);
+        report::write_metrics(&self.report(), max_topics, page);
     }
 }

@@ -9,7 +9,7 @@
 //! the exporter buffers samples and needs upkeep between scrapes.
 
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use crate::clock::Clock;
@@ -50,6 +50,15 @@ pub use waiting::WaitingMetrics;
 pub trait Collect: Send + Sync {
     /// Writes the samples.
     fn collect(&self, page: &mut Page);
+}
+
+/// For a source that holds the telemetry itself, and so must not be kept alive by it.
+impl<T: Collect> Collect for Weak<T> {
+    fn collect(&self, page: &mut Page) {
+        if let Some(source) = self.upgrade() {
+            source.collect(page);
+        }
+    }
 }
 
 /// The state of a broker, with the numbers of Kafka's `BrokerState`.

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::connect::{self, CommandError, ConnectArgs};
 use super::escapes::unescape;
 use super::exit::Exit;
-use super::place::{Place, Readers};
+use super::place::{self, Place, Readers};
 use super::progress::Progress;
 use super::registry::RegistryArgs;
 use super::signals;
@@ -493,15 +493,11 @@ impl Reading<'_> {
             is_wanted(partition) && continued(partition).is_none() && !is_new(partition)
         };
         let (topics, readers) = (self.topics.names(), Readers::of_isolation(self.committed));
-        let located = self
-            .from
-            .locate_for(self.client, &topics, readers, &needs_start)
-            .await?;
+        let located =
+            place::locate_for(self.from, self.client, &topics, readers, &needs_start).await?;
         let ends = match self.until {
             Some(until) => {
-                until
-                    .locate_for(self.client, &topics, readers, &is_wanted)
-                    .await?
+                place::locate_for(until, self.client, &topics, readers, &is_wanted).await?
             }
             None => BTreeMap::new(),
         };

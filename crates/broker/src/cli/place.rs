@@ -34,77 +34,75 @@ pub(super) enum Readers {
     Any,
 }
 
-impl Place {
-    /// Find the place in all partitions of `topics`. `committed` is for readers that wait for the end of transactions.
-    pub(super) async fn locate(
-        self,
-        client: &Client,
-        topics: &[String],
-        committed: bool,
-    ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
-        let readers = Readers::of_isolation(committed);
-        self.locate_for(client, topics, readers, &|_| true).await
-    }
+/// Find `place` in all partitions of `topics`. `committed` is for readers that wait for the end of transactions.
+pub(super) async fn locate(
+    place: Place,
+    client: &Client,
+    topics: &[String],
+    committed: bool,
+) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
+    let readers = Readers::of_isolation(committed);
+    locate_for(place, client, topics, readers, &|_| true).await
+}
 
-    /// Find the place for `readers`. The result has all partitions of `topics`, but records are only read in those that
-    /// are wanted. In the others, `-N` means the start.
-    pub(super) async fn locate_for(
-        self,
-        client: &Client,
-        topics: &[String],
-        readers: Readers,
-        is_wanted: &dyn Fn(&TopicPartition) -> bool,
-    ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
-        let committed = readers == Readers::Committed;
-        // An offset may be that of an expired record, and the records before the end include those.
-        let with_expired = readers == Readers::Any || matches!(self, Self::Offset(_) | Self::End);
-        let offsets = async |spec| {
-            let query = OffsetQuery::new(spec, committed)
-                .with_expired(with_expired && spec != OffsetSpec::Latest);
-            client.query_offsets(topics, query).await
+/// Find `place` for `readers`. The result has all partitions of `topics`, but records are only read in those that
+/// are wanted. In the others, `-N` means the start.
+pub(super) async fn locate_for(
+    place: Place,
+    client: &Client,
+    topics: &[String],
+    readers: Readers,
+    is_wanted: &dyn Fn(&TopicPartition) -> bool,
+) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
+    let committed = readers == Readers::Committed;
+    // An offset may be that of an expired record, and the records before the end include those.
+    let with_expired = readers == Readers::Any || matches!(place, Place::Offset(_) | Place::End);
+    let offsets = async |spec| {
+        let query = OffsetQuery::new(spec, committed)
+            .with_expired(with_expired && spec != OffsetSpec::Latest);
+        client.query_offsets(topics, query).await
+    };
+    let starts = offsets(OffsetSpec::Earliest).await?;
+    let ends = offsets(OffsetSpec::Latest).await?;
+    let since = match place.time(SystemClock.now()) {
+        Some(time) => Some(offsets(OffsetSpec::Since(time)).await?),
+        None => None,
+    };
+    let mut located = BTreeMap::new();
+    for (partition, start) in starts {
+        let start = start.unwrap_or_default();
+        let end = ends.get(&partition).copied().flatten();
+        let end = end.unwrap_or_default().max(start);
+        let found = match &since {
+            // A missing answer must not be taken for "all records are older".
+            Some(since) => *since.get(&partition).ok_or_else(|| {
+                CommandError::Failed(format!("the leader of {partition} has not answered"))
+            })?,
+            None => (place == Place::Last(0)).then_some(end),
         };
-        let starts = offsets(OffsetSpec::Earliest).await?;
-        let ends = offsets(OffsetSpec::Latest).await?;
-        let since = match self.time(SystemClock.now()) {
-            Some(time) => Some(offsets(OffsetSpec::Since(time)).await?),
-            None => None,
-        };
-        let mut located = BTreeMap::new();
-        for (partition, start) in starts {
-            let start = start.unwrap_or_default();
-            let end = ends.get(&partition).copied().flatten();
-            let end = end.unwrap_or_default().max(start);
-            let found = match &since {
-                // A missing answer must not be taken for "all records are older".
-                Some(since) => *since.get(&partition).ok_or_else(|| {
-                    CommandError::Failed(format!("the leader of {partition} has not answered"))
-                })?,
-                None => (self == Self::Last(0)).then_some(end),
-            };
-            let offset = self.offset(start, end, found);
-            located.insert(partition, Located { start, end, offset });
-        }
-        if let Self::Last(count @ 1..) = self {
-            let stable = match readers {
-                Readers::Unknown | Readers::Any => {
-                    client.offsets_of(topics, OffsetSpec::Latest, true).await?
-                }
-                Readers::Committed | Readers::Uncommitted => ends,
-            };
-            let wanted = located.iter().filter(|(partition, _)| is_wanted(partition));
-            let logs = wanted.map(|(partition, log)| {
-                let end = stable.get(partition).copied().flatten().unwrap_or_default();
-                (partition.clone(), log.start..end.clamp(log.start, log.end))
-            });
-            let found = client.last_records(logs.collect(), count, readers != Readers::Uncommitted);
-            for (partition, offset) in found.await? {
-                located
-                    .entry(partition)
-                    .and_modify(|log| log.offset = offset);
-            }
-        }
-        Ok(located)
+        let offset = place.offset(start, end, found);
+        located.insert(partition, Located { start, end, offset });
     }
+    if let Place::Last(count @ 1..) = place {
+        let stable = match readers {
+            Readers::Unknown | Readers::Any => {
+                client.offsets_of(topics, OffsetSpec::Latest, true).await?
+            }
+            Readers::Committed | Readers::Uncommitted => ends,
+        };
+        let wanted = located.iter().filter(|(partition, _)| is_wanted(partition));
+        let logs = wanted.map(|(partition, log)| {
+            let end = stable.get(partition).copied().flatten().unwrap_or_default();
+            (partition.clone(), log.start..end.clamp(log.start, log.end))
+        });
+        let found = client.last_records(logs.collect(), count, readers != Readers::Uncommitted);
+        for (partition, offset) in found.await? {
+            located
+                .entry(partition)
+                .and_modify(|log| log.offset = offset);
+        }
+    }
+    Ok(located)
 }
 
 impl Readers {

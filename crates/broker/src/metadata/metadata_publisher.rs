@@ -1,6 +1,6 @@
 //! How the parts of a broker learn of changes to the metadata.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::delta::MetadataDelta;
 use super::image::MetadataImage;
@@ -17,4 +17,26 @@ pub trait MetadataPublisher: Send + Sync {
     /// Apply the changes in `delta`. Responses and the new image are only visible to others after this returns. It must
     /// not wait for the controller.
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>);
+}
+
+/// For a publisher that holds a client of the controller. The controller owns its publishers and runs until its last
+/// client is dropped, so a strong reference would be a cycle.
+impl<T: MetadataPublisher> MetadataPublisher for Weak<T> {
+    fn prepare(&self, delta: &MetadataDelta) {
+        if let Some(publisher) = self.upgrade() {
+            publisher.prepare(delta);
+        }
+    }
+
+    fn withdraw(&self, delta: &MetadataDelta) {
+        if let Some(publisher) = self.upgrade() {
+            publisher.withdraw(delta);
+        }
+    }
+
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        if let Some(publisher) = self.upgrade() {
+            publisher.publish(delta, image);
+        }
+    }
 }

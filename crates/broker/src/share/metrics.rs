@@ -1,22 +1,12 @@
 //! Metrics of share groups (`ShareGroupMetrics`, `ShareSessionCache`, `SharePartitionMetrics`).
 
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
 
 use super::counters::MAX_SERIES;
 use super::share_partition_manager::SharePartitionManager;
 use crate::telemetry::{Collect, Name, Page};
 
-/// The manager reports to the telemetry itself, so the telemetry must not keep it alive.
-impl Collect for Weak<SharePartitionManager> {
-    fn collect(&self, page: &mut Page) {
-        if let Some(manager) = self.upgrade() {
-            manager.collect(page);
-        }
-    }
-}
-
-impl SharePartitionManager {
+impl Collect for SharePartitionManager {
     fn collect(&self, page: &mut Page) {
         let (sessions, partitions, evictions) = self.sessions().counts();
         page.integer(Name::ShareSessions, &[], sessions as u64);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::share;
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
-use crate::cli::place::{Place, Readers};
+use crate::cli::place::{self, Place, Readers};
 use crate::cli::table::Table;
 use crate::client::{Client, GroupMember, check, group_id, topic_name};
 
@@ -123,9 +123,9 @@ pub(super) async fn reset(
         });
     }
     let names: Vec<_> = wanted.0.keys().cloned().collect();
-    let located = (target.to.unwrap_or(Place::End))
-        .locate_for(client, &names, Readers::Unknown, &|it| wanted.has(it))
-        .await?;
+    let to = target.to.unwrap_or(Place::End);
+    let located =
+        place::locate_for(to, client, &names, Readers::Unknown, &|it| wanted.has(it)).await?;
     let mut table = Table::new(
         json,
         &[

@@ -10,7 +10,7 @@ use ottla_protocol::messages::describe_configs_response::DescribeConfigsResource
 use super::source::Source;
 use crate::cli::configs::{self, Change, OF_TOPIC, TOPIC};
 use crate::cli::connect::CommandError;
-use crate::cli::place::Place;
+use crate::cli::place::{self, Place};
 use crate::cli::topic::{TIMEOUT_MS, creatable_config, wait_for_partitions};
 use crate::client::record_counts::Tail;
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_name};
@@ -55,7 +55,7 @@ impl Target {
             }
         }
         let mut ends = BTreeMap::new();
-        let all = Place::End.locate(client, &names, false).await?;
+        let all = place::locate(Place::End, client, &names, false).await?;
         // A partition that was trimmed may have nothing but transaction markers left.
         let mut tails = BTreeMap::new();
         for (partition, located) in all.iter().filter(|_| !append) {

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::file::SchemaFile;
 use crate::cli::connect::{self, CommandError, Common};
 use crate::cli::exit::Exit;
-use crate::cli::place::{Place, Readers};
+use crate::cli::place::{self, Place, Readers};
 use crate::cli::progress::Progress;
 use crate::cli::registry::RegistryArgs;
 use crate::cli::table::{Table, report};
@@ -78,10 +78,8 @@ async fn check(client: &Client, args: &CheckArgs) -> Result<Exit, CommandError> 
     };
     // Consumers get the records of open and aborted transactions too, unless they ask not to.
     let topics = [args.topic.clone()];
-    let located = args
-        .from
-        .locate_for(client, &topics, Readers::Uncommitted, &|_| true)
-        .await?;
+    let located =
+        place::locate_for(args.from, client, &topics, Readers::Uncommitted, &|_| true).await?;
     let positions = located.into_iter().map(|(partition, it)| {
         (
             partition,

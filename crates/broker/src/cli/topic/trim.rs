@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
-use crate::cli::place::{Place, Readers};
+use crate::cli::place::{self, Place, Readers};
 use crate::cli::table::Table;
 use crate::client::{
     Client, ClientError, Connection, PATIENCE, Retry, check, topic_name, topic_partition,
@@ -36,9 +36,7 @@ pub(super) async fn run(
     let is_wanted =
         |one: &TopicPartition| partitions.is_empty() || partitions.contains(&one.partition.0);
     let names = [topic.to_owned()];
-    let located = before
-        .locate_for(client, &names, Readers::Any, &is_wanted)
-        .await?;
+    let located = place::locate_for(before, client, &names, Readers::Any, &is_wanted).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {
         let count = located.len();

@@ -388,18 +388,14 @@ fn state_topic(settings: &ShareSettings) -> CreatableTopic {
 }
 
 /// Starts and stops shards as this broker gains and loses the leadership of their partitions, and deletes the state of
-/// deleted topics. The reference is weak to avoid a cycle: the controller owns its publishers and runs until its last
-/// client is dropped, and the coordinator holds such a client.
-impl MetadataPublisher for Weak<ShareCoordinator> {
+/// deleted topics.
+impl MetadataPublisher for ShareCoordinator {
     fn publish(&self, delta: &MetadataDelta, _: &Arc<MetadataImage>) {
-        let Some(this) = self.upgrade() else {
-            return;
-        };
         if delta.is_topic_changed(SHARE_STATE_TOPIC) {
-            this.shards.follow(|topic| this.new_runtime(topic));
+            self.shards.follow(|topic| self.new_runtime(topic));
         }
         let deleted: Arc<[TopicId]> = delta.deleted_topics().map(|topic| topic.id()).collect();
-        if let Some(shards) = this.shards.active().filter(|_| !deleted.is_empty()) {
+        if let Some(shards) = self.shards.active().filter(|_| !deleted.is_empty()) {
             // Must not block metadata publishing on a shard that is busy or loading.
             for shard in shards.led() {
                 shards.tell(shard, ShareRequest::TopicsDeleted(Arc::clone(&deleted)));

@@ -378,15 +378,11 @@ impl TransactionCoordinator {
     }
 }
 
-/// Starts and stops shards as this broker gains and loses the leadership of their partitions. The reference is weak to
-/// avoid a cycle: the controller owns its publishers and runs until its last client is dropped, and the coordinator
-/// holds such a client.
-impl MetadataPublisher for Weak<TransactionCoordinator> {
+/// Starts and stops shards as this broker gains and loses the leadership of their partitions.
+impl MetadataPublisher for TransactionCoordinator {
     fn publish(&self, delta: &MetadataDelta, _: &Arc<MetadataImage>) {
-        if delta.is_topic_changed(TRANSACTIONS_TOPIC)
-            && let Some(this) = self.upgrade()
-        {
-            this.shards.follow(|topic| this.new_runtime(topic));
+        if delta.is_topic_changed(TRANSACTIONS_TOPIC) {
+            self.shards.follow(|topic| self.new_runtime(topic));
         }
     }
 }
