@@ -80,7 +80,7 @@ def crates_are_complete(context: Context) -> None:
         raise Skip(f"{sources}, which cargo writes beside the binary, is missing")
     compiled = {str(Path(word).relative_to(root)) for word in sources.read_text().split()[1:]}
     packaged = set()
-    crates = ("protocol", "storage", "quorum", "tiering", "schema", "broker")
+    crates = sorted(folder.name for folder in (root / "crates").iterdir() if folder.name != "bench")
     cargo = (tools.program("cargo", "cargo"), "package", "--manifest-path", root / "Cargo.toml", "--locked", "--allow-dirty")
     for crate in crates:
         listed = run(*cargo, "--quiet", "--list", "--package", f"ottla-{crate}").splitlines()

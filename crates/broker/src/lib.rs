@@ -17,16 +17,13 @@ mod banner;
 pub mod broker;
 pub mod cli;
 pub mod client;
-pub mod clock;
 #[doc(hidden)]
 pub mod cluster;
 mod cluster_health;
-mod computation;
 pub mod config;
 #[doc(hidden)]
 pub mod coordinator;
 mod error_code;
-mod expression;
 #[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]
@@ -38,7 +35,6 @@ mod mirror;
 pub mod network;
 #[doc(hidden)]
 pub mod partition;
-mod platform;
 mod preflight;
 #[doc(hidden)]
 pub mod quota;
@@ -53,10 +49,12 @@ pub mod security;
 pub mod server;
 #[doc(hidden)]
 pub mod share;
-pub mod shutdown;
 mod status_page;
 mod supervisor;
 pub mod telemetry;
 mod version;
 
+pub use ottla_runtime::{clock, shutdown};
+
+use ottla_runtime::{computation, expression, platform};
 use ottla_storage::lock;

@@ -57,7 +57,7 @@ pub(super) fn is_any_stalled() -> bool {
 }
 
 /// Watch the workers of `runtime` until it shuts down. A process has one such runtime.
-pub(crate) fn watch(runtime: Handle) -> io::Result<()> {
+pub fn watch(runtime: Handle) -> io::Result<()> {
     let lifetime = spawn::task_on(&runtime, std::future::pending());
     let work = move || {
         let mut before = Vec::new();

@@ -16,12 +16,7 @@ use super::{Platform, file_position};
 mod kernel_tls;
 
 /// Send some of the `len` bytes at position `at` of `file`. Returns 0 at the end of the file.
-pub(crate) fn send_file(
-    to: BorrowedFd<'_>,
-    file: BorrowedFd<'_>,
-    at: u64,
-    len: u64,
-) -> io::Result<usize> {
+pub fn send_file(to: BorrowedFd<'_>, file: BorrowedFd<'_>, at: u64, len: u64) -> io::Result<usize> {
     let mut at = file_position(at)?;
     let sent = nix::sys::sendfile::sendfile64(to, file, Some(&mut at), len as usize);
     Ok(sent?)

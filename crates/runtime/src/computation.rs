@@ -5,10 +5,10 @@ use std::cell::Cell;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-pub(crate) mod in_order;
-pub(crate) mod relay;
-pub(crate) mod spawn;
-pub(crate) mod stalled_workers;
+pub mod in_order;
+pub mod relay;
+pub mod spawn;
+pub mod stalled_workers;
 
 thread_local! {
     static IS_ALONE: Cell<bool> = const { Cell::new(false) };
@@ -16,7 +16,7 @@ thread_local! {
 
 /// Run `work`, which serves a single connection on a thread outside of the runtime's workers. A long computation there
 /// has no other tasks to hand over.
-pub(crate) fn without_workers<T>(work: impl FnOnce() -> T) -> T {
+pub fn without_workers<T>(work: impl FnOnce() -> T) -> T {
     IS_ALONE.set(true);
     let outcome = work();
     IS_ALONE.set(false);
@@ -25,13 +25,13 @@ pub(crate) fn without_workers<T>(work: impl FnOnce() -> T) -> T {
 
 /// Run `work` on this thread, after another one has taken over the runtime's tasks and sockets. That costs some tens of
 /// microseconds. The callers limit how many of them run at once.
-pub(crate) fn run_long<T>(work: impl FnOnce() -> T) -> T {
+pub fn run_long<T>(work: impl FnOnce() -> T) -> T {
     relay::assert_not_guest();
     hand_over(work)
 }
 
 /// Run `work`, which locks or writes a log. It counts as long if it `may_sync`, and while a worker is stalled.
-pub(crate) fn use_disk<T>(may_sync: bool, work: impl FnOnce() -> T) -> T {
+pub fn use_disk<T>(may_sync: bool, work: impl FnOnce() -> T) -> T {
     let work = || stalled_workers::watched(work);
     match stalled_workers::is_any_stalled() {
         true => hand_over(work),
@@ -51,7 +51,7 @@ fn hand_over<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// As [`run_long`] if the work `is_long`; otherwise it is just run.
-pub(crate) fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
+pub fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
     match is_long {
         true => run_long(work),
         false => work(),

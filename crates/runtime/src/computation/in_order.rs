@@ -1,7 +1,7 @@
 //! Collects an iterator into a sorted list without repeated keys.
 
 /// The ways to collect an iterator in order.
-pub(crate) trait InOrder: Iterator + Sized {
+pub trait InOrder: Iterator + Sized {
     /// Each item once, in ascending order.
     fn distinct(self) -> Vec<Self::Item>
     where

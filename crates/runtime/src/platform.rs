@@ -9,7 +9,7 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
-pub(crate) use ottla_storage::platform::is_portable;
+pub use ottla_storage::platform::is_portable;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use rustls::{ConnectionTrafficSecrets, ContentType, SupportedCipherSuite};
@@ -20,9 +20,9 @@ mod linux;
 mod macos;
 
 #[cfg(target_os = "linux")]
-pub(crate) use linux::send_file;
+pub use linux::send_file;
 #[cfg(target_os = "macos")]
-pub(crate) use macos::send_file;
+pub use macos::send_file;
 
 /// Bytes per read where a file has to be copied.
 const COPY_BYTES: u64 = 256 * 1024;
@@ -30,7 +30,7 @@ const COPY_BYTES: u64 = 256 * 1024;
 const OPEN_MAX: u64 = 10_240;
 
 /// The platform of this process.
-pub(crate) fn current() -> &'static dyn Platform {
+pub fn current() -> &'static dyn Platform {
     #[cfg(target_os = "linux")]
     if !is_portable() {
         return &linux::Linux;
@@ -39,7 +39,7 @@ pub(crate) fn current() -> &'static dyn Platform {
 }
 
 /// The calls that differ between operating systems. Sockets are non-blocking.
-pub(crate) trait Platform: Sync {
+pub trait Platform: Sync {
     /// Send some of `bytes`. `more` says that the next ones follow at once, and may share a packet with these.
     fn send(&self, socket: BorrowedFd<'_>, bytes: &[u8], _more: bool) -> io::Result<usize> {
         // Rust programs ignore SIGPIPE.
@@ -129,10 +129,7 @@ struct Portable;
 impl Platform for Portable {}
 
 /// Set the size of a socket's buffer with `set`. Linux reduces a size above its maximum, while macOS refuses it.
-pub(crate) fn set_buffer_size(
-    mut bytes: usize,
-    set: &dyn Fn(usize) -> io::Result<()>,
-) -> io::Result<()> {
+pub fn set_buffer_size(mut bytes: usize, set: &dyn Fn(usize) -> io::Result<()>) -> io::Result<()> {
     loop {
         match set(bytes) {
             Err(error) if Errno::from_io_error(&error) == Some(Errno::NOBUFS) && bytes > 1 => {

@@ -31,8 +31,8 @@ use crate::lock::lock;
 const MAX_AS_GUEST: usize = 4;
 /// The most partitions that a guest reads for a response, and the most bytes that it sends. The next write to its disk
 /// may be waiting.
-pub(crate) const MAX_GUEST_PARTITIONS: usize = 32;
-pub(crate) const MAX_GUEST_BYTES: u64 = 128 << 10;
+pub const MAX_GUEST_PARTITIONS: usize = 32;
+pub const MAX_GUEST_BYTES: u64 = 128 << 10;
 
 thread_local! {
     /// Set during [`hold_back`].
@@ -44,7 +44,7 @@ type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The writing end of the pipe. Its task ends when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Relay {
+pub struct Relay {
     runtime: Handle,
     pipe: File,
     /// The tasks to wake. Whoever adds the first one writes a byte.
@@ -53,7 +53,7 @@ pub(crate) struct Relay {
 
 impl Relay {
     /// Start the task that reads the pipe on the current runtime.
-    pub(crate) fn start() -> io::Result<Arc<Self>> {
+    pub fn start() -> io::Result<Arc<Self>> {
         let (sender, mut receiver) = pipe::pipe()?;
         let relay = Arc::new(Self {
             runtime: Handle::current(),
@@ -73,7 +73,7 @@ impl Relay {
 
     /// Run `work` to its end, so that other threads can go on with it. It is dropped with the returned future, or by a guest
     /// that polls it just then.
-    pub(crate) async fn run(self: Arc<Self>, work: Work) {
+    pub async fn run(self: Arc<Self>, work: Work) {
         // A spawned task keeps its waker.
         let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         let owner = Owner(Arc::new(Relayed {
@@ -199,7 +199,7 @@ impl Drop for Owner {
 
 /// Tasks that were woken but do not know it yet. When this is dropped, the workers go on with them.
 #[derive(Default)]
-pub(crate) struct Woken {
+pub struct Woken {
     /// With the number of their polls so far.
     tasks: Vec<(Arc<Relayed>, u64)>,
     /// There were too many, and the workers have begun.
@@ -223,7 +223,7 @@ impl Woken {
     }
 
     /// Poll the tasks on this thread, which must hold no lock.
-    pub(crate) fn run_here(mut self) {
+    pub fn run_here(mut self) {
         for (task, polls) in self.tasks.drain(..) {
             task.poll_as_guest(polls);
         }
@@ -241,7 +241,7 @@ impl Drop for Woken {
 }
 
 /// Run `work`, and return the first few tasks that it wakes instead of waking them. It must not wait for them.
-pub(crate) fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
+pub fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
     /// Also after a panic.
     struct Release;
     impl Drop for Release {
@@ -255,7 +255,7 @@ pub(crate) fn hold_back<T>(work: impl FnOnce() -> T) -> (T, Woken) {
 }
 
 /// Go on with a worker of the runtime. A guest only sends small responses, and begins no new request.
-pub(crate) fn return_to_runtime() -> impl Future<Output = ()> {
+pub fn return_to_runtime() -> impl Future<Output = ()> {
     poll_fn(|context| {
         if !IS_GUEST.get() {
             return Poll::Ready(());
@@ -267,7 +267,7 @@ pub(crate) fn return_to_runtime() -> impl Future<Output = ()> {
 
 /// Work that may be slow calls this first. On a guest, it would delay the next write to the disk.
 #[track_caller]
-pub(crate) fn assert_not_guest() {
+pub fn assert_not_guest() {
     debug_assert!(!IS_GUEST.get(), "invariant: a guest does no slow work");
 }
 

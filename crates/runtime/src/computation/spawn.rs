@@ -16,12 +16,12 @@ use tokio::task::{JoinError, JoinHandle};
 type Outcome = Box<dyn Any + Send>;
 
 /// As `tokio::spawn`.
-pub(crate) fn task(future: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+pub fn task(future: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     boxed_task(None, Box::pin(future))
 }
 
 /// As [`Handle::spawn`].
-pub(crate) fn task_on(
+pub fn task_on(
     runtime: &Handle,
     future: impl Future<Output = ()> + Send + 'static,
 ) -> JoinHandle<()> {
@@ -40,9 +40,7 @@ fn boxed_task(
 }
 
 /// As `tokio::task::spawn_blocking`: the work runs whether its result is awaited or not.
-pub(crate) fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Blocking<T> {
+pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     Blocking {
         task: boxed_blocking(Box::new(|| Box::new(work()) as Outcome)),
         result: PhantomData,
@@ -56,7 +54,7 @@ fn boxed_blocking(work: Box<dyn FnOnce() -> Outcome + Send>) -> JoinHandle<Outco
 
 /// The result of [`blocking`] work; an error if it has panicked, or the runtime has ended before it.
 #[derive(Debug)]
-pub(crate) struct Blocking<T> {
+pub struct Blocking<T> {
     task: JoinHandle<Outcome>,
     result: PhantomData<fn() -> T>,
 }
@@ -71,7 +69,7 @@ impl<T: 'static> Future for Blocking<T> {
 }
 
 /// As [`Handle::block_on`].
-pub(crate) fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> T {
     let mut result = None;
     block_on_any(runtime, pin!(async { result = Some(future.await) }));
     result.expect("invariant: the future has completed")

@@ -22,11 +22,11 @@ const MAX_WORK: usize = 4_000_000_000;
 /// Maximum size of the automaton that is built while names are matched, bytes.
 const MAX_AUTOMATON: usize = 8 << 20;
 /// Maximum time for matching all names.
-pub(crate) const MAX_MATCH_TIME: Duration = Duration::from_secs(2);
+pub const MAX_MATCH_TIME: Duration = Duration::from_secs(2);
 
 /// Why an expression cannot be used. The text continues a sentence that begins with its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ExpressionError {
+pub enum ExpressionError {
     /// RE2/J does not accept it either.
     #[error("is not a valid regular expression")]
     Invalid,
@@ -36,12 +36,12 @@ pub(crate) enum ExpressionError {
 }
 
 /// Check that an expression can be used. Other tasks of the runtime go on in the meantime.
-pub(crate) fn check(expression: &str) -> Result<(), ExpressionError> {
+pub fn check(expression: &str) -> Result<(), ExpressionError> {
     computation::run_long(|| compile(expression, false, MAX_COMPILED).map(|_| ()))
 }
 
 /// The names that an expression matches as a whole. Other tasks of the runtime go on in the meantime.
-pub(crate) fn matching<'a, N: AsRef<str>>(
+pub fn matching<'a, N: AsRef<str>>(
     expression: &str,
     names: &'a [N],
 ) -> Result<Vec<&'a N>, ExpressionError> {
