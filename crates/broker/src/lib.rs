@@ -20,7 +20,6 @@ pub mod client;
 #[doc(hidden)]
 pub mod cluster;
 mod cluster_health;
-pub mod config;
 #[doc(hidden)]
 pub mod coordinator;
 mod error_code;
@@ -54,6 +53,7 @@ mod supervisor;
 pub mod telemetry;
 mod version;
 
+pub use ottla_config::config;
 pub use ottla_runtime::{clock, shutdown};
 
 use ottla_runtime::{computation, expression, platform};

@@ -174,9 +174,17 @@ fn documentation_contains_every_key() {
     }
 }
 
-/// All source code outside of the tables of keys.
+/// The source code of this crate and of those that use it, outside of the tables of keys.
 fn source_code() -> String {
-    let mut folders = vec![PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/src"))];
+    let crates = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap();
+    let mut folders: Vec<PathBuf> = crates
+        .map(|entry| entry.unwrap().path())
+        .filter(|folder| {
+            let manifest = std::fs::read_to_string(folder.join("Cargo.toml"));
+            manifest.is_ok_and(|text| text.contains("ottla-config"))
+        })
+        .map(|folder| folder.join("src"))
+        .collect();
     let mut text = String::new();
     while let Some(folder) = folders.pop() {
         for path in std::fs::read_dir(folder)

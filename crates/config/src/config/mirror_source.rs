@@ -14,18 +14,18 @@ use super::report::{Finding, Verdict};
 use super::units;
 
 /// The beginning of these keys, and of the configs of a mirror topic.
-pub(crate) const PREFIX: &str = "ottla.mirror.";
+pub const PREFIX: &str = "ottla.mirror.";
 
 /// The settings for one source. `docs/mirroring.md` describes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SourceSettings {
+pub struct SourceSettings {
     /// The properties file of a client.
-    pub(crate) file: PathBuf,
-    pub(crate) topics: String,
-    pub(crate) groups: String,
-    pub(crate) max_bytes_per_second: Option<u64>,
-    pub(crate) follows_log_start: bool,
-    pub(crate) is_tiered: bool,
+    pub file: PathBuf,
+    pub topics: String,
+    pub groups: String,
+    pub max_bytes_per_second: Option<u64>,
+    pub follows_log_start: bool,
+    pub is_tiered: bool,
 }
 
 impl Default for SourceSettings {
@@ -79,7 +79,7 @@ impl SourceSettings {
 }
 
 /// Compiles an expression that must match a whole name.
-pub(crate) fn pattern(text: &str) -> Result<Regex, String> {
+pub fn pattern(text: &str) -> Result<Regex, String> {
     let whole = Regex::new(text).and_then(|_| Regex::new(&format!("^(?s:{text})$")));
     whole.map_err(|_| format!("{text} is not a regular expression; .* matches all names"))
 }

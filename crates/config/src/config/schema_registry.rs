@@ -3,19 +3,19 @@
 use super::{BrokerConfig, Endpoint, Listener, SecurityProtocol};
 
 /// The key that turns the registry on.
-pub(crate) const KEY: &str = "ottla.schema.registry.listener";
+pub const KEY: &str = "ottla.schema.registry.listener";
 /// The key that names the Kafka listener.
-pub(crate) const MODEL_KEY: &str = "ottla.schema.registry.security.listener";
+pub const MODEL_KEY: &str = "ottla.schema.registry.security.listener";
 
 /// Where the registry listens, and how it is protected.
 #[derive(Clone, Debug)]
-pub(crate) struct RegistryListener<'a> {
-    pub(crate) endpoint: Endpoint,
+pub struct RegistryListener<'a> {
+    pub endpoint: Endpoint,
     /// Further ports on the same host.
-    pub(crate) other_ports: Vec<u16>,
-    pub(crate) is_https: bool,
+    pub other_ports: Vec<u16>,
+    pub is_https: bool,
     /// The Kafka listener whose certificates and logins it has.
-    pub(crate) model: &'a Listener,
+    pub model: &'a Listener,
 }
 
 impl BrokerConfig {
@@ -24,7 +24,8 @@ impl BrokerConfig {
     }
 
     /// Whether `topic` holds the state of the schema registry. A controller with the key protects the topic too.
-    pub(crate) fn is_schema_topic(&self, topic: &str) -> bool {
+    #[doc(hidden)]
+    pub fn is_schema_topic(&self, topic: &str) -> bool {
         topic == ottla_schema::TOPIC && self.has_schema_registry()
     }
 
@@ -48,7 +49,8 @@ impl BrokerConfig {
     }
 
     /// `None` if the registry is off. The error says what to change.
-    pub(crate) fn registry_listener(&self) -> Result<Option<RegistryListener<'_>>, String> {
+    #[doc(hidden)]
+    pub fn registry_listener(&self) -> Result<Option<RegistryListener<'_>>, String> {
         if !self.has_schema_registry() || !self.is_broker() {
             return Ok(None);
         }
@@ -105,7 +107,7 @@ impl BrokerConfig {
 
 impl RegistryListener<'_> {
     /// In which ways the registry is more open than the broker's listeners.
-    pub(crate) fn warnings(&self, config: &BrokerConfig) -> Vec<String> {
+    pub fn warnings(&self, config: &BrokerConfig) -> Vec<String> {
         let (model, is_reachable) = (&self.model.name, !self.endpoint.is_loopback());
         let others = || config.open_listeners().filter(|it| !it.is_controller);
         let mut warnings = Vec::new();

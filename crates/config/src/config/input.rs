@@ -47,7 +47,7 @@ impl Input<'_> {
 const MAX_FILE: u64 = 4 * 1024 * 1024;
 
 /// Reads a properties file, or a file that one names.
-pub(crate) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(path)?
         .take(MAX_FILE + 1)

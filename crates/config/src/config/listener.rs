@@ -30,7 +30,8 @@ impl SecurityProtocol {
     }
 
     /// Whether connections are encrypted with TLS.
-    pub(crate) fn uses_tls(self) -> bool {
+    #[doc(hidden)]
+    pub fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
@@ -109,7 +110,8 @@ impl Endpoint {
     }
 
     /// The address at which a client on this machine reaches a listener that is bound to this one.
-    pub(crate) fn local(&self) -> Self {
+    #[doc(hidden)]
+    pub fn local(&self) -> Self {
         let host = if self.is_wildcard() {
             "localhost"
         } else {

@@ -153,7 +153,8 @@ fn has_peers(settings: &Settings) -> bool {
 
 impl BrokerConfig {
     /// The clusters from which topics can be mirrored, by name.
-    pub(crate) fn mirror_sources(&self) -> &BTreeMap<String, SourceSettings> {
+    #[doc(hidden)]
+    pub fn mirror_sources(&self) -> &BTreeMap<String, SourceSettings> {
         &self.supplements.mirror_sources
     }
 
@@ -168,7 +169,8 @@ impl BrokerConfig {
     }
 
     /// The users of SCRAM that a new cluster starts with.
-    pub(crate) fn first_scram_users(&self) -> &[ScramUser] {
+    #[doc(hidden)]
+    pub fn first_scram_users(&self) -> &[ScramUser] {
         &self.supplements.first_scram_users
     }
 }

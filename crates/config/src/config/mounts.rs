@@ -7,12 +7,12 @@ use std::path::Path;
 use super::input::Input;
 
 /// The directory that is mounted for Apache Kafka's image.
-pub(crate) const OF_APACHE: &str = "/mnt/shared/config";
+pub const OF_APACHE: &str = "/mnt/shared/config";
 /// Where Bitnami's image has its copies.
 const BITNAMI_COPIES: &str = "/opt/bitnami/kafka/config";
 
 /// The directory that is mounted for Bitnami's image; `variable` returns the value of a variable.
-pub(crate) fn of_bitnami(variable: &dyn Fn(&str) -> Option<String>) -> String {
+pub fn of_bitnami(variable: &dyn Fn(&str) -> Option<String>) -> String {
     let dir = variable("KAFKA_MOUNTED_CONF_DIR").filter(|dir| !dir.is_empty());
     dir.unwrap_or_else(|| "/bitnami/kafka/config".to_owned())
 }

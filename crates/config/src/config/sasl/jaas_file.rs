@@ -170,14 +170,15 @@ fn expand(text: &str, property: &dyn Fn(&str) -> Option<String>) -> Option<Strin
 
 /// A file that has been read. As in Java, what is wrong with it only matters once a section is needed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JaasFile {
+#[doc(hidden)]
+pub struct JaasFile {
     path: String,
     sections: Result<Sections, String>,
 }
 
 impl JaasFile {
     /// The path in the system property, which can also be a `file:` URL.
-    pub(crate) fn path(
+    pub fn path(
         properties: &SystemProperties,
         variable: &dyn Fn(&str) -> Option<String>,
     ) -> Option<String> {
@@ -195,7 +196,7 @@ impl JaasFile {
         })
     }
 
-    pub(crate) fn read(
+    pub fn read(
         path: String,
         properties: &SystemProperties,
         variable: &dyn Fn(&str) -> Option<String>,

@@ -16,7 +16,7 @@ const ALIASES: &str = "OTTLA_HOST_ALIASES";
 const ADVERTISE: &str = "OTTLA_ADVERTISE_ALIASES";
 
 /// The alias of `host` for the connections of this process.
-pub(crate) fn alias_of(host: &str) -> Option<&'static str> {
+pub fn alias_of(host: &str) -> Option<&'static str> {
     static LIST: LazyLock<String> = LazyLock::new(|| std::env::var(ALIASES).unwrap_or_default());
     find(&LIST, host)
 }

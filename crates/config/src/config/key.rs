@@ -180,7 +180,9 @@ macro_rules! config_keys {
         }
 
         #[allow(dead_code, reason = "all keys of a table may be without a field")]
-        pub(crate) const $keys: &[super::key::Key] = &[
+        #[allow(unreachable_pub, reason = "other crates read only some of the tables")]
+        #[doc(hidden)]
+        pub const $keys: &[super::key::Key] = &[
             $( super::key::Key {
                 name: $name,
                 kind: <$type as super::value::Field>::KIND,

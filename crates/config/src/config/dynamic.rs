@@ -163,7 +163,8 @@ pub fn cordoned_log_dirs(layers: &Layers<'_>) -> Vec<String> {
 }
 
 /// The effective value of a broker key that is a number and has a default.
-pub(crate) fn broker_number(name: &str, layers: &Layers<'_>) -> i64 {
+#[doc(hidden)]
+pub fn broker_number(name: &str, layers: &Layers<'_>) -> i64 {
     let value = super::key(name).and_then(|key| key.parse(&broker_text(key, layers)?).ok());
     (value.and_then(|value| value.as_i64())).expect("invariant: the key is a number with a default")
 }
@@ -246,7 +247,8 @@ fn entry(key: &'static Key, text: Option<String>, synonyms: Vec<ConfigSynonym>) 
 }
 
 /// The effective value of a topic or group config as text, in the unit of `key`.
-pub(crate) fn effective_text(key: &Key, layers: &Layers<'_>) -> Option<String> {
+#[doc(hidden)]
+pub fn effective_text(key: &Key, layers: &Layers<'_>) -> Option<String> {
     let own = layers.topic.text(key.name).map(str::to_owned);
     own.or_else(|| inherited(key, key.synonyms, layers))
         .or_else(|| key.default.map(str::to_owned))

@@ -94,7 +94,7 @@ fn is_true(name: &str, layers: &Layers<'_>) -> bool {
 }
 
 /// What the tier does with a topic. `retention` is that of its logs.
-pub(crate) fn policy(is_tiered: bool, retention: Retention, layers: &Layers<'_>) -> Policy {
+pub fn policy(is_tiered: bool, retention: Retention, layers: &Layers<'_>) -> Policy {
     let (ms, bytes) = (Limits::of("ms", layers), Limits::of("bytes", layers));
     Policy {
         is_tiered,
@@ -111,7 +111,7 @@ pub(crate) fn policy(is_tiered: bool, retention: Retention, layers: &Layers<'_>)
 }
 
 /// As [`validate_topic_change`], and a broker with a tier lets topics use it. `layers` have the `altered` configs.
-pub(crate) fn validate_change(
+pub fn validate_change(
     current: &BTreeMap<String, String>,
     altered: &BTreeMap<String, String>,
     layers: &Layers<'_>,

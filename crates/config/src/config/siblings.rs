@@ -48,7 +48,8 @@ impl SiblingSigns {
 
 impl BrokerConfig {
     /// Why this node must not begin a new cluster, in several lines. A node that has data is not asked.
-    pub(crate) fn refusal_to_begin_alone(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn refusal_to_begin_alone(&self) -> Option<String> {
         if self.is_further_pod() {
             return Some(
                 "this is a further pod of a single node, and would be a second cluster behind the same Service. Scale the \
@@ -63,7 +64,8 @@ impl BrokerConfig {
 
     /// The host of a broker with a name like `kafka-2`, and that of `kafka-1`. If that exists, it is a sibling, unless this
     /// broker seems to have a ZooKeeper of its own, like `zookeeper-2` or `zookeeper:2181/second`.
-    pub(crate) fn own_and_first_host(&self) -> Option<(&str, String)> {
+    #[doc(hidden)]
+    pub fn own_and_first_host(&self) -> Option<(&str, String)> {
         self.zookeeper_origin()?;
         let (host, ensemble) = (self.own_host(), &self.supplements.sibling_signs.ensemble);
         let (_, number, _) = numbered(host)?;
@@ -76,7 +78,8 @@ impl BrokerConfig {
     }
 
     /// As [`Self::refusal_to_begin_alone`], if the host `sibling` exists.
-    pub(crate) fn refusal_beside(&self, sibling: &str) -> Option<String> {
+    #[doc(hidden)]
+    pub fn refusal_beside(&self, sibling: &str) -> Option<String> {
         let sign = format!("{sibling} seems to be another broker of this cluster");
         self.refusal(&sign, &format!("remove {ZOOKEEPER}"), 2)
     }
@@ -114,7 +117,8 @@ impl BrokerConfig {
     }
 
     /// The warning for the status page and `ottla cluster status`, if other nodes probably run beside this one.
-    pub(crate) fn warning_of_siblings(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn warning_of_siblings(&self) -> Option<String> {
         if self.is_further_pod() {
             return Some(
                 "it is a further pod of a single node, and a cluster of its own; scale the StatefulSet back to 1"

@@ -51,10 +51,10 @@ const IN_FILES: [&str; 16] = [
 
 /// A user of SCRAM that a new cluster starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ScramUser {
-    pub(crate) mechanism: SaslMechanism,
-    pub(crate) name: String,
-    pub(crate) password: Password,
+pub struct ScramUser {
+    pub mechanism: SaslMechanism,
+    pub name: String,
+    pub password: Password,
 }
 
 /// The environment, with the values of `NAME_FILE` and of former names under the names that they stand for.

@@ -30,7 +30,8 @@ impl BrokerConfig {
 
     /// The same for the bootstrap servers that the settings leave open. `resolve` looks up a host, and `is_local` tells
     /// whether this machine has an address.
-    pub(crate) fn resolved_bootstrap_server_fault(
+    #[doc(hidden)]
+    pub fn resolved_bootstrap_server_fault(
         &self,
         resolve: &dyn Fn(&str) -> Vec<IpAddr>,
         is_local: &dyn Fn(IpAddr) -> bool,

@@ -11,14 +11,14 @@ use super::key::config_keys;
 use super::mirror_source::check_name;
 use super::topic_name;
 
-pub(crate) const SOURCE: &str = "ottla.mirror.source";
-pub(crate) const ORIGIN: &str = "ottla.mirror.origin";
-pub(crate) const DIVERGED: &str = "ottla.mirror.diverged";
-pub(crate) const FIRST_COPY: &str = "ottla.mirror.first.copy";
-pub(crate) const WITHOUT_CONFIGS: &str = "ottla.mirror.without.configs";
+pub const SOURCE: &str = "ottla.mirror.source";
+pub const ORIGIN: &str = "ottla.mirror.origin";
+pub const DIVERGED: &str = "ottla.mirror.diverged";
+pub const FIRST_COPY: &str = "ottla.mirror.first.copy";
+pub const WITHOUT_CONFIGS: &str = "ottla.mirror.without.configs";
 /// No topic has this config. `ottla mirror promote` deletes it with the others, which a tool that deletes only what it
 /// sees never does.
-pub(crate) const PROMOTION: &str = "ottla.mirror.promotion";
+pub const PROMOTION: &str = "ottla.mirror.promotion";
 
 config_keys! {
     /// The configs of a mirror topic, as they are stored.
@@ -38,17 +38,21 @@ config_keys! {
 
 /// Which topic a mirror copies, written as `CLUSTER:TOPIC:STARTED`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// Empty if the source has none.
-    pub(crate) cluster_id: String,
+    #[doc(hidden)]
+    pub cluster_id: String,
     /// Empty if the source has none.
-    pub(crate) topic_id: String,
+    #[doc(hidden)]
+    pub topic_id: String,
     /// When the mirror was created without records; 0 if it had some.
-    pub(crate) started: Timestamp,
+    #[doc(hidden)]
+    pub started: Timestamp,
 }
 
 impl Origin {
-    pub(crate) fn new(cluster_id: &str, topic_id: Uuid, started: Timestamp) -> Self {
+    #[doc(hidden)]
+    pub fn new(cluster_id: &str, topic_id: Uuid, started: Timestamp) -> Self {
         let topic_id = if topic_id.is_nil() {
             String::new()
         } else {
@@ -61,7 +65,8 @@ impl Origin {
         }
     }
 
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn parse(text: &str) -> Option<Self> {
         let (ids, started) = text.trim().rsplit_once(':')?;
         let (cluster_id, topic_id) = ids.rsplit_once(':')?;
         Some(Self {
@@ -72,7 +77,8 @@ impl Origin {
     }
 
     /// Whether a topic of the same cluster and name can be this one. An upgrade of the source gives ids to its topics.
-    pub(crate) fn is_topic(&self, id: Uuid) -> bool {
+    #[doc(hidden)]
+    pub fn is_topic(&self, id: Uuid) -> bool {
         self.topic_id.is_empty() || self.topic_id == TopicId(id).to_string()
     }
 }
@@ -89,17 +95,17 @@ impl fmt::Display for Origin {
 
 /// The meaning of [`MirrorConfigs`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mirror {
-    pub(crate) source: String,
-    pub(crate) origin: Origin,
-    pub(crate) diverged: BTreeSet<i32>,
-    pub(crate) first_copy: BTreeSet<i32>,
-    pub(crate) is_without_configs: bool,
+pub struct Mirror {
+    pub source: String,
+    pub origin: Origin,
+    pub diverged: BTreeSet<i32>,
+    pub first_copy: BTreeSet<i32>,
+    pub is_without_configs: bool,
 }
 
 impl Mirror {
     /// `None` if a topic with these configs of its own is no mirror.
-    pub(crate) fn of(configs: &BTreeMap<String, String>) -> Option<Self> {
+    pub fn of(configs: &BTreeMap<String, String>) -> Option<Self> {
         configs.get(SOURCE)?;
         let mut stored = MirrorConfigs::default();
         for key in KEYS {
@@ -125,12 +131,12 @@ impl Mirror {
 }
 
 /// Whether `name` is one of these configs.
-pub(crate) fn is_key(name: &str) -> bool {
+pub fn is_key(name: &str) -> bool {
     KEYS.iter().any(|key| key.name == name)
 }
 
 /// Whether the brokers of a cluster keep their own state in a topic of this name.
-pub(crate) fn belongs_to_brokers(topic: &str) -> bool {
+pub fn belongs_to_brokers(topic: &str) -> bool {
     let others = [
         topic_name::CLUSTER_METADATA,
         ottla_tiering::record::TOPIC,
@@ -140,7 +146,7 @@ pub(crate) fn belongs_to_brokers(topic: &str) -> bool {
 }
 
 /// Refuses `changes` that delete one of these configs from the `current` ones, unless they are a promotion.
-pub(crate) fn check_deletions(
+pub fn check_deletions(
     current: &BTreeMap<String, String>,
     changes: &BTreeMap<String, Option<String>>,
 ) -> Result<(), String> {
@@ -154,7 +160,7 @@ pub(crate) fn check_deletions(
 }
 
 /// Validates the configs that `topic` would have after a change.
-pub(crate) fn validate(topic: &str, configs: &BTreeMap<String, String>) -> Result<(), String> {
+pub fn validate(topic: &str, configs: &BTreeMap<String, String>) -> Result<(), String> {
     if !configs.keys().any(|name| is_key(name)) {
         return Ok(());
     }

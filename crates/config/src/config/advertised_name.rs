@@ -40,7 +40,8 @@ fn canonical(
 
 impl BrokerConfig {
     /// The host to advertise for `listener`, if it has TLS and the address of a connection will not do.
-    pub(crate) fn name_under_tls<'a>(&self, listener: &'a Listener) -> Option<&'a str> {
+    #[doc(hidden)]
+    pub fn name_under_tls<'a>(&self, listener: &'a Listener) -> Option<&'a str> {
         if !listener.protocol.uses_tls() || listener.advertised.is_some() {
             return None;
         }

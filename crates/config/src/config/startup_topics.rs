@@ -14,21 +14,21 @@ use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use super::topic::topic_key;
 use super::{BrokerConfig, topic_name, units};
 
-pub(crate) const KEY: &str = "ottla.create.topics";
+pub const KEY: &str = "ottla.create.topics";
 const POLICY: &str = "cleanup.policy";
 
 /// A topic that is to exist. `None` means the default of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StartupTopic {
-    pub(crate) name: String,
-    pub(crate) partitions: Option<i32>,
-    pub(crate) replicas: Option<i16>,
-    pub(crate) configs: BTreeMap<String, String>,
+pub struct StartupTopic {
+    pub name: String,
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    pub configs: BTreeMap<String, String>,
 }
 
 impl StartupTopic {
     /// The topic as a part of a CreateTopics request.
-    pub(crate) fn creatable(&self) -> CreatableTopic {
+    pub fn creatable(&self) -> CreatableTopic {
         let text = |text: &String| StrBytes::from_string(text.clone());
         let config = |(name, value)| {
             let config = CreatableTopicConfig::default().with_name(text(name));
@@ -44,7 +44,8 @@ impl StartupTopic {
 
 impl BrokerConfig {
     /// The topics of `ottla.create.topics`.
-    pub(crate) fn startup_topics(&self) -> Vec<StartupTopic> {
+    #[doc(hidden)]
+    pub fn startup_topics(&self) -> Vec<StartupTopic> {
         parse(&self.ottla.ottla_create_topics).unwrap_or_default()
     }
 

@@ -32,47 +32,59 @@ pub mod docs;
 mod double;
 pub mod dynamic;
 pub mod dynamic_group;
-pub(crate) mod dynamic_protection;
+#[doc(hidden)]
+pub mod dynamic_protection;
 pub mod environment;
 mod foreign_variables;
 mod group;
-pub(crate) mod host_aliases;
+#[doc(hidden)]
+pub mod host_aliases;
 mod http;
-pub(crate) mod input;
-pub(crate) mod java_security;
+#[doc(hidden)]
+pub mod input;
+#[doc(hidden)]
+pub mod java_security;
 pub mod key;
 pub mod listener;
 pub mod load;
 mod log;
-pub(crate) mod mirror_source;
-pub(crate) mod mirror_topic;
-pub(crate) mod mounts;
+#[doc(hidden)]
+pub mod mirror_source;
+#[doc(hidden)]
+pub mod mirror_topic;
+#[doc(hidden)]
+pub mod mounts;
 mod named_listeners;
 mod network;
 mod node;
 pub mod offset_reset;
 mod ottla;
 mod pitfalls;
-pub(crate) mod protection;
+#[doc(hidden)]
+pub mod protection;
 pub mod providers;
 mod quorum;
 mod quota;
-pub(crate) mod remote_storage;
+#[doc(hidden)]
+pub mod remote_storage;
 mod removed;
 mod replication;
 pub mod report;
 pub mod sasl;
-pub(crate) mod schema_registry;
+#[doc(hidden)]
+pub mod schema_registry;
 mod security;
 mod share;
 mod siblings;
 mod ssl;
-pub(crate) mod startup_topics;
+#[doc(hidden)]
+pub mod startup_topics;
 mod supplements;
 mod system_properties;
 #[cfg(test)]
 mod testing;
-pub(crate) mod tiered_topic;
+#[doc(hidden)]
+pub mod tiered_topic;
 mod tiering;
 pub mod topic;
 pub mod topic_name;

@@ -62,16 +62,16 @@ const WITHOUT_EFFECT: [&str; 17] = [
 
 /// A property that asks for protection which does not exist here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct UnsupportedProperty {
+pub struct UnsupportedProperty {
     /// `-Dkey`.
-    pub(crate) option: String,
+    pub option: String,
     /// The variable with the option.
-    pub(crate) variable: &'static str,
-    pub(crate) reason: String,
+    pub variable: &'static str,
+    pub reason: String,
 }
 
 /// The properties that cannot be met.
-pub(crate) fn unmet(
+pub fn unmet(
     properties: &SystemProperties,
     read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
 ) -> Vec<UnsupportedProperty> {
@@ -154,7 +154,7 @@ pub(crate) fn truststore(properties: &SystemProperties) -> Option<StoreConfig> {
 }
 
 /// The same as keys and values.
-pub(crate) fn truststore_keys(properties: &SystemProperties) -> Vec<(&'static str, String)> {
+pub fn truststore_keys(properties: &SystemProperties) -> Vec<(&'static str, String)> {
     let Some(store) = truststore(properties) else {
         return Vec::new();
     };

@@ -25,17 +25,17 @@ const DISALLOWED: &str = "org.apache.kafka.disallowed.login.modules";
 
 /// The login modules that apply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JaasContext {
+pub struct JaasContext {
     /// The key or the section, for messages.
-    pub(crate) place: String,
-    pub(crate) modules: Vec<LoginModule>,
+    pub place: String,
+    pub modules: Vec<LoginModule>,
     /// Whether it is for all mechanisms, so that its modules may be those of others.
     pub(crate) is_shared: bool,
 }
 
 impl JaasContext {
     /// The context of a client; `text` is its `sasl.jaas.config`.
-    pub(crate) fn of_client(
+    pub fn of_client(
         text: &str,
         file: impl FnOnce() -> Option<JaasFile>,
         properties: &SystemProperties,
@@ -103,14 +103,15 @@ impl JaasContext {
     }
 
     /// The option of the first module that has it, which is how Apache Kafka finds the name and password to log in with.
-    pub(crate) fn option(&self, name: &str) -> Option<&Password> {
+    pub fn option(&self, name: &str) -> Option<&Password> {
         self.modules.iter().find_map(|one| one.options.get(name))
     }
 }
 
 impl BrokerConfig {
     /// The context for a mechanism of a listener; `None` if there is none.
-    pub(crate) fn jaas_context(
+    #[doc(hidden)]
+    pub fn jaas_context(
         &self,
         listener: &str,
         mechanism: &str,

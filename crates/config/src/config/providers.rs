@@ -38,7 +38,8 @@ pub fn resolve(text: &str, lookup: &Lookup<'_>) -> Result<String, String> {
 
 /// The providers of a configuration, by name.
 #[derive(Debug)]
-pub(crate) struct Providers {
+#[doc(hidden)]
+pub struct Providers {
     named: BTreeMap<String, Provider>,
     /// The value of the system property that limits the classes.
     allowed_classes: Option<String>,
@@ -80,7 +81,7 @@ impl Default for Providers {
 
 impl Providers {
     /// The providers that the keys in `texts` declare, and for each key that cannot be applied the reason.
-    pub(crate) fn new<'a>(
+    pub fn new<'a>(
         texts: &BTreeMap<&'a str, &str>,
         properties: &SystemProperties,
     ) -> (Self, BTreeMap<&'a str, String>) {
@@ -142,7 +143,7 @@ impl Providers {
 
     /// Replaces the references in `text`. Of a secret, errors quote only references to providers that exist: anything
     /// else may be a part of the secret.
-    pub(crate) fn resolve(
+    pub fn resolve(
         &self,
         text: &str,
         lookup: &Lookup<'_>,

@@ -62,7 +62,7 @@ pub(super) fn is_protective(key: &Key) -> bool {
 }
 
 /// Why the value of a key asks for Java code that has no equivalent here.
-pub(crate) fn needs_java(key: &Key, value: &Value) -> Option<String> {
+pub fn needs_java(key: &Key, value: &Value) -> Option<String> {
     let (_, usual) = OF_THE_JDK.iter().find(|(name, _)| *name == key.name)?;
     let text = value.to_string();
     let is_usual = text.is_empty() || usual.iter().any(|one| one.eq_ignore_ascii_case(&text));

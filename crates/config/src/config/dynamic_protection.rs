@@ -15,7 +15,7 @@ pub(super) fn needs_restart(key: &Key) -> bool {
 }
 
 /// The listener, in lower case, if `name` is a key of its keystore or truststore.
-pub(crate) fn listener_of_store(name: &str) -> Option<&str> {
+pub fn listener_of_store(name: &str) -> Option<&str> {
     let (listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
     let is_lower_case = !listener.contains(|letter: char| letter.is_ascii_uppercase());
     (is_lower_case && DYNAMIC_SSL_KEYS.contains(&key)).then_some(listener)
@@ -24,7 +24,7 @@ pub(crate) fn listener_of_store(name: &str) -> Option<&str> {
 /// Why the broker with the static configuration `fixed` would not apply the dynamic config `name`, if that asks for
 /// protection. The value that is in force already is accepted, as tools send all values again with each change. `fixed` is
 /// `None` for another node.
-pub(crate) fn refusal(fixed: Option<&BrokerConfig>, name: &str, text: &str) -> Option<String> {
+pub fn refusal(fixed: Option<&BrokerConfig>, name: &str, text: &str) -> Option<String> {
     let Some(key) = super::key(name) else {
         let meant = protection::meant(name, text)?;
         return Some(format!(

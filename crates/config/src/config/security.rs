@@ -43,7 +43,8 @@ pub(super) const AUTHORIZERS_OF_ZOOKEEPER: [&str; 2] = [
 
 impl SecuritySettings {
     /// Whether `authorizer.class.name` has a name from the time of ZooKeeper.
-    pub(crate) fn has_authorizer_of_zookeeper(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_authorizer_of_zookeeper(&self) -> bool {
         AUTHORIZERS_OF_ZOOKEEPER.contains(&&*self.authorizer_class_name)
     }
 
@@ -56,7 +57,8 @@ impl SecuritySettings {
     }
 
     /// Whether `super.users` names this user, which it can do without an authorizer, too.
-    pub(crate) fn has_super_user(&self, name: &str) -> bool {
+    #[doc(hidden)]
+    pub fn has_super_user(&self, name: &str) -> bool {
         let mut users = self.super_users();
         users.any(|user| user.strip_prefix("User:") == Some(name))
     }

@@ -3,7 +3,8 @@
 use super::key::config_keys;
 
 pub mod jaas;
-pub(crate) mod jaas_context;
+#[doc(hidden)]
+pub mod jaas_context;
 pub mod jaas_file;
 mod listener;
 mod oauthbearer;

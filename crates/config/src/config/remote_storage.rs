@@ -25,18 +25,18 @@ const TOPIC_KEYS: [(&str, i16); 3] = [
 
 /// The remote tier of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RemoteStorage {
-    pub(crate) storage: Storage,
+pub struct RemoteStorage {
+    pub storage: Storage,
     pub(crate) options: S3Options,
-    pub(crate) metadata_topic: MetadataTopicSettings,
+    pub metadata_topic: MetadataTopicSettings,
 }
 
 /// How `__remote_log_metadata` is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MetadataTopicSettings {
-    pub(crate) partitions: i16,
-    pub(crate) replicas: i16,
-    pub(crate) min_in_sync_replicas: i16,
+pub struct MetadataTopicSettings {
+    pub partitions: i16,
+    pub replicas: i16,
+    pub min_in_sync_replicas: i16,
 }
 
 /// The values of all keys as they are written, and what resolves the references in them.
@@ -48,7 +48,7 @@ pub(super) struct Texts<'a> {
 
 impl RemoteStorage {
     /// Its store, whose threads call `prepare_thread` first.
-    pub(crate) fn open(&self, prepare_thread: fn()) -> Arc<dyn Store> {
+    pub fn open(&self, prepare_thread: fn()) -> Arc<dyn Store> {
         store::open_with(&self.storage.location, &self.options, prepare_thread)
     }
 
@@ -159,7 +159,7 @@ impl RemoteStorage {
 }
 
 /// The options in the `environment`. For a directory they are not even checked.
-pub(crate) fn s3_options(
+pub fn s3_options(
     storage: &Storage,
     environment: settings::Lookup<'_>,
 ) -> Result<S3Options, SettingsError> {
@@ -206,7 +206,8 @@ fn text_of(settings: &Settings, name: &str) -> Option<String> {
 
 impl BrokerConfig {
     /// The remote tier, if the broker has one.
-    pub(crate) fn remote_storage(&self) -> Option<&RemoteStorage> {
+    #[doc(hidden)]
+    pub fn remote_storage(&self) -> Option<&RemoteStorage> {
         let found = self.supplements.remote_storage.as_ref();
         found.filter(|_| self.tiering.remote_log_storage_system_enable)
     }

@@ -1,0 +1,13 @@
+//! The table of configuration keys, and typed settings from files, the environment and the command line.
+//!
+//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
+//! other parts is hidden from this documentation, and can change in any release.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | Which settings for protection are refused? | `config/protection.rs` and `config/unapplied.rs` at the start, `config/dynamic_protection.rs` later |
+//! | Which settings follow from `controller.quorum.voters`? | `config/voter_list.rs` |
+
+pub mod config;
