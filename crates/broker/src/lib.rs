@@ -27,7 +27,6 @@ mod error_code;
 pub mod handlers;
 #[doc(hidden)]
 pub mod housekeeping;
-mod memory_limit;
 pub mod metadata;
 mod mirror;
 #[doc(hidden)]
@@ -50,11 +49,11 @@ pub mod server;
 pub mod share;
 mod status_page;
 mod supervisor;
-pub mod telemetry;
-mod version;
 
 pub use ottla_config::config;
 pub use ottla_runtime::{clock, shutdown};
+pub use ottla_telemetry::telemetry;
 
 use ottla_runtime::{computation, expression, platform};
 use ottla_storage::lock;
+use ottla_telemetry::{memory_limit, version};

@@ -66,7 +66,8 @@ macro_rules! catalogue {
 
         /// A metric that is not in [`Name`]. New metrics go here, because another variant there would break other programs.
         #[derive(Clone, Copy, Debug)]
-        pub(crate) enum PrivateName {
+        #[doc(hidden)]
+        pub enum PrivateName {
             $( #[doc = $private_help] $private_id, )*
         }
 
@@ -95,7 +96,7 @@ macro_rules! catalogue {
 
 impl PrivateName {
     /// The table entry.
-    pub(crate) const fn metric(self) -> &'static Metric {
+    pub const fn metric(self) -> &'static Metric {
         &CATALOGUE[self.index()]
     }
 

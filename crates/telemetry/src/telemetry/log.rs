@@ -17,7 +17,8 @@ use tracing_subscriber::registry::LookupSpan;
 use crate::clock::{Clock, SystemClock};
 use loggers::SetFilter;
 
-pub(crate) mod loggers;
+#[doc(hidden)]
+pub mod loggers;
 
 /// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

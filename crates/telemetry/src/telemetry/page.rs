@@ -135,7 +135,8 @@ impl Page {
     }
 
     /// Adds a counter or gauge without labels.
-    pub(crate) fn plain(&mut self, metric: &Metric, value: u64) {
+    #[doc(hidden)]
+    pub fn plain(&mut self, metric: &Metric, value: u64) {
         let sample = match metric.kind {
             Kind::Counter => Sample::Counter(value),
             Kind::Gauge | Kind::Summary => Sample::Gauge(value as f64),
@@ -144,7 +145,8 @@ impl Page {
     }
 
     /// Adds a sample of a metric that has a series for each topic, group or client.
-    pub(crate) fn labelled(&mut self, name: PrivateName, labels: &[&str], value: i64) {
+    #[doc(hidden)]
+    pub fn labelled(&mut self, name: PrivateName, labels: &[&str], value: i64) {
         let labels = Labels::of_metric(name.metric(), labels);
         push_line(
             &mut self.lines[name.index()],

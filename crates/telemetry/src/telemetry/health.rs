@@ -42,7 +42,8 @@ impl Health {
     }
 
     /// Adds a check that has to pass once after the start.
-    pub(crate) fn add_catch_up(
+    #[doc(hidden)]
+    pub fn add_catch_up(
         &self,
         name: &'static str,
         check: impl Fn() -> Verdict + Send + Sync + 'static,
@@ -76,13 +77,15 @@ impl Health {
     }
 
     /// The reasons of the readiness checks that fail.
-    pub(crate) fn failures(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn failures(&self) -> Vec<String> {
         let results = self.results().into_iter();
         results.filter_map(|(_, verdict)| verdict.err()).collect()
     }
 
     /// Why a running node has no active controller, if it has none. A voter knows best.
-    pub(crate) fn lack_of_quorum(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn lack_of_quorum(&self) -> Option<String> {
         let findings = self.findings();
         let of = |check| findings.iter().find(|(name, _)| *name == check);
         of("quorum")

@@ -3,16 +3,16 @@
 use serde_json::json;
 
 /// The version of Ottla.
-pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The newest Apache Kafka version whose protocol the message codec supports.
-pub(crate) const PROTOCOL: &str = "4.3";
+pub const PROTOCOL: &str = "4.3";
 
 /// The commit of this build, if `OTTLA_GIT_REV` was set at build time.
 pub(crate) const REVISION: Option<&str> = option_env!("OTTLA_GIT_REV");
 
 /// All build information as JSON.
-pub(crate) fn json() -> String {
+pub fn json() -> String {
     let value = json!({
         "name": "ottla",
         "version": VERSION,

@@ -30,7 +30,8 @@ impl Lag {
     }
 
     /// The same lag, if only this many of its offsets are those of records.
-    pub(crate) fn with_records(self, records: i64) -> Self {
+    #[doc(hidden)]
+    pub fn with_records(self, records: i64) -> Self {
         Self {
             oldest: self.oldest.filter(|_| records > 0),
             records: records.clamp(0, self.records),

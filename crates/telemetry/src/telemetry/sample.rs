@@ -317,7 +317,8 @@ impl QuorumSample {
     }
 
     /// The same for a node that has seen `elections`, ms.
-    pub(crate) fn write_with(&self, elections: Recent, page: &mut Page) {
+    #[doc(hidden)]
+    pub fn write_with(&self, elections: Recent, page: &mut Page) {
         page.signed(Name::RaftCurrentLeader, &[], i64::from(self.leader));
         page.signed(Name::RaftCurrentVote, &[], i64::from(self.vote));
         page.signed(Name::RaftCurrentEpoch, &[], i64::from(self.epoch));

@@ -21,7 +21,8 @@ pub mod client_metrics;
 pub mod client_software;
 pub mod connection;
 pub mod disk;
-pub(crate) mod events;
+#[doc(hidden)]
+pub mod events;
 pub mod health;
 pub mod histogram;
 pub mod http;
@@ -40,7 +41,8 @@ pub mod waiting;
 pub use catalogue::Name;
 pub use connection::{ListenerMetrics, NetworkMetrics};
 pub use health::Health;
-pub(crate) use limit::LimitUsage;
+#[doc(hidden)]
+pub use limit::LimitUsage;
 pub use page::Page;
 pub use request::{ErrorTally, RequestMetrics, RequestTimes};
 pub use topic::{TopicCounters, TopicMetrics};
@@ -94,13 +96,16 @@ pub struct Telemetry {
     /// The health checks.
     pub health: Health,
     /// The recent events of the cluster.
-    pub(crate) events: Arc<events::EventLog>,
+    #[doc(hidden)]
+    pub events: Arc<events::EventLog>,
     /// The pages for people; set once the broker has started.
     pub status_pages: OnceLock<Arc<dyn http::StatusPages>>,
     /// Makes this broker's part of the pages of other brokers.
-    pub(crate) status_reporter: status_reporter::StatusReporter,
+    #[doc(hidden)]
+    pub status_reporter: status_reporter::StatusReporter,
     /// The port of the HTTP listener, once that serves.
-    pub(crate) http_port: OnceLock<u16>,
+    #[doc(hidden)]
+    pub http_port: OnceLock<u16>,
     state: AtomicU8,
     collectors: Mutex<Vec<Arc<dyn Collect>>>,
     clock: Arc<dyn Clock>,

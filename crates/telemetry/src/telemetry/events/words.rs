@@ -24,7 +24,7 @@ pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
 }
 
 /// A name or value as a part of a text. Unless it is one plain word, it is in quotes and has escapes.
-pub(crate) fn quoted(name: &str) -> String {
+pub fn quoted(name: &str) -> String {
     let name = shortened(name);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-:,*/@".contains(c);
     match !name.is_empty() && name.chars().all(is_plain) {
@@ -46,12 +46,12 @@ pub(super) fn one_line(text: &str) -> String {
 }
 
 /// A number with a noun whose plural ends in s.
-pub(crate) fn counted(number: usize, noun: &str) -> String {
+pub fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// The first `most` items with commas between them, and how many more there are.
-pub(crate) fn first_of(items: &[impl Display], most: usize) -> String {
+pub fn first_of(items: &[impl Display], most: usize) -> String {
     let named: Vec<_> = items.iter().take(most).map(ToString::to_string).collect();
     match items.len().saturating_sub(most) {
         0 => named.join(", "),
@@ -60,12 +60,12 @@ pub(crate) fn first_of(items: &[impl Display], most: usize) -> String {
 }
 
 /// As [`first_of`], for the details of a change.
-pub(crate) fn listed(items: &[impl Display]) -> String {
+pub fn listed(items: &[impl Display]) -> String {
     first_of(items, LISTED)
 }
 
 /// A time in the unit that suits it.
-pub(crate) fn span(ms: u64) -> String {
+pub fn span(ms: u64) -> String {
     match ms {
         ..1000 => format!("{ms} ms"),
         1000..120_000 if ms.is_multiple_of(1000) => format!("{} s", ms / 1000),

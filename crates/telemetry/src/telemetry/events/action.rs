@@ -4,7 +4,7 @@ use super::Event;
 
 /// Each kind of event has its own logger, and its own room in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// An administrative change.
     Change,
     Rebalance,
@@ -20,7 +20,8 @@ impl Kind {
     }
 
     /// A kind that a later release has added counts as [`Self::Cluster`].
-    pub(crate) fn of(event: &Event) -> Self {
+    #[doc(hidden)]
+    pub fn of(event: &Event) -> Self {
         let known = Self::ALL.into_iter().find(|it| it.name() == event.kind);
         known.unwrap_or(Self::Cluster)
     }
@@ -44,7 +45,8 @@ macro_rules! actions {
     ($($variant:ident: $kind:ident, $name:literal, $flags:expr;)+) => {
         /// What an event is about.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Action {
+        #[doc(hidden)]
+        pub enum Action {
             $($variant,)+
         }
 
@@ -98,7 +100,7 @@ impl Action {
     }
 
     /// Its name in logs and in JSON.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         TABLE[self as usize].1
     }
 

@@ -83,7 +83,7 @@ fn is_local(config: &BrokerConfig, uri: &Uri, headers: &HeaderMap) -> bool {
 }
 
 /// Whether a request names a loopback address or the listener's `own` host. The port may be another one, as in an SSH tunnel.
-pub(crate) fn names_this_machine(own: &str, uri: &Uri, headers: &HeaderMap) -> bool {
+pub fn names_this_machine(own: &str, uri: &Uri, headers: &HeaderMap) -> bool {
     let is_this_machine = |authority: &Authority| {
         let host = authority.host().trim_matches(['[', ']']);
         let is_own = own.eq_ignore_ascii_case(host);

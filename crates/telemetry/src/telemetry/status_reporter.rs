@@ -14,7 +14,7 @@ const MAX_REPORTS: usize = 2;
 type MakeReport = Arc<dyn Fn(&OttlaStatusRequest) -> Option<OttlaStatusResponse> + Send + Sync>;
 
 /// Makes reports on blocking threads.
-pub(crate) struct StatusReporter {
+pub struct StatusReporter {
     make: OnceLock<MakeReport>,
     turns: Arc<Semaphore>,
 }
@@ -30,12 +30,12 @@ impl Default for StatusReporter {
 
 impl StatusReporter {
     /// Only the first call has an effect.
-    pub(crate) fn set(&self, make: MakeReport) {
+    pub fn set(&self, make: MakeReport) {
         let _ = self.make.set(make);
     }
 
     /// `None` while the broker starts or stops.
-    pub(crate) async fn report(&self, request: OttlaStatusRequest) -> Option<OttlaStatusResponse> {
+    pub async fn report(&self, request: OttlaStatusRequest) -> Option<OttlaStatusResponse> {
         let make = Arc::clone(self.make.get()?);
         let turn = Arc::clone(&self.turns).acquire_owned().await;
         let report = spawn::blocking(move || {

@@ -54,9 +54,11 @@ use crate::version;
 use connections::{Connections, Place};
 use login::Login;
 
-pub(crate) mod connections;
+#[doc(hidden)]
+pub mod connections;
 mod login;
-pub(crate) mod record_access;
+#[doc(hidden)]
+pub mod record_access;
 
 /// Maximum size of the request line and headers, bytes.
 const MAX_HEAD: usize = 16 * 1024;
@@ -80,9 +82,11 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 /// A wrong password is answered after this time, which limits the rate of guesses.
-pub(crate) const WRONG_LOGIN_DELAY: Duration = Duration::from_millis(500);
+#[doc(hidden)]
+pub const WRONG_LOGIN_DELAY: Duration = Duration::from_millis(500);
 /// The value of `WWW-Authenticate`.
-pub(crate) const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
+#[doc(hidden)]
+pub const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
 
 /// Returns the TLS configuration for the next handshake.
 pub type Certificates = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
@@ -222,16 +226,14 @@ impl HttpServer {
         }
     }
 
-    pub(crate) async fn accept(
-        &self,
-        connections: &Arc<Connections>,
-    ) -> Option<(TcpStream, Place)> {
+    #[doc(hidden)]
+    pub async fn accept(&self, connections: &Arc<Connections>) -> Option<(TcpStream, Place)> {
         match self.listener.accept().await {
             Ok((stream, peer)) => Some((stream, connections.admit(peer.ip()).await?)),
             Err(error) => {
                 static WARNINGS: Repeats = Repeats::new(10_000);
                 if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
-                    tracing::warn!(%error, suppressed, "HTTP: cannot accept connections");
+                    ottla_runtime::warn!(%error, suppressed, "HTTP: cannot accept connections");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 None
@@ -248,17 +250,19 @@ async fn serve_connection(stream: TcpStream, context: SharedContext, place: &Pla
     match handshake(stream, certificates()).await {
         Ok(Ok(encrypted)) => serve_requests(Box::new(encrypted), context, place, false).await,
         Ok(Err(plain)) => serve_requests(Box::new(plain), context, place, true).await,
-        Err(error) => tracing::debug!(%error, "HTTP: the TLS handshake failed"),
+        Err(error) => ottla_runtime::debug!(%error, "HTTP: the TLS handshake failed"),
     }
 }
 
 /// A connection with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+#[doc(hidden)]
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// The connection after the TLS handshake, or as it is if the client has not begun one.
-pub(crate) async fn handshake(
+#[doc(hidden)]
+pub async fn handshake(
     stream: TcpStream,
     config: Arc<ServerConfig>,
 ) -> io::Result<Result<TlsStream<TcpStream>, TcpStream>> {
@@ -274,7 +278,8 @@ pub(crate) async fn handshake(
 }
 
 /// Serves a connection with the limits on the heads of requests.
-pub(crate) fn builder() -> Builder {
+#[doc(hidden)]
+pub fn builder() -> Builder {
     let mut builder = Builder::new();
     builder
         .timer(TokioTimer::new())
@@ -306,7 +311,7 @@ async fn serve_requests(
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "HTTP connection ended");
+        ottla_runtime::debug!(%error, "HTTP connection ended");
     }
 }
 
@@ -330,7 +335,7 @@ async fn refuse(
     if lack == MissingProtection::RightPassword {
         static WARNINGS: Repeats = Repeats::new(10_000);
         if let Some(suppressed) = WARNINGS.pass(SystemClock.now()) {
-            tracing::warn!(suppressed, "HTTP: wrong user or password");
+            ottla_runtime::warn!(suppressed, "HTTP: wrong user or password");
         }
         tokio::time::sleep(WRONG_LOGIN_DELAY).await;
     }
@@ -452,7 +457,7 @@ async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Respon
             response
         }
         Err(error) => {
-            tracing::error!(%error, "cannot collect metrics");
+            ottla_runtime::error!(%error, "cannot collect metrics");
             text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "cannot collect metrics, see the log\n",
@@ -520,7 +525,8 @@ fn is_status_page(path: &str) -> bool {
 }
 
 /// The topic whose records are at `path`, as it is written there.
-pub(crate) fn topic_of_records(path: &str) -> Option<&str> {
+#[doc(hidden)]
+pub fn topic_of_records(path: &str) -> Option<&str> {
     path.strip_prefix("/topics/")?.strip_suffix("/records")
 }
 
@@ -549,7 +555,7 @@ async fn status_page(
         Ok(Some(page)) => html(StatusCode::NOT_FOUND, page.html),
         Ok(None) => html(StatusCode::OK, starting_page(&shared.context)),
         Err(error) => {
-            tracing::error!(%error, "cannot render the status page");
+            ottla_runtime::error!(%error, "cannot render the status page");
             text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "cannot render the status page, see the log\n",
@@ -610,7 +616,8 @@ fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     content(status, "text/plain; charset=utf-8", body)
 }
 
-pub(crate) fn content(
+#[doc(hidden)]
+pub fn content(
     status: StatusCode,
     content_type: &'static str,
     body: impl Into<Bytes>,

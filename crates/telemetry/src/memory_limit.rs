@@ -18,7 +18,7 @@ const MAX_LOGGED: usize = 200;
 
 /// For whom memory is reserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Claimant {
+pub enum Claimant {
     /// An entry that does not exist yet, such as a group.
     New,
     /// An entry that grows.
@@ -27,7 +27,7 @@ pub(crate) enum Claimant {
 
 /// The memory that all structures of one kind share.
 #[derive(Debug)]
-pub(crate) struct MemoryLimit {
+pub struct MemoryLimit {
     what: &'static str,
     key: &'static str,
     max: usize,
@@ -38,7 +38,7 @@ pub(crate) struct MemoryLimit {
 /// There is no room. The text is for the client and for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("The broker has no memory left for {}{what}: {key} is {max}.", if *.is_new { "new " } else { "more " })]
-pub(crate) struct LimitReached {
+pub struct LimitReached {
     what: &'static str,
     key: &'static str,
     max: usize,
@@ -47,7 +47,7 @@ pub(crate) struct LimitReached {
 
 impl MemoryLimit {
     /// A limit of `max` bytes for `what`, a plural, which is configured by `key`.
-    pub(crate) fn new(what: &'static str, key: &'static str, max: i64) -> Arc<Self> {
+    pub fn new(what: &'static str, key: &'static str, max: i64) -> Arc<Self> {
         Arc::new(Self {
             what,
             key,
@@ -58,7 +58,7 @@ impl MemoryLimit {
     }
 
     /// A reservation of no bytes yet.
-    pub(crate) fn reservation(self: &Arc<Self>) -> Reservation {
+    pub fn reservation(self: &Arc<Self>) -> Reservation {
         Reservation {
             limit: Arc::clone(self),
             bytes: 0,
@@ -66,17 +66,17 @@ impl MemoryLimit {
     }
 
     /// The limit, bytes.
-    pub(crate) fn max(&self) -> usize {
+    pub fn max(&self) -> usize {
         self.max
     }
 
     /// The bytes of all reservations.
-    pub(crate) fn used(&self) -> usize {
+    pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
     /// The bytes in use, and those from which on new entries are refused.
-    pub(crate) fn usage(&self) -> LimitUsage {
+    pub fn usage(&self) -> LimitUsage {
         LimitUsage {
             used: self.used(),
             capacity: self.ceiling(Claimant::New),
@@ -84,7 +84,7 @@ impl MemoryLimit {
     }
 
     /// Whether `more` bytes could be reserved now.
-    pub(crate) fn has_room(&self, more: usize, claimant: Claimant) -> bool {
+    pub fn has_room(&self, more: usize, claimant: Claimant) -> bool {
         more == 0 || self.used().saturating_add(more) <= self.ceiling(claimant)
     }
 
@@ -96,7 +96,7 @@ impl MemoryLimit {
     }
 
     /// Log that `name` is refused, and return the error.
-    pub(crate) fn refuse(&self, claimant: Claimant, name: &str) -> LimitReached {
+    pub fn refuse(&self, claimant: Claimant, name: &str) -> LimitReached {
         let reached = LimitReached {
             what: self.what,
             key: self.key,
@@ -105,7 +105,7 @@ impl MemoryLimit {
         };
         if let Some(suppressed) = self.warnings.pass(SystemClock.now()) {
             let (refused, used) = (shortened(name), self.used());
-            tracing::warn!(refused, used, suppressed, "{reached}");
+            ottla_runtime::warn!(refused, used, suppressed, "{reached}");
         }
         reached
     }
@@ -113,19 +113,19 @@ impl MemoryLimit {
 
 /// A part of a limit. It is given back when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     limit: Arc<MemoryLimit>,
     bytes: usize,
 }
 
 impl Reservation {
     /// The reserved bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// The limit that this is a part of.
-    pub(crate) fn limit(&self) -> &MemoryLimit {
+    pub fn limit(&self) -> &MemoryLimit {
         &self.limit
     }
 
@@ -133,7 +133,7 @@ impl Reservation {
     ///
     /// # Errors
     /// There is no room, which is logged. No bytes always fit.
-    pub(crate) fn grow(
+    pub fn grow(
         &mut self,
         more: usize,
         claimant: Claimant,
@@ -152,7 +152,7 @@ impl Reservation {
     }
 
     /// Count the bytes that are in use, whether or not there is room.
-    pub(crate) fn set(&mut self, bytes: usize) {
+    pub fn set(&mut self, bytes: usize) {
         let used = &self.limit.used;
         if bytes > self.bytes {
             used.fetch_add(bytes - self.bytes, Ordering::Relaxed);
@@ -170,7 +170,7 @@ impl Drop for Reservation {
 }
 
 /// The beginning of a name from a client, for a log line.
-pub(crate) fn shortened(name: &str) -> &str {
+pub fn shortened(name: &str) -> &str {
     let end = name.char_indices().nth(MAX_LOGGED);
     end.map_or(name, |(end, _)| &name[..end])
 }

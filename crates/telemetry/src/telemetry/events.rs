@@ -11,11 +11,12 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-pub(crate) use ottla_protocol::declared::ottla_events::{Event, EventClient, KnownEvents};
+pub(crate) use ottla_protocol::declared::ottla_events::KnownEvents;
+pub use ottla_protocol::declared::ottla_events::{Event, EventClient};
 use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
-pub(crate) use self::action::{Action, Kind};
+pub use self::action::{Action, Kind};
 use self::flood::Flood;
 use self::recent::Recent;
 use crate::clock::Clock;
@@ -24,7 +25,7 @@ use crate::lock::lock;
 mod action;
 mod flood;
 mod recent;
-pub(crate) mod words;
+pub mod words;
 
 /// The logger of administrative changes.
 pub(super) const CHANGES: &str = "ottla.changes";
@@ -34,7 +35,7 @@ pub(super) const REBALANCES: &str = "ottla.rebalances";
 pub(super) const CLUSTER: &str = "ottla.cluster";
 
 /// The events that this node knows.
-pub(crate) struct EventLog {
+pub struct EventLog {
     node: BrokerId,
     process: i64,
     clock: Arc<dyn Clock>,
@@ -50,14 +51,14 @@ struct State {
 
 /// An event that is not recorded yet.
 #[derive(Debug)]
-pub(crate) struct NewEvent {
+pub struct NewEvent {
     action: Action,
     event: Event,
 }
 
 impl NewEvent {
     /// Whatever a client has chosen must be [`words::quoted`] in `text`.
-    pub(crate) fn new(action: Action, text: &str) -> Self {
+    pub fn new(action: Action, text: &str) -> Self {
         let event = Event {
             kind: action.kind().name().to_owned(),
             action: action.name().to_owned(),
@@ -69,42 +70,42 @@ impl NewEvent {
         Self { action, event }
     }
 
-    pub(crate) fn topic(mut self, name: &str) -> Self {
+    pub fn topic(mut self, name: &str) -> Self {
         self.event.topic = Some(words::shortened(name).into_owned());
         self
     }
 
-    pub(crate) fn group(mut self, id: &str) -> Self {
+    pub fn group(mut self, id: &str) -> Self {
         self.event.group = Some(words::shortened(id).into_owned());
         self
     }
 
     /// The one value that has changed. `None` stands for a value that is not set.
-    pub(crate) fn values(mut self, before: Option<&str>, after: Option<&str>) -> Self {
+    pub fn values(mut self, before: Option<&str>, after: Option<&str>) -> Self {
         let kept = |value: &str| words::shortened(value).into_owned();
         (self.event.before, self.event.after) = (before.map(kept), after.map(kept));
         self
     }
 
-    pub(crate) fn took(mut self, ms: u64) -> Self {
+    pub fn took(mut self, ms: u64) -> Self {
         self.event.duration_ms = i64::try_from(ms).unwrap_or(i64::MAX);
         self
     }
 
     /// Without a client, the cluster has done it by itself.
-    pub(crate) fn by(mut self, client: Option<EventClient>) -> Self {
+    pub fn by(mut self, client: Option<EventClient>) -> Self {
         self.event.client = client;
         self
     }
 
-    #[cfg(test)]
-    pub(crate) fn text(&self) -> &str {
+    /// The sentence that describes the event.
+    pub fn text(&self) -> &str {
         &self.event.text
     }
 }
 
 /// The client with this user name.
-pub(crate) fn client(user: &str, id: Option<&str>, address: IpAddr) -> EventClient {
+pub fn client(user: &str, id: Option<&str>, address: IpAddr) -> EventClient {
     EventClient {
         principal: format!("User:{}", words::shortened(user)),
         id: words::shortened(id.unwrap_or_default()).into_owned(),
@@ -113,12 +114,12 @@ pub(crate) fn client(user: &str, id: Option<&str>, address: IpAddr) -> EventClie
 }
 
 /// Whether an event is about the group with this id.
-pub(crate) fn is_of_group(event: &Event, id: &str) -> bool {
+pub fn is_of_group(event: &Event, id: &str) -> bool {
     event.group.as_deref() == Some(&*words::shortened(id))
 }
 
 impl EventLog {
-    pub(crate) fn new(node: BrokerId, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(node: BrokerId, clock: Arc<dyn Clock>) -> Self {
         Self {
             node,
             process: Uuid::new_v4().as_u64_pair().1.cast_signed(),
@@ -128,7 +129,7 @@ impl EventLog {
     }
 
     /// Log an event that has happened just now, and add it to the list.
-    pub(crate) fn record(&self, NewEvent { action, mut event }: NewEvent) {
+    pub fn record(&self, NewEvent { action, mut event }: NewEvent) {
         self.sum_up();
         (event.node, event.process) = (self.node.0, self.process);
         event.time_ms = self.clock.now().0;
@@ -145,23 +146,23 @@ impl EventLog {
     }
 
     /// Log how many lines were left out, if their minute is over.
-    pub(crate) fn sum_up(&self) {
+    pub fn sum_up(&self) {
         let summaries = lock(&self.state).flood.summaries(self.clock.monotonic());
         summaries.iter().for_each(log);
     }
 
     /// The events for which `is_wanted`, the newest first.
-    pub(crate) fn list(&self, is_wanted: &dyn Fn(&Event) -> bool) -> Vec<Event> {
+    pub fn list(&self, is_wanted: &dyn Fn(&Event) -> bool) -> Vec<Event> {
         lock(&self.state).recent.list(is_wanted)
     }
 
     /// How far this node has the events of each process.
-    pub(crate) fn known(&self) -> Vec<KnownEvents> {
+    pub fn known(&self) -> Vec<KnownEvents> {
         lock(&self.state).recent.known()
     }
 
     /// Keep copies of the events that another node has sent.
-    pub(crate) fn copy(&self, mut events: Vec<Event>) {
+    pub fn copy(&self, mut events: Vec<Event>) {
         events.sort_by_key(|event| event.number);
         let recent = &mut lock(&self.state).recent;
         events.into_iter().for_each(|event| recent.add(event));

@@ -63,7 +63,7 @@ static RUNNING: OnceLock<(Mutex<Loggers>, SetFilter)> = OnceLock::new();
 
 /// Why log levels cannot be changed. The messages are Apache Kafka's.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LoggerError {
+pub enum LoggerError {
     #[error("Logger {0} does not exist!")]
     Unknown(String),
     #[error(
@@ -96,16 +96,13 @@ pub(super) fn replace(directives: &str) -> Result<(), String> {
 const NOT_STARTED: &str = "the log belongs to the program that the broker is part of";
 
 /// All loggers with their effective levels, by name.
-pub(crate) fn levels() -> BTreeMap<String, &'static str> {
+pub fn levels() -> BTreeMap<String, &'static str> {
     let running = RUNNING.get();
     running.map_or_else(BTreeMap::new, |(loggers, _)| lock(loggers).levels())
 }
 
 /// Set the levels of loggers, or with `None` have them inherit it again. All changes are made, or none.
-pub(crate) fn alter(
-    changes: &[(&str, Option<&str>)],
-    validate_only: bool,
-) -> Result<(), LoggerError> {
+pub fn alter(changes: &[(&str, Option<&str>)], validate_only: bool) -> Result<(), LoggerError> {
     let Some((loggers, set_filter)) = RUNNING.get() else {
         Loggers::parse("").altered(changes)?;
         return Err(LoggerError::NotChanged(NOT_STARTED.to_owned()));
@@ -115,7 +112,7 @@ pub(crate) fn alter(
     if !validate_only {
         let levels = altered.directives();
         // Before the change, which may silence this line.
-        tracing::warn!(%levels, "a client changes the log levels");
+        ottla_runtime::warn!(%levels, "a client changes the log levels");
         set_filter(super::filter(&levels)).map_err(LoggerError::NotChanged)?;
         *loggers = altered;
     }

@@ -17,7 +17,7 @@ use crate::telemetry::{Collect, LimitUsage, Page};
 pub(super) const MAX_CONNECTIONS: usize = 64;
 
 /// The connections of a listener.
-pub(crate) struct Connections {
+pub struct Connections {
     /// The least recently used one is the first.
     open: Mutex<Vec<Open>>,
     permits: Arc<Semaphore>,
@@ -33,14 +33,14 @@ struct Open {
 }
 
 /// The place of one connection, which is free again when this is dropped.
-pub(crate) struct Place {
+pub struct Place {
     connections: Arc<Connections>,
     displaced: Arc<Notify>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Connections {
-    pub(crate) fn new(name: &'static str, capacity: usize) -> Arc<Self> {
+    pub fn new(name: &'static str, capacity: usize) -> Arc<Self> {
         Arc::new(Self {
             open: Mutex::default(),
             permits: Arc::new(Semaphore::new(capacity)),
@@ -92,7 +92,7 @@ fn most_dispensable(open: &[Open]) -> Option<usize> {
 
 impl Place {
     /// Notes a request, and whether it had the right password.
-    pub(crate) fn used(&self, is_logged_in: bool) {
+    pub fn used(&self, is_logged_in: bool) {
         let mut open = lock(&self.connections.open);
         if let Some(index) = open.iter().position(|one| self.is(one)) {
             let own = open.remove(index);
@@ -104,7 +104,7 @@ impl Place {
     }
 
     /// Resolves when the connection has to be closed for a new one.
-    pub(crate) async fn displaced(&self) {
+    pub async fn displaced(&self) {
         self.displaced.notified().await;
     }
 
