@@ -19,7 +19,6 @@ pub mod cli;
 pub mod client;
 #[doc(hidden)]
 pub mod cluster;
-mod cluster_health;
 #[doc(hidden)]
 pub mod coordinator;
 mod error_code;
@@ -27,7 +26,6 @@ mod error_code;
 pub mod handlers;
 #[doc(hidden)]
 pub mod housekeeping;
-pub mod metadata;
 mod mirror;
 #[doc(hidden)]
 pub mod network;
@@ -40,8 +38,6 @@ pub mod quota;
 pub mod replica;
 #[doc(hidden)]
 pub mod request;
-#[doc(hidden)]
-pub mod response_budget;
 mod schema_registry;
 pub mod security;
 pub mod server;
@@ -51,9 +47,13 @@ mod status_page;
 mod supervisor;
 
 pub use ottla_config::config;
+pub use ottla_metadata::metadata;
+#[doc(hidden)]
+pub use ottla_metadata::response_budget;
 pub use ottla_runtime::{clock, shutdown};
 pub use ottla_telemetry::telemetry;
 
+use ottla_metadata::cluster_health;
 use ottla_runtime::{computation, expression, platform};
 use ottla_storage::lock;
 use ottla_telemetry::{memory_limit, version};

@@ -1,0 +1,81 @@
+//! The voters of a cluster, from the answer to DescribeQuorum.
+
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+
+use crate::metadata::topic_name::CLUSTER_METADATA;
+
+/// A controller that has not caught up for longer is behind or down. It fetches twice a second.
+pub const MAX_LAG_MS: i64 = 5000;
+
+/// What is known about the controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Controllers {
+    /// Nothing.
+    #[default]
+    Unchecked,
+    /// None is active, perhaps with what shows that.
+    Inactive(Option<String>),
+    /// One is active, and has described these voters. By id.
+    Active(Vec<Voter>),
+}
+
+/// A controller that votes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Voter {
+    pub id: i32,
+    /// Of its first listener, if the answer has that.
+    pub address: Option<String>,
+    pub(crate) is_active: bool,
+    /// Whether it has not caught up for [`MAX_LAG_MS`].
+    pub is_behind: bool,
+    /// The committed records of the metadata log that it lacks, if that is known.
+    pub lag: Option<i64>,
+}
+
+impl Controllers {
+    /// The request for [`Self::of`].
+    pub fn request() -> DescribeQuorumRequest {
+        let topic = TopicData::default()
+            .with_topic_name(StrBytes::from_static_str(CLUSTER_METADATA).into())
+            .with_partitions(vec![PartitionData::default()]);
+        DescribeQuorumRequest::default().with_topics(vec![topic])
+    }
+
+    pub fn of(response: &DescribeQuorumResponse) -> Self {
+        let mut logs = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let Some(log) = logs.find(|log| log.error_code == 0 && log.leader_id.0 >= 0) else {
+            return Self::Inactive(None);
+        };
+        // The leader's own entry has its clock, so that ours does not matter.
+        let leader = (log.current_voters.iter()).find(|voter| voter.replica_id == log.leader_id);
+        let now = leader.map_or(-1, |leader| leader.last_caught_up_timestamp);
+        let voters = log.current_voters.iter().map(|voter| {
+            let node = (response.nodes.iter()).find(|node| node.node_id == voter.replica_id);
+            let listener = node.and_then(|node| node.listeners.first());
+            Voter {
+                id: voter.replica_id.0,
+                address: listener.map(|one| format!("{}:{}", &*one.host, one.port)),
+                is_active: voter.replica_id == log.leader_id,
+                is_behind: now.saturating_sub(voter.last_caught_up_timestamp) > MAX_LAG_MS,
+                lag: (voter.log_end_offset >= 0)
+                    .then(|| (log.high_watermark - voter.log_end_offset).max(0)),
+            }
+        });
+        let mut voters: Vec<_> = voters.collect();
+        voters.sort_by_key(|voter| voter.id);
+        Self::Active(voters)
+    }
+}
+
+impl Voter {
+    /// The word for its state in tables.
+    pub const fn word(&self) -> &'static str {
+        match (self.is_active, self.is_behind) {
+            (true, _) => "active",
+            (false, true) => "behind",
+            (false, false) => "standby",
+        }
+    }
+}

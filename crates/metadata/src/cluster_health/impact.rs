@@ -1,0 +1,105 @@
+//! Whether clients can read and write: the first line of `ottla cluster status` and of the status page.
+
+use super::{BrokerState, ClusterState, Controllers, PartitionState, TopicState};
+use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::telemetry::events::words::{counted, first_of};
+
+/// Number of topics that the line names.
+const NAMED: usize = 3;
+
+/// What the state of a cluster means for its clients.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Impact {
+    /// Whether they are affected, or may be.
+    pub is_affected: bool,
+    /// Begins in lower case, and has no full stop.
+    pub text: String,
+}
+
+/// What clients cannot do in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Loss {
+    Everything,
+    /// Writes with acks=all.
+    Writes,
+}
+
+impl ClusterState {
+    pub fn impact(&self) -> Impact {
+        let has_controller = !matches!(self.controllers, Controllers::Inactive(_));
+        let mut losses = Vec::new();
+        for (loss, what) in [
+            (Loss::Everything, "can neither read nor write"),
+            (Loss::Writes, "cannot write with acks=all to"),
+        ] {
+            let counts = self.topics.iter().map(|topic| {
+                let partitions = topic.partitions.iter();
+                let lost =
+                    partitions.filter(|it| self.loss(topic, it, has_controller) == Some(loss));
+                (topic.name.as_str(), lost.count())
+            });
+            let mut counts: Vec<_> = counts.filter(|(_, count)| *count > 0).collect();
+            counts.sort_by_key(|(name, _)| name.starts_with("__"));
+            if !counts.is_empty() {
+                let partitions = counted(counts.iter().map(|(_, count)| count).sum(), "partition");
+                let names: Vec<_> = counts.iter().map(|(name, _)| plain_name(name)).collect();
+                losses.push(format!("{what} {partitions} ({})", first_of(&names, NAMED)));
+            }
+        }
+        let troubled = self.brokers.iter().filter(|it| it.is_troubled());
+        let troubled: Vec<_> = troubled.map(|it| format!("broker {}", it.id)).collect();
+        let (is_affected, text) = if !losses.is_empty() {
+            (true, format!("clients {}", losses.join(", and ")))
+        } else if !has_controller {
+            let text = "clients can read and write for now, but no topic can be created and no leader replaced";
+            (true, text.to_owned())
+        } else if !troubled.is_empty() {
+            let whose = first_of(&troubled, NAMED);
+            (
+                true,
+                format!(
+                    "clients may be affected by a problem of {whose}, although every partition has a leader"
+                ),
+            )
+        } else if self.is_hidden {
+            let text = "whether clients can read and write is unknown: this user may not describe the cluster";
+            (false, text.to_owned())
+        } else if self.topics.is_empty() && self.brokers.iter().any(BrokerState::is_absent) {
+            (
+                false,
+                "no topic is seen whose clients could be affected".to_owned(),
+            )
+        } else {
+            (false, "clients can read and write".to_owned())
+        };
+        Impact { is_affected, text }
+    }
+
+    fn loss(
+        &self,
+        topic: &TopicState,
+        partition: &PartitionState,
+        has_controller: bool,
+    ) -> Option<Loss> {
+        let is_absent = |id: &i32| {
+            let at = self.brokers.binary_search_by_key(id, |broker| broker.id);
+            at.is_ok_and(|at| self.brokers[at].is_absent())
+        };
+        if partition.leader < 0 || is_absent(&partition.leader) {
+            return Some(Loss::Everything);
+        }
+        let has_too_few = partition.is_ill() && partition.in_sync.len() < topic.min_in_sync;
+        // Only a controller can take a replica out of the ISR, and until then every write waits for it.
+        let waits = !has_controller && partition.in_sync.iter().any(is_absent);
+        (has_too_few || waits).then_some(Loss::Writes)
+    }
+}
+
+/// An internal topic by what it is for.
+fn plain_name(topic: &str) -> &str {
+    match topic {
+        OFFSETS_TOPIC => "the offsets of groups",
+        TRANSACTIONS_TOPIC => "the state of transactions",
+        topic => topic,
+    }
+}

@@ -1,0 +1,214 @@
+//! A cluster as plain data, as far as its health depends on it.
+
+use std::collections::HashMap;
+
+use ottla_protocol::declared::ottla_status::NodeProblem;
+use ottla_storage::TailKind;
+
+use super::{Controllers, NAMED, TIER_MAP};
+use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+
+/// This many replicas are enough for `__remote_log_metadata`, however many a tiered topic has.
+const ENOUGH_FOR_TIER_MAP: usize = 3;
+
+/// What was found out about a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterState {
+    /// Those that are registered or have replicas, by id.
+    pub brokers: Vec<BrokerState>,
+    pub controllers: Controllers,
+    /// By name.
+    pub topics: Vec<TopicState>,
+    pub default_replicas: DefaultReplicas,
+    /// Number of partitions that are being reassigned.
+    pub moving: usize,
+    /// What could not be found out, and why.
+    pub unchecked: Vec<String>,
+    /// Whether the user may not describe the cluster. Then it can have faults that are not seen.
+    pub is_hidden: bool,
+}
+
+/// A broker.
+#[derive(Clone, Debug, Default)]
+pub struct BrokerState {
+    pub id: i32,
+    pub standing: Standing,
+    /// The address that it advertises, on the same listener for all brokers.
+    pub address: Option<String>,
+    /// Paths of its data directories that have failed.
+    pub offline_dirs: Vec<String>,
+    pub kept_tails: Vec<KeptTails>,
+    /// What it says about its replicas and its clock. The status page has these among the problems of the node.
+    pub problems: Vec<String>,
+    /// What it says about its settings, which the status page has there too.
+    pub warnings: Vec<String>,
+    /// What else it says about itself, as for its status page.
+    pub reported: Vec<NodeProblem>,
+}
+
+impl BrokerState {
+    pub(super) fn is_absent(&self) -> bool {
+        matches!(self.standing, Standing::Down | Standing::Unreachable(_))
+    }
+
+    /// Whether it says that something is wrong which its clients may notice.
+    pub(super) fn is_troubled(&self) -> bool {
+        !self.problems.is_empty() || self.reported.iter().any(|it| it.is_urgent)
+    }
+}
+
+/// Whether a broker takes part in the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    #[default]
+    Running,
+    /// It runs, but gets no new replicas.
+    Cordoned,
+    /// The controllers count it as running, but it does not answer, for this reason.
+    Unreachable(String),
+    /// The controllers have fenced it, or do not know it.
+    Down,
+}
+
+/// The replicas of a broker that have kept truncated records of one kind in files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptTails {
+    pub kind: TailKind,
+    /// The first of these partitions.
+    pub named: Vec<String>,
+    /// The number of all.
+    pub count: usize,
+}
+
+/// A topic.
+#[derive(Clone, Debug, Default)]
+pub struct TopicState {
+    pub name: String,
+    /// `min.insync.replicas`. It only matters if a partition [is ill](PartitionState::is_ill).
+    pub min_in_sync: usize,
+    /// It only matters for the topics of [`ClusterState::better_than_tier_map`].
+    pub is_tiered: bool,
+    /// By index.
+    pub partitions: Vec<PartitionState>,
+}
+
+/// A partition with the ids of its brokers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionState {
+    pub index: i32,
+    /// Negative if there is none.
+    pub leader: i32,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
+    /// The number of replicas, without those that a reassignment is adding: they do not have the records yet.
+    pub factor: usize,
+}
+
+/// The values of [`Self::KEYS`]: the numbers of replicas that new topics get. 0 if unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DefaultReplicas([usize; 4]);
+
+impl ClusterState {
+    /// Give the brokers that are fenced the problems that they have told the others.
+    pub fn explain_absences(&mut self, told: impl IntoIterator<Item = (i32, String)>) {
+        for (id, problem) in told {
+            let is_absent = |it: &&mut BrokerState| it.id == id && it.standing == Standing::Down;
+            if let Some(broker) = self.brokers.iter_mut().find(is_absent) {
+                broker.problems.push(problem);
+            }
+        }
+    }
+
+    /// If `__remote_log_metadata` has few replicas: their number, and the topics that have more.
+    pub fn better_than_tier_map(&self) -> Option<(usize, Vec<&TopicState>)> {
+        let map = self.topics.iter().find(|topic| topic.name == TIER_MAP)?;
+        let fewest = map.factors().min()?;
+        let topics = self.topics.iter();
+        let better = topics.filter(|topic| topic.factors().any(|factor| factor > fewest));
+        (fewest < ENOUGH_FOR_TIER_MAP).then(|| (fewest, better.collect()))
+    }
+}
+
+/// The numbers of replicas and of leaders of each broker that has replicas.
+pub fn replica_counts(topics: &[TopicState]) -> HashMap<i32, [usize; 2]> {
+    let mut counts = HashMap::<i32, [usize; 2]>::new();
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        for id in &partition.replicas {
+            let [replicas, leaders] = counts.entry(*id).or_default();
+            *replicas += 1;
+            *leaders += usize::from(*id == partition.leader);
+        }
+    }
+    counts
+}
+
+impl Standing {
+    /// The word for it in tables.
+    pub const fn word(&self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Cordoned => "cordoned",
+            Self::Unreachable(_) => "unreachable",
+            Self::Down => "down",
+        }
+    }
+}
+
+impl KeptTails {
+    /// An entry for each kind among these partitions.
+    pub fn of(partitions: &[(String, TailKind)]) -> Vec<Self> {
+        let kinds = [TailKind::Committed, TailKind::Doubtful].into_iter();
+        let entries = kinds.map(|kind| {
+            let names = partitions.iter().filter(|(_, own)| *own == kind);
+            let named = names.clone().take(NAMED).map(|(name, _)| name.clone());
+            Self {
+                kind,
+                named: named.collect(),
+                count: names.count(),
+            }
+        });
+        entries.filter(|entry| entry.count > 0).collect()
+    }
+}
+
+impl TopicState {
+    pub(super) fn factors(&self) -> impl Iterator<Item = usize> {
+        self.partitions.iter().map(|partition| partition.factor)
+    }
+}
+
+impl PartitionState {
+    /// Whether it lacks a leader or replicas in sync.
+    pub fn is_ill(&self) -> bool {
+        self.leader < 0 || self.in_sync.len() < self.factor
+    }
+}
+
+impl DefaultReplicas {
+    /// The key for ordinary topics, and those for the internal ones.
+    pub const KEYS: [&str; 4] = [
+        "default.replication.factor",
+        "offsets.topic.replication.factor",
+        "transaction.state.log.replication.factor",
+        "share.coordinator.state.topic.replication.factor",
+    ];
+
+    /// Add the values of one broker, in the order of the keys. Where brokers differ, the highest value counts, so that the
+    /// verdict does not depend on who is asked.
+    pub fn add(&mut self, values: impl IntoIterator<Item = usize>) {
+        for (known, value) in self.0.iter_mut().zip(values) {
+            *known = value.max(*known);
+        }
+    }
+
+    /// The number of replicas for this topic.
+    pub(crate) fn of(&self, topic: &str) -> usize {
+        let [ordinary, offsets, transactions, shares] = self.0;
+        match topic {
+            OFFSETS_TOPIC => offsets,
+            TRANSACTIONS_TOPIC => transactions,
+            SHARE_STATE_TOPIC => shares,
+            _ => ordinary,
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! The state of a cluster as KRaft records, the image that is built from them, and the controller that writes them.
+//!
+//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
+//! other parts is hidden from this documentation, and can change in any release.
+//!
+//! The modules, the highest layer first:
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `cluster_health` | what is wrong with a cluster: the verdict of `ottla cluster status` and of the status page, over plain data |
+//! | `metadata` | records, metadata log, image, controller, publisher; `voter` replicates the controller, and `controller_server.rs` is what brokers see of that |
+//! | `response_budget` | the maximum size of describe responses |
+//!
+//! # The controller
+//!
+//! The controller works in *rounds* (`metadata/round.rs`), one at a time: it decides on the waiting calls with an image
+//! of its own, commits their records, and only then publishes and answers. A single node commits by syncing its log
+//! (`metadata/embedded_controller.rs`), and has no Raft.
+//!
+//! A voter (`metadata/voter`) commits a round as one entry of Raft, which every voter applies to its metadata log and
+//! its image. A new leader first *claims* the next epoch with an entry. Each entry names the epoch and offset that it
+//! was decided on, and is skipped if the log has moved. The controller is a server of its own, with its own threads and
+//! a `Broker` without partitions; its connections have the table `CONTROLLER_APIS`. A heartbeat counts from its arrival
+//! (`controller/heartbeat_manager.rs`), so a slow round fences nobody. The request in an envelope runs through its
+//! usual handler, with the principal of the client. The node's own broker calls the active controller like any other,
+//! and takes its images from the voter (`cluster/local_reader.rs`). While that voter gets no entries, the broker
+//! fetches the metadata from the active controller into memory (`cluster/detour.rs`).
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | When may a broker shut down? | `metadata/controller/broker_heartbeat.rs` |
+//! | Where do the replicas of a new partition go? | `metadata/controller/striped_replica_placer.rs` |
+//! | Which leader does a voter name to brokers? | `metadata/voter/leadership.rs` |
+//! | When does a leader doubt that it still leads? | `metadata/lease.rs` |
+//! | When is a cluster healthy? | `assess` in `cluster_health.rs`; `causes.rs` beside it sorts the findings by cause, and `impact.rs` says whether clients are affected |
+
+#[doc(hidden)]
+pub mod cluster_health;
+pub mod metadata;
+#[doc(hidden)]
+pub mod response_budget;
+
+use ottla_config::config;
+use ottla_runtime::{clock, computation, platform};
+use ottla_storage::lock;
+use ottla_telemetry::{memory_limit, telemetry};
