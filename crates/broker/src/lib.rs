@@ -39,7 +39,6 @@ pub mod replica;
 #[doc(hidden)]
 pub mod request;
 mod schema_registry;
-pub mod security;
 pub mod server;
 #[doc(hidden)]
 pub mod share;
@@ -51,6 +50,7 @@ pub use ottla_metadata::metadata;
 #[doc(hidden)]
 pub use ottla_metadata::response_budget;
 pub use ottla_runtime::{clock, shutdown};
+pub use ottla_security::security;
 pub use ottla_telemetry::telemetry;
 
 use ottla_metadata::cluster_health;

@@ -128,7 +128,7 @@ impl TrustManager {
             return;
         };
         if !self.has_warned_of_validity.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
+            ottla_runtime::warn!(
                 subject = own.label,
                 "a certificate is accepted because it is in the truststore itself, as in Apache Kafka, but it {reason}"
             );

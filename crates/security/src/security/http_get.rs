@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use self::abrupt_end::AbruptEnd;
-pub(crate) use self::connection::Connection;
+pub use self::connection::Connection;
 pub(super) use self::proxy::Proxies;
 use self::proxy::{Protocol, Proxy, Route};
 use self::url::Target;
@@ -172,11 +172,7 @@ fn tls_error(error: io::Error) -> HttpError {
 }
 
 /// The response of a server on this machine, with any status. There is no TLS, proxy or redirect.
-pub(crate) async fn get_local(
-    host: &str,
-    port: u16,
-    path: &str,
-) -> Result<Response<Bytes>, HttpError> {
+pub async fn get_local(host: &str, port: u16, path: &str) -> Result<Response<Bytes>, HttpError> {
     let stream = (TcpStream::connect((host, port)).await).map_err(HttpError::Connect)?;
     let target = Target {
         is_https: false,

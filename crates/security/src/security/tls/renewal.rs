@@ -168,7 +168,7 @@ pub(super) fn open_or_static<T>(
         let Some(Ok(opened)) = (!overrides.is_empty()).then(|| open(&Overrides::new())) else {
             return Err(error);
         };
-        tracing::error!(listener, "cannot use the certificates of the dynamic configs, using those of the static configuration: {error}");
+        ottla_runtime::error!(listener, "cannot use the certificates of the dynamic configs, using those of the static configuration: {error}");
         Ok(opened)
     })
 }

@@ -92,7 +92,7 @@ impl SigningKeys {
                     all.insert(name, Arc::new(keys));
                 }
                 Some(OAuthBearerConfig::Unsecured(_)) => {
-                    tracing::warn!(
+                    ottla_runtime::warn!(
                         listener = %listener.name,
                         "OAUTHBEARER accepts unsecured tokens, which prove nothing: anyone who reaches this listener can be any user. Set sasl.oauthbearer.jwks.endpoint.url and remove sasl.server.callback.handler.class"
                     );
@@ -156,7 +156,7 @@ impl RefreshingJwks {
             JwksUrl::Http(_) => {
                 // It may redirect to `https:`.
                 tls = client_config(&config.truststore).ok();
-                tracing::warn!(
+                ottla_runtime::warn!(
                     %listener,
                     "sasl.oauthbearer.jwks.endpoint.url is not encrypted: who can change the answers can log in as any user. Use https:"
                 );
@@ -198,7 +198,7 @@ impl RefreshingJwks {
                 Ok(keys) => {
                     let has_changed = **self.keys.load() != keys;
                     if has_changed || backoff.is_some() {
-                        tracing::info!(%listener, keys = keys.len(), "got the signing keys for OAUTHBEARER");
+                        ottla_runtime::info!(%listener, keys = keys.len(), "got the signing keys for OAUTHBEARER");
                     }
                     if has_changed {
                         self.keys.store(Arc::new(keys));
@@ -212,7 +212,7 @@ impl RefreshingJwks {
                             0 => "no client can log in with OAUTHBEARER",
                             _ => "the previous ones stay in use",
                         };
-                        tracing::warn!(%listener, "cannot get the signing keys at sasl.oauthbearer.jwks.endpoint.url, trying again, until then {until_then}: {error}");
+                        ottla_runtime::warn!(%listener, "cannot get the signing keys at sasl.oauthbearer.jwks.endpoint.url, trying again, until then {until_then}: {error}");
                     }
                     let next = backoff.map_or(self.config.retry_backoff, |last: Duration| last * 2);
                     *backoff.insert(next.min(self.config.retry_backoff_max))

@@ -117,7 +117,7 @@ impl ClientTls {
             Ok(())
         });
         if let Some(Err(error)) = renewed {
-            tracing::warn!(
+            ottla_runtime::warn!(
                 listener = self.listener,
                 "cannot use the new certificates for connections to other nodes, the previous ones stay in use: {error}"
             );

@@ -15,10 +15,12 @@ use crate::config::{BrokerConfig, SaslMechanism};
 use crate::metadata::record::UserScramCredentialRecord;
 
 /// Number of iterations unless another one is given.
-pub(crate) const DEFAULT_ITERATIONS: i32 = 4096;
+#[doc(hidden)]
+pub const DEFAULT_ITERATIONS: i32 = 4096;
 /// Characters of a generated salt, which has about 130 bits as in Apache Kafka.
 pub(super) const SALT_LEN: usize = 25;
-pub(crate) const MAX_ITERATIONS: i32 = 16_384;
+#[doc(hidden)]
+pub const MAX_ITERATIONS: i32 = 16_384;
 
 /// Parse the value of `--add-scram`. The error says what is wrong, without quoting a password.
 pub fn parse(text: &str) -> Result<UserScramCredentialRecord, String> {
@@ -94,18 +96,16 @@ pub(super) fn of_password(
 }
 
 /// The credentials of the users that the configuration has for a new cluster.
-pub(crate) fn of_first_users(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
+#[doc(hidden)]
+pub fn of_first_users(config: &BrokerConfig) -> Vec<UserScramCredentialRecord> {
     let users = config.first_scram_users().iter();
     let users = users.map(|user| of_user(user.mechanism, &user.name, user.password.reveal()));
     users.collect()
 }
 
 /// The credential of a user for `mechanism`, which is one of SCRAM.
-pub(crate) fn of_user(
-    mechanism: SaslMechanism,
-    name: &str,
-    password: &str,
-) -> UserScramCredentialRecord {
+#[doc(hidden)]
+pub fn of_user(mechanism: SaslMechanism, name: &str, password: &str) -> UserScramCredentialRecord {
     let hash = match mechanism {
         SaslMechanism::ScramSha256 => ScramHash::Sha256,
         _ => ScramHash::Sha512,
@@ -129,7 +129,8 @@ pub fn salted_password(mechanism: i8, password: &str) -> SaltedPassword {
 }
 
 /// The same with this number of iterations.
-pub(crate) fn salt_with(mechanism: i8, password: &str, iterations: i32) -> SaltedPassword {
+#[doc(hidden)]
+pub fn salt_with(mechanism: i8, password: &str, iterations: i32) -> SaltedPassword {
     let hash = match mechanism {
         1 => ScramHash::Sha256,
         _ => ScramHash::Sha512,

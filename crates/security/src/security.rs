@@ -1,7 +1,8 @@
 //! Who a client is and what it may do.
 
 pub mod authorizer;
-pub(crate) mod http_get;
+#[doc(hidden)]
+pub mod http_get;
 pub mod principal;
 pub mod sasl;
 pub mod tls;

@@ -130,7 +130,7 @@ pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<(Arc<KeyManager>, Cha
         if identities.is_empty() {
             return Err(error);
         }
-        tracing::warn!("one of the keys in the keystore is skipped: {error}");
+        ottla_runtime::warn!("one of the keys in the keystore is skipped: {error}");
     }
     let chains = identities.iter().map(|one| one.chain.clone()).collect();
     Ok((Arc::new(KeyManager(identities)), chains))

@@ -18,7 +18,7 @@ use crate::config::{BrokerConfig, SecurityProtocol};
 ///
 /// # Errors
 /// The reason why the node with the static configuration `config` would not use them.
-pub(crate) fn check_store_change(
+pub fn check_store_change(
     config: &BrokerConfig,
     current: &Overrides,
     changes: &[(&str, Option<&str>)],

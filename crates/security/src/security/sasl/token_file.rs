@@ -7,14 +7,14 @@ use crate::config::input::read_file;
 
 /// Where the token is, and the extensions that are sent with it (KIP-342).
 #[derive(Clone, Debug)]
-pub(crate) struct TokenFile {
-    pub(crate) path: PathBuf,
-    pub(crate) extensions: BTreeMap<String, String>,
+pub struct TokenFile {
+    pub path: PathBuf,
+    pub extensions: BTreeMap<String, String>,
 }
 
 impl TokenFile {
     /// Reads the token, and returns the client's first message. An error never contains the token.
-    pub(crate) fn message(&self) -> Result<Vec<u8>, String> {
+    pub fn message(&self) -> Result<Vec<u8>, String> {
         let bytes = read_file(&self.path).map_err(|error| error.to_string());
         let message = bytes.and_then(|bytes| self.message_with(bytes));
         message.map_err(|reason| {

@@ -63,7 +63,8 @@ impl Authorizer {
     }
 
     /// Whether `subject` may do everything, whatever the ACLs say.
-    pub(crate) fn is_super_user(&self, subject: Subject<'_>) -> bool {
+    #[doc(hidden)]
+    pub fn is_super_user(&self, subject: Subject<'_>) -> bool {
         let authorizer = self.0.as_ref();
         authorizer.is_none_or(|it| it.super_users.contains(subject.principal.name()))
     }

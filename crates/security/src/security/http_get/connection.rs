@@ -17,17 +17,14 @@ use super::url::Target;
 use super::{HttpError, encrypt};
 
 /// It works only in the runtime that has opened it.
-pub(crate) struct Connection(http1::SendRequest<Full<Bytes>>);
+pub struct Connection(http1::SendRequest<Full<Bytes>>);
 
 fn invalid() -> HttpError {
     HttpError::Connect(io::ErrorKind::InvalidInput.into())
 }
 
 impl Connection {
-    pub(crate) async fn open(
-        url: &Uri,
-        tls: Option<&Arc<ClientConfig>>,
-    ) -> Result<Self, HttpError> {
+    pub async fn open(url: &Uri, tls: Option<&Arc<ClientConfig>>) -> Result<Self, HttpError> {
         let target = Target::new(url).ok_or_else(invalid)?;
         let stream = TcpStream::connect((target.name(), target.port))
             .await
@@ -48,7 +45,7 @@ impl Connection {
     }
 
     /// The response to a request with a whole URL, with any status.
-    pub(crate) async fn send(
+    pub async fn send(
         &mut self,
         mut request: Request<Bytes>,
         max_body: usize,

@@ -23,7 +23,7 @@ use crate::security::Principal;
 
 const MAX_REMEMBERED: usize = 10_000;
 
-pub(crate) struct HttpLogin {
+pub struct HttpLogin {
     listener: Arc<SaslListener>,
     keys: Option<Arc<RefreshingJwks>>,
     /// Digests of SCRAM credentials with their passwords. A credential that is changed or removed matches none any more.
@@ -32,13 +32,13 @@ pub(crate) struct HttpLogin {
 
 /// Whether a check may take the milliseconds that it costs to salt a password.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effort {
+pub enum Effort {
     Quick,
     Full,
 }
 
 impl HttpLogin {
-    pub(crate) fn new(listener: Arc<SaslListener>, keys: Option<Arc<RefreshingJwks>>) -> Self {
+    pub fn new(listener: Arc<SaslListener>, keys: Option<Arc<RefreshingJwks>>) -> Self {
         Self {
             listener,
             keys,
@@ -47,7 +47,7 @@ impl HttpLogin {
     }
 
     /// Who has sent this header.
-    pub(crate) fn principal(
+    pub fn principal(
         &self,
         header: &str,
         effort: Effort,

@@ -19,8 +19,9 @@ mod renewal;
 mod server_auth;
 mod store;
 mod store_change;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
 mod trial;
 mod trust_manager;
 
@@ -34,6 +35,7 @@ pub(in crate::security) use server_auth::server_verifier;
 pub use store::pem::PemError;
 pub(in crate::security) use store::truststore;
 pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
-pub(crate) use store_change::check_store_change;
+#[doc(hidden)]
+pub use store_change::check_store_change;
 pub use trial::TrialCertificates;
 pub use trust_manager::{Reason, Refusal, TrustManager};

@@ -28,11 +28,13 @@ use scram::ScramSaslServer;
 
 pub mod client;
 mod error;
-pub(crate) mod http_login;
+#[doc(hidden)]
+pub mod http_login;
 pub mod oauthbearer;
 pub mod plain;
 pub mod scram;
-pub(crate) mod token_file;
+#[doc(hidden)]
+pub mod token_file;
 
 /// Highest version of SaslHandshake.
 const HANDSHAKE_MAX: i16 = 1;

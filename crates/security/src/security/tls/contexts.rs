@@ -47,7 +47,8 @@ impl SslContexts {
     }
 
     /// The same for the controller listeners of a voter, which needs them before it has any metadata.
-    pub(crate) fn of_controllers(
+    #[doc(hidden)]
+    pub fn of_controllers(
         config: &Arc<BrokerConfig>,
         clock: &Arc<dyn Clock>,
     ) -> Result<Self, (String, SslError)> {
@@ -149,7 +150,7 @@ impl SslContexts {
                 let contexts = Arc::clone(&contexts);
                 let refreshed = spawn::blocking(move || contexts.refresh(reread)).await;
                 if let Err(error) = refreshed {
-                    tracing::error!(%error, "reading the certificates again failed");
+                    ottla_runtime::error!(%error, "reading the certificates again failed");
                 }
             }
         });

@@ -93,7 +93,7 @@ impl SslContext {
         let engine = self.engine.load();
         if let Some(server) = (engine.chains.iter().flatten()).find(|known| !known.is_valid_at(now))
         {
-            tracing::warn!(listener = %self.listener, subject = server.subject, valid = %server.validity(),
+            ottla_runtime::warn!(listener = %self.listener, subject = server.subject, valid = %server.validity(),
                 "the certificate has expired or is not valid yet, so clients reject it; replace the file, and the broker reads it again");
         }
     }
@@ -114,10 +114,10 @@ impl SslContext {
                 let server = engine.chains.iter().flatten().next();
                 let subject = server.map(|server| server.subject.as_str());
                 let valid = server.map(Certificate::validity);
-                tracing::info!(listener = %self.listener, subject, valid, "read the certificates again");
+                ottla_runtime::info!(listener = %self.listener, subject, valid, "read the certificates again");
             }
             Some(Err(error)) => {
-                tracing::warn!(listener = %self.listener, "cannot use the new certificates, the previous ones stay in use: {error}");
+                ottla_runtime::warn!(listener = %self.listener, "cannot use the new certificates, the previous ones stay in use: {error}");
             }
         }
     }

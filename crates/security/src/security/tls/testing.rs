@@ -1,5 +1,8 @@
 //! Makes certificates for tests.
 
+#![allow(clippy::unwrap_used, reason = "only tests run this")]
+#![cfg_attr(not(test), allow(dead_code, reason = "other crates use only a part"))]
+
 use std::path::PathBuf;
 
 use ottla_protocol::ids::Timestamp;
@@ -15,28 +18,28 @@ use crate::config::{BrokerConfig, SslConfig};
 pub(crate) const NOW: Timestamp = Timestamp(1_800_000_000_000);
 
 /// A certificate with its key.
-pub(crate) struct Made {
-    pub(crate) params: CertificateParams,
-    pub(crate) key: KeyPair,
-    pub(crate) certificate: rcgen::Certificate,
+pub struct Made {
+    pub params: CertificateParams,
+    pub key: KeyPair,
+    pub certificate: rcgen::Certificate,
     /// The certificate in a form that rcgen does not make, which takes precedence.
     altered: Option<CertificateDer<'static>>,
 }
 
 impl Made {
     /// Key and certificate as in a PEM keystore.
-    pub(crate) fn pem(&self) -> String {
+    pub fn pem(&self) -> String {
         self.key.serialize_pem() + &self.certificate.pem()
     }
 
-    pub(crate) fn der(&self) -> CertificateDer<'static> {
+    pub fn der(&self) -> CertificateDer<'static> {
         let der = self.altered.as_ref().unwrap_or(self.certificate.der());
         der.clone()
     }
 }
 
 /// The parameters of a certificate for `name` that is valid from 2020 to 2040.
-pub(crate) fn params(name: &str) -> CertificateParams {
+pub fn params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     (params.distinguished_name).push(DnType::CommonName, name);
@@ -45,7 +48,7 @@ pub(crate) fn params(name: &str) -> CertificateParams {
     params
 }
 
-pub(crate) fn self_signed(params: CertificateParams) -> Made {
+pub fn self_signed(params: CertificateParams) -> Made {
     let key = KeyPair::generate().unwrap();
     let certificate = params.self_signed(&key).unwrap();
     Made {
@@ -56,13 +59,13 @@ pub(crate) fn self_signed(params: CertificateParams) -> Made {
     }
 }
 
-pub(crate) fn ca(name: &str) -> Made {
+pub fn ca(name: &str) -> Made {
     let mut params = params(name);
     params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     self_signed(params)
 }
 
-pub(crate) fn signed_by(ca: &Made, params: CertificateParams) -> Made {
+pub fn signed_by(ca: &Made, params: CertificateParams) -> Made {
     let key = KeyPair::generate().unwrap();
     let issuer = Issuer::from_params(&ca.params, &ca.key);
     let certificate = params.signed_by(&key, &issuer).unwrap();
@@ -75,13 +78,13 @@ pub(crate) fn signed_by(ca: &Made, params: CertificateParams) -> Made {
 }
 
 /// A certificate for `localhost`.
-pub(crate) fn server(ca: &Made) -> Made {
+pub fn server(ca: &Made) -> Made {
     let mut params = params("broker");
     params.subject_alt_names = vec![SanType::DnsName("localhost".try_into().unwrap())];
     signed_by(ca, params)
 }
 
-pub(crate) fn write(dir: &tempfile::TempDir, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
+pub fn write(dir: &tempfile::TempDir, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
     let path = dir.path().join(name);
     std::fs::write(&path, content).unwrap();
     path
@@ -94,7 +97,7 @@ pub(crate) fn ssl_config(keys: &[(&str, &str)]) -> SslConfig {
 }
 
 /// A certificate in version 1 of X.509 for `name`, as `openssl x509 -req` makes them.
-pub(crate) fn version1(ca: &Made, name: &str) -> Made {
+pub fn version1(ca: &Made, name: &str) -> Made {
     // Without the version in front and the extensions at the end.
     altered(ca, name, |fields| *fields = fields[1..7].to_vec())
 }
