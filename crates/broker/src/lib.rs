@@ -16,7 +16,6 @@ mod banner;
 #[doc(hidden)]
 pub mod broker;
 pub mod cli;
-pub mod client;
 #[doc(hidden)]
 pub mod cluster;
 #[doc(hidden)]
@@ -45,6 +44,7 @@ pub mod share;
 mod status_page;
 mod supervisor;
 
+pub use ottla_client::client;
 pub use ottla_config::config;
 pub use ottla_metadata::metadata;
 #[doc(hidden)]

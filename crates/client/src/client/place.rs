@@ -10,7 +10,7 @@ use crate::config::units;
 
 /// Where to begin or end reading, or where to set the offsets of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub enum Place {
     /// `beginning`
     Beginning,
     /// `end`
@@ -26,7 +26,7 @@ pub(crate) enum Place {
 }
 
 impl Place {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let expected = || {
             "it must be beginning, end, an offset, -N for the last N, a time such as 2026-01-31T12:30:00Z (UTC) or \
@@ -61,7 +61,7 @@ impl Place {
     }
 
     /// The time that the place names, if it is one.
-    pub(crate) fn time(self, now: Timestamp) -> Option<Timestamp> {
+    pub fn time(self, now: Timestamp) -> Option<Timestamp> {
         match self {
             Self::At(time) => Some(time),
             Self::Ago(time) => {
@@ -74,7 +74,7 @@ impl Place {
 
     /// The offset in a log from `start` to `end`. Times and [`Self::Last`] need a look at the records, whose result is
     /// `found`. Without it, a time means the end, as no record is so young, and `Last` means the start.
-    pub(crate) fn offset(self, start: Offset, end: Offset, found: Option<Offset>) -> Offset {
+    pub fn offset(self, start: Offset, end: Offset, found: Option<Offset>) -> Offset {
         let offset = match self {
             Self::Beginning => start,
             Self::End => end,
@@ -87,7 +87,7 @@ impl Place {
 }
 
 /// Parse a date with or without a time of day (RFC 3339). Without a zone it is in UTC.
-pub(crate) fn date(text: &str) -> Option<Timestamp> {
+pub fn date(text: &str) -> Option<Timestamp> {
     let text = text.strip_suffix("UTC").unwrap_or(text).trim_end();
     let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
     let (date, time) = text.split_once(['T', 't', ' ']).unwrap_or((text, "00:00"));

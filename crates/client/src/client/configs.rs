@@ -14,33 +14,33 @@ use super::connection::Connection;
 use super::error::{ClientError, check};
 
 /// `ConfigResource.Type`.
-pub(crate) const TOPIC: i8 = 2;
-pub(crate) const BROKER: i8 = 4;
-pub(crate) const GROUP: i8 = 32;
+pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
+pub const GROUP: i8 = 32;
 /// `ConfigEntry.ConfigSource`: for what a value is set.
-pub(crate) const OF_TOPIC: i8 = 1;
-pub(crate) const OF_BROKER: i8 = 2;
-pub(crate) const OF_CLUSTER: i8 = 3;
-pub(crate) const OF_FILE: i8 = 4;
-pub(crate) const OF_GROUP: i8 = 8;
+pub const OF_TOPIC: i8 = 1;
+pub const OF_BROKER: i8 = 2;
+pub const OF_CLUSTER: i8 = 3;
+pub const OF_FILE: i8 = 4;
+pub const OF_GROUP: i8 = 8;
 /// `AlterConfigOp.OpType`.
-pub(crate) const SET: i8 = 0;
+pub const SET: i8 = 0;
 const DELETE: i8 = 1;
-pub(crate) const APPEND: i8 = 2;
-pub(crate) const SUBTRACT: i8 = 3;
+pub const APPEND: i8 = 2;
+pub const SUBTRACT: i8 = 3;
 /// Resources in one request.
-pub(crate) const PER_REQUEST: usize = 500;
+pub const PER_REQUEST: usize = 500;
 
 /// A key with its new value, or with `None` to reset it.
-pub(crate) type Change = (String, Option<String>);
+pub type Change = (String, Option<String>);
 
 /// A text as requests have it.
-pub(crate) fn text(text: &str) -> StrBytes {
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 /// The configs `keys`, or all, of several resources, each with its own error code.
-pub(crate) async fn describe(
+pub async fn describe(
     connection: &Connection,
     kind: i8,
     names: &[String],
@@ -62,7 +62,7 @@ pub(crate) async fn describe(
 }
 
 /// All configs of one resource, by name. Those of a broker are only known to that broker.
-pub(crate) async fn of(
+pub async fn of(
     connection: &Connection,
     kind: i8,
     name: &str,
@@ -77,16 +77,13 @@ pub(crate) async fn of(
 }
 
 /// The value of a key among described configs.
-pub(crate) fn value<'a>(
-    configs: &'a [DescribeConfigsResourceResult],
-    key: &str,
-) -> Option<&'a str> {
+pub fn value<'a>(configs: &'a [DescribeConfigsResourceResult], key: &str) -> Option<&'a str> {
     let config = configs.iter().find(|config| &*config.name == key)?;
     config.value.as_deref()
 }
 
 /// Changes the configs of resources. The changes of one resource are made together or not at all.
-pub(crate) async fn alter(
+pub async fn alter(
     connection: &Connection,
     kind: i8,
     resources: &[(String, Vec<Change>)],
@@ -95,7 +92,7 @@ pub(crate) async fn alter(
 }
 
 /// Fails if [`alter`] would, and changes nothing.
-pub(crate) async fn validate(
+pub async fn validate(
     connection: &Connection,
     kind: i8,
     resources: &[(String, Vec<Change>)],
@@ -134,7 +131,7 @@ async fn send_changes(
 }
 
 /// A resource as messages name it.
-pub(crate) fn resource(kind: i8, name: &str) -> String {
+pub fn resource(kind: i8, name: &str) -> String {
     match (kind, name) {
         (BROKER, "") => "all brokers".to_owned(),
         (BROKER, _) => format!("broker {name}"),

@@ -15,7 +15,7 @@ use super::filter::Filter;
 const MAX_SCHEMAS: usize = 256;
 
 /// This broker's registry, or another one.
-pub(crate) trait SchemaSource: Send + Sync {
+pub trait SchemaSource: Send + Sync {
     /// The schema with this id, which was probably registered in `subject`. May block.
     fn schema(&self, id: SchemaId, subject: &Subject) -> Result<Schema, Error>;
 
@@ -25,33 +25,33 @@ pub(crate) trait SchemaSource: Send + Sync {
 
 /// The part of a record that has a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
+pub enum Side {
     Key,
     Value,
 }
 
 impl Side {
-    pub(crate) const BOTH: [Self; 2] = [Self::Key, Self::Value];
+    pub const BOTH: [Self; 2] = [Self::Key, Self::Value];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         ["key", "value"][self as usize]
     }
 
-    pub(crate) fn header(self) -> &'static [u8] {
+    pub fn header(self) -> &'static [u8] {
         [wire::KEY_HEADER, wire::VALUE_HEADER][self as usize]
     }
 
     /// The subject that serializers use by default.
-    pub(crate) fn subject(self, topic: &str) -> Subject {
+    pub fn subject(self, topic: &str) -> Subject {
         Subject::new(&format!("{topic}-{}", self.name()))
     }
 
-    pub(crate) fn of<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
+    pub fn of<'a>(self, record: &Record<'a>) -> Option<&'a [u8]> {
         [record.key, record.value][self as usize]
     }
 
     /// The schema that this part seems to name, and its payload.
-    pub(crate) fn split<'a>(self, record: &Record<'a>) -> Option<(SchemaId, Cow<'a, [u8]>)> {
+    pub fn split<'a>(self, record: &Record<'a>) -> Option<(SchemaId, Cow<'a, [u8]>)> {
         let header = record
             .headers
             .filter(|(name, _)| *name == self.header())
@@ -62,31 +62,31 @@ impl Side {
 
 /// A key or value that names a schema.
 #[derive(Debug)]
-pub(crate) struct Encoded {
-    pub(crate) id: SchemaId,
+pub struct Encoded {
+    pub id: SchemaId,
     /// `None` without a registry.
-    pub(crate) json: Option<Result<String, Error>>,
+    pub json: Option<Result<String, Error>>,
 }
 
 /// What is known of the key and the value of a record.
 #[derive(Debug, Default)]
-pub(crate) struct Decoded([Option<Encoded>; 2]);
+pub struct Decoded([Option<Encoded>; 2]);
 
 impl Decoded {
-    pub(crate) fn get(&self, side: Side) -> Option<&Encoded> {
+    pub fn get(&self, side: Side) -> Option<&Encoded> {
         self.0[side as usize].as_ref()
     }
 
-    pub(crate) fn json(&self, side: Side) -> Option<&[u8]> {
+    pub fn json(&self, side: Side) -> Option<&[u8]> {
         Some(self.get(side)?.json.as_ref()?.as_ref().ok()?.as_bytes())
     }
 
-    pub(crate) fn error(&self, side: Side) -> Option<&Error> {
+    pub fn error(&self, side: Side) -> Option<&Error> {
         self.get(side)?.json.as_ref()?.as_ref().err()
     }
 
     /// The record with JSON in place of what could be decoded.
-    pub(crate) fn shown<'a>(&'a self, record: &Record<'a>) -> Record<'a> {
+    pub fn shown<'a>(&'a self, record: &Record<'a>) -> Record<'a> {
         let [key, value] = Side::BOTH.map(|side| self.json(side).or(side.of(record)));
         Record {
             key,
@@ -96,7 +96,7 @@ impl Decoded {
     }
 
     /// Whether the filter finds the record as it is stored, or as it is shown. A key that is a string needs no quotes.
-    pub(crate) fn matches(&self, filter: &Filter, record: &Record<'_>) -> bool {
+    pub fn matches(&self, filter: &Filter, record: &Record<'_>) -> bool {
         let is_decoded = || Side::BOTH.into_iter().any(|side| self.json(side).is_some());
         let without_quotes = || {
             let key = self
@@ -117,21 +117,21 @@ impl Decoded {
 type Found = Result<Rc<Schema>, Error>;
 
 /// Decodes records, and asks for each schema once.
-pub(crate) struct Decoder<'a> {
+pub struct Decoder<'a> {
     source: Option<&'a dyn SchemaSource>,
     known: RefCell<HashMap<(SchemaId, Subject), Found>>,
 }
 
 impl<'a> Decoder<'a> {
     /// Without a source, it only finds the ids.
-    pub(crate) fn new(source: Option<&'a dyn SchemaSource>) -> Self {
+    pub fn new(source: Option<&'a dyn SchemaSource>) -> Self {
         Self {
             source,
             known: RefCell::default(),
         }
     }
 
-    pub(crate) fn schema(&self, id: SchemaId, subject: Subject) -> Option<Found> {
+    pub fn schema(&self, id: SchemaId, subject: Subject) -> Option<Found> {
         let (source, mut known) = (self.source?, self.known.borrow_mut());
         if known.len() > MAX_SCHEMAS {
             known.clear();
@@ -145,12 +145,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Once `is_late`, a key or value gets an error with [`Code::Timeout`].
-    pub(crate) fn decode(
-        &self,
-        topic: &str,
-        record: &Record<'_>,
-        is_late: &dyn Fn() -> bool,
-    ) -> Decoded {
+    pub fn decode(&self, topic: &str, record: &Record<'_>, is_late: &dyn Fn() -> bool) -> Decoded {
         Decoded(Side::BOTH.map(|side| {
             let (id, payload) = side.split(record)?;
             let schema = match self.source.is_some() && is_late() {
@@ -172,6 +167,6 @@ impl<'a> Decoder<'a> {
 }
 
 /// Whether an error concerns a record or its schema, and not the way to the registry.
-pub(crate) fn is_of_record(error: &Error) -> bool {
+pub fn is_of_record(error: &Error) -> bool {
     !matches!(error.code, Code::Store | Code::Timeout)
 }

@@ -11,15 +11,15 @@ const DEFAULT_PORT: u16 = 9092;
 
 /// An address as it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     /// Empty if there is none.
     scheme: String,
-    pub(crate) endpoint: Endpoint,
+    pub endpoint: Endpoint,
 }
 
 impl Address {
     /// Parses a list with commas or spaces between its addresses.
-    pub(crate) fn list(text: &str) -> Result<Vec<Self>, String> {
+    pub fn list(text: &str) -> Result<Vec<Self>, String> {
         let parts = text.split(|c: char| c == ',' || c.is_whitespace());
         parts
             .filter(|one| !one.is_empty())
@@ -52,7 +52,7 @@ impl Address {
     }
 
     /// Fails if the scheme asks for encryption or a login that `protocol` does not have.
-    pub(crate) fn check(&self, protocol: SecurityProtocol) -> Result<(), String> {
+    pub fn check(&self, protocol: SecurityProtocol) -> Result<(), String> {
         let name = self.scheme.to_ascii_uppercase();
         // In `SASL_PLAINTEXT` and `NO_TLS` not every word asks for something.
         let words: Vec<_> = name.split(['_', '-', '.', '+']).collect();

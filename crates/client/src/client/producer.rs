@@ -197,12 +197,14 @@ impl<'a> Producer<'a> {
     }
 
     /// The number of partitions that the topic had at the start.
-    pub(crate) fn partition_count(&self) -> usize {
+    #[doc(hidden)]
+    pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
     /// Compress the records that follow with `codec`. Those that are waiting for more are sent if they have another one.
-    pub(crate) fn compress_with(&mut self, codec: Compression) -> Result<(), ProducerError> {
+    #[doc(hidden)]
+    pub fn compress_with(&mut self, codec: Compression) -> Result<(), ProducerError> {
         match std::mem::replace(&mut self.codec, codec) == codec {
             true => Ok(()),
             false => self.flush(),

@@ -71,7 +71,8 @@ impl Brokers {
     }
 
     /// Refuses connections to brokers of any other cluster, so that no follower copies or truncates on their word.
-    pub(crate) fn of_cluster(self, cluster_id: &str) -> Self {
+    #[doc(hidden)]
+    pub fn of_cluster(self, cluster_id: &str) -> Self {
         Self {
             cluster_id: Some(cluster_id.to_owned()),
             ..self

@@ -60,7 +60,8 @@ impl ClientConfig {
 
     /// For a command beside the broker with `config`. It connects as another broker would. A node that has no login for
     /// other brokers may have the password of an administrator.
-    pub(crate) fn for_own_node(config: &BrokerConfig) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn for_own_node(config: &BrokerConfig) -> Option<Self> {
         let name = config.inter_broker_listener().ok().map(|it| it.name);
         let listeners = config.listeners.for_clients();
         let listener = listeners.min_by_key(|it| Some(&it.name) != name.as_ref())?;

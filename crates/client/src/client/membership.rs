@@ -66,7 +66,8 @@ impl<'a> Membership<'a> {
     }
 
     /// A member that has not joined yet, and has no topics.
-    pub(crate) fn new(client: &'a Client, group: &str) -> Self {
+    #[doc(hidden)]
+    pub fn new(client: &'a Client, group: &str) -> Self {
         Self {
             client,
             group: group.to_owned(),
@@ -79,7 +80,8 @@ impl<'a> Membership<'a> {
 
     /// Sets the topics for the next [`Self::rejoin`]. A group only rebalances for a member whose subscription has changed,
     /// unless that is its leader. So `fingerprint` is sent with it, and has to change when partitions are added.
-    pub(crate) fn subscribe(&mut self, topics: Vec<String>, fingerprint: Vec<u8>) {
+    #[doc(hidden)]
+    pub fn subscribe(&mut self, topics: Vec<String>, fingerprint: Vec<u8>) {
         (self.topics, self.user_data) = (topics, Some(fingerprint.into()));
     }
 

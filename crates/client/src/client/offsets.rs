@@ -40,7 +40,8 @@ pub enum OffsetSpec {
 
 impl OffsetSpec {
     /// The timestamp that stands for it in ListOffsets.
-    pub(crate) const fn code(self) -> i64 {
+    #[doc(hidden)]
+    pub const fn code(self) -> i64 {
         match self {
             Self::Earliest => -2,
             Self::Latest => -1,
@@ -51,7 +52,7 @@ impl OffsetSpec {
 
 /// What ListOffsets asks about each partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct OffsetQuery {
+pub struct OffsetQuery {
     spec: OffsetSpec,
     committed: bool,
     with_expired: bool,
@@ -59,19 +60,20 @@ pub(crate) struct OffsetQuery {
 
 impl OffsetQuery {
     /// Where new readers begin.
-    pub(crate) const EARLIEST: Self = Self::new(OffsetSpec::Earliest, false);
+    pub const EARLIEST: Self = Self::new(OffsetSpec::Earliest, false);
     /// The first offset that can be read, although it may have expired.
-    pub(crate) const LOG_START: Self = Self::EARLIEST.with_expired(true);
+    pub const LOG_START: Self = Self::EARLIEST.with_expired(true);
 
     /// Whether the expired records count that can still be read.
-    pub(crate) const fn with_expired(self, with_expired: bool) -> Self {
+    pub const fn with_expired(self, with_expired: bool) -> Self {
         Self {
             with_expired,
             ..self
         }
     }
 
-    pub(crate) const fn new(spec: OffsetSpec, committed: bool) -> Self {
+    /// Asks for the offset that `spec` names. With `committed`, records of open transactions do not count.
+    pub const fn new(spec: OffsetSpec, committed: bool) -> Self {
         Self {
             spec,
             committed,
@@ -81,7 +83,7 @@ impl OffsetQuery {
 
     /// The replica id for the request. Ottla tells the log start offset to the id for debugging, and other brokers to every
     /// consumer.
-    pub(crate) fn replica_id(self, connection: &Connection) -> BrokerId {
+    pub fn replica_id(self, connection: &Connection) -> BrokerId {
         let is_ottla = connection.version::<OttlaLagRequest>(0).is_ok();
         BrokerId(if self.with_expired && is_ottla {
             -2
@@ -218,7 +220,8 @@ impl Client {
     }
 
     /// As [`Self::offsets_of`].
-    pub(crate) async fn query_offsets(
+    #[doc(hidden)]
+    pub async fn query_offsets(
         &self,
         topics: &[String],
         query: OffsetQuery,
@@ -282,7 +285,8 @@ impl Client {
     }
 
     /// The leaders of those partitions of `topics` that have one now.
-    pub(crate) async fn current_leaders(
+    #[doc(hidden)]
+    pub async fn current_leaders(
         &self,
         topics: &[String],
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
@@ -303,7 +307,8 @@ impl Client {
     }
 
     /// The offset `start` and the end of each partition for which [`Self::current_offsets`] finds both.
-    pub(crate) async fn current_logs(
+    #[doc(hidden)]
+    pub async fn current_logs(
         &self,
         topics: &[String],
         start: OffsetQuery,

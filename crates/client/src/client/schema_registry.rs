@@ -22,11 +22,11 @@ use crate::security::tls::ClientTls;
 use channel::Channel;
 
 /// The registry of a client that names none.
-pub(crate) const DEFAULT_URL: &str = "http://localhost:8081";
+pub const DEFAULT_URL: &str = "http://localhost:8081";
 /// The type of the API's requests and responses.
-pub(crate) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+pub const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// The header `Server` of Ottla's registry, which never cuts a list off.
-pub(crate) const OWN_SERVER: &str = "ottla";
+pub const OWN_SERVER: &str = "ottla";
 /// No registry cuts a list off before this many entries.
 const SHORTEST_PAGE: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Why a call has failed. It never has a password.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct RegistryError {
+pub struct RegistryError {
     /// The registry's `error_code`; `None` if it has not answered with one.
     code: Option<u64>,
     is_answered: bool,
@@ -48,12 +48,12 @@ impl RegistryError {
     }
 
     /// Whether no node has sent any response.
-    pub(crate) fn is_unanswered(&self) -> bool {
+    pub fn is_unanswered(&self) -> bool {
         !self.is_answered
     }
 
     /// Whether the registry has understood the request, and will never accept it.
-    pub(crate) fn is_refusal(&self) -> bool {
+    pub fn is_refusal(&self) -> bool {
         self.code
             .is_some_and(|code| code == 422 || code / 100 == 422)
     }
@@ -70,7 +70,7 @@ impl From<RegistryError> for Error {
     }
 }
 
-pub(crate) struct RegistryClient {
+pub struct RegistryClient {
     /// Each URL without its user and password, and the `Authorization` header for it.
     nodes: Vec<(String, Option<Password>)>,
     tls: Option<Arc<ClientTls>>,
@@ -85,11 +85,11 @@ pub(super) fn basic(user_info: &str) -> Password {
 }
 
 /// A subject as a part of a path or a query.
-pub(crate) fn escaped(subject: &str) -> String {
+pub fn escaped(subject: &str) -> String {
     utf8_percent_encode(subject, NON_ALPHANUMERIC).to_string()
 }
 
-pub(crate) fn versions_path(subject: &str) -> String {
+pub fn versions_path(subject: &str) -> String {
     format!("/subjects/{}/versions", escaped(subject))
 }
 
@@ -129,16 +129,16 @@ impl RegistryClient {
         })
     }
 
-    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+    pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    pub(crate) fn get(&self, path: &str) -> Result<Value, RegistryError> {
+    pub fn get(&self, path: &str) -> Result<Value, RegistryError> {
         self.call(Method::GET, path, &Value::Null)
     }
 
     /// All of a list. Some registries cut it off at a limit of their own, and others ignore `offset`.
-    pub(crate) fn list(&self, path: &str) -> Result<Vec<Value>, RegistryError> {
+    pub fn list(&self, path: &str) -> Result<Vec<Value>, RegistryError> {
         let (mut all, joint) = (Vec::new(), if path.contains('?') { '&' } else { '?' });
         loop {
             let page = format!("{path}{joint}offset={}", all.len());
@@ -166,7 +166,7 @@ impl RegistryClient {
     }
 
     /// As [`Self::get`], for something that need not exist.
-    pub(crate) fn find(&self, path: &str) -> Result<Option<Value>, RegistryError> {
+    pub fn find(&self, path: &str) -> Result<Option<Value>, RegistryError> {
         self.get(path).map(Some).or_else(|error| {
             if error.is_not_found() {
                 Ok(None)
@@ -177,12 +177,7 @@ impl RegistryClient {
     }
 
     /// A null `body` is none.
-    pub(crate) fn call(
-        &self,
-        method: Method,
-        path: &str,
-        body: &Value,
-    ) -> Result<Value, RegistryError> {
+    pub fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, RegistryError> {
         let (url, response) = self.send(&method, path, body)?;
         read(url, &response)
     }
@@ -232,7 +227,7 @@ impl RegistryClient {
     }
 
     /// Parse the schema in a request or an answer of the API, with those that it refers to.
-    pub(crate) fn parse(&self, described: &Value, context: &str) -> Result<Schema, Error> {
+    pub fn parse(&self, described: &Value, context: &str) -> Result<Schema, Error> {
         let definition = |json: &Value| Definition::from_body(json.to_string().as_bytes());
         definition(described)?.parse(context, &|subject, version| {
             let path = format!(

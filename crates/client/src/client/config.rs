@@ -35,7 +35,8 @@ pub struct ClientConfig {
     /// The security protocol of the listeners.
     pub protocol: SecurityProtocol,
     pub(super) tls: Option<Arc<ClientTls>>,
-    pub(crate) credentials: Option<Credentials>,
+    #[doc(hidden)]
+    pub credentials: Option<Credentials>,
     /// Takes the place of `credentials` for OAUTHBEARER.
     pub(super) token: Option<TokenFile>,
     pub(super) warnings: Vec<String>,
@@ -61,7 +62,8 @@ impl ClientConfig {
 
     /// Reads the file for the source of a mirror. The JAAS file and truststore in `KAFKA_OPTS` are meant for this
     /// cluster, so they are not used.
-    pub(crate) fn of_source(file: &Path) -> Result<Self, String> {
+    #[doc(hidden)]
+    pub fn of_source(file: &Path) -> Result<Self, String> {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
         let bytes = read_file(file).map_err(|error| failed(&error))?;
         let env = |name: &str| {

@@ -20,7 +20,8 @@ impl Client {
     /// For each of `logs`, the offset from which a consumer reads exactly `count` records up to the end of the range. It
     /// is the start of the range if there are fewer. With `committed`, records of aborted transactions do not count, and
     /// the ranges must not go beyond the last stable offset.
-    pub(crate) async fn last_records(
+    #[doc(hidden)]
+    pub async fn last_records(
         &self,
         logs: Vec<(TopicPartition, Range<Offset>)>,
         count: i64,

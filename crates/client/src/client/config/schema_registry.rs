@@ -16,7 +16,7 @@ const PREFIX: &str = "schema.registry.";
 impl RegistryClient {
     /// A client with the settings of a properties file, which may be empty. `urls` take precedence over
     /// `schema.registry.url`.
-    pub(crate) fn configured(
+    pub fn configured(
         file: &[u8],
         urls: Option<&str>,
         read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,

@@ -20,7 +20,7 @@ const ANY_ESCAPE: &str =
 
 /// The conditions of a search for records. The default finds all records.
 #[derive(Debug, Default)]
-pub(crate) struct Filter {
+pub struct Filter {
     /// The key as it was typed, and the other bytes that it may stand for. Empty for any key.
     keys: Vec<Vec<u8>>,
     text: Option<Text>,
@@ -39,7 +39,7 @@ struct Text {
 impl Filter {
     /// Records whose key is `key`, and that have `text` in key, value or headers, in upper or lower case. Either can be
     /// empty, or bytes in hex after `0x`. A number or a UUID also stands for a key that has it in binary.
-    pub(crate) fn new(key: &str, text: &str) -> Result<Self, String> {
+    pub fn new(key: &str, text: &str) -> Result<Self, String> {
         if key.len().max(text.len()) > MAX_LEN {
             return Err(format!("Key and text can have {MAX_LEN} bytes each."));
         }
@@ -63,7 +63,7 @@ impl Filter {
     }
 
     /// Whether it finds all records.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.text.is_none()
     }
 
@@ -97,7 +97,7 @@ impl Filter {
     }
 
     /// Where the text first is in `bytes`, which may be any part of a key or value.
-    pub(crate) fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
+    pub fn find(&self, bytes: &[u8]) -> Option<Range<usize>> {
         let exact = &self.text.as_ref()?.exact;
         let stored = exact.find(bytes).map(|found| found.range());
         if !bytes.contains(&b'\\') {
@@ -167,7 +167,7 @@ fn serialized(text: &str) -> Vec<Vec<u8>> {
 }
 
 /// How people write binary `bytes` that have the size of an int, a long or a UUID: the name of the type, and the value.
-pub(crate) fn deserialized(bytes: &[u8]) -> Option<(&'static str, String)> {
+pub fn deserialized(bytes: &[u8]) -> Option<(&'static str, String)> {
     Some(match bytes.len() {
         4 => (
             "int",

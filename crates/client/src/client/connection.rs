@@ -47,7 +47,7 @@ const USED_LIFETIME: f64 = 0.8;
 /// The client id of all requests.
 const CLIENT_ID: &str = "ottla";
 /// The name of this client in ApiVersions.
-pub(crate) const SOFTWARE_NAME: &str = "ottla";
+pub const SOFTWARE_NAME: &str = "ottla";
 
 /// A connection to one broker, with pipelined requests.
 #[derive(Debug)]
@@ -142,7 +142,8 @@ impl Connection {
     }
 
     /// Whether its login is about to end.
-    pub(crate) fn is_outdated(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_outdated(&self) -> bool {
         self.outdated.is_some_and(|at| at <= Instant::now())
     }
 

@@ -68,7 +68,8 @@ impl Client {
     }
 
     /// As [`Self::connect`]. When the client has to wait for more than a moment, it tells `say` what for.
-    pub(crate) async fn connect_with_notices(
+    #[doc(hidden)]
+    pub async fn connect_with_notices(
         config: ClientConfig,
         say: fn(&str),
     ) -> Result<Self, ClientError> {
@@ -94,7 +95,8 @@ impl Client {
 
     /// A new client with new connections. If `config` has the same bootstrap servers and none of them answers, the brokers
     /// that this client knows are tried.
-    pub(crate) async fn reconnect(&self, mut config: ClientConfig) -> Result<Self, ClientError> {
+    #[doc(hidden)]
+    pub async fn reconnect(&self, mut config: ClientConfig) -> Result<Self, ClientError> {
         let bootstrap = config.bootstrap.clone();
         if bootstrap == self.config.bootstrap {
             config.bootstrap = self.known_addresses();
@@ -105,7 +107,8 @@ impl Client {
     }
 
     /// Fails if another bootstrap server belongs to another cluster. A server that does not answer at once is passed over.
-    pub(crate) async fn check_bootstrap_servers(&self) -> Result<(), ClientError> {
+    #[doc(hidden)]
+    pub async fn check_bootstrap_servers(&self) -> Result<(), ClientError> {
         if self.config.bootstrap.len() < 2 {
             return Ok(());
         }
@@ -135,7 +138,8 @@ impl Client {
     }
 
     /// Empty if the brokers have none.
-    pub(crate) fn cluster_id(&self) -> &str {
+    #[doc(hidden)]
+    pub fn cluster_id(&self) -> &str {
         self.cluster_id.as_deref().unwrap_or_default()
     }
 
@@ -184,7 +188,8 @@ impl Client {
 
     /// A client of the same cluster whose bootstrap servers are all running brokers but `leaving`, so that it outlives that
     /// one.
-    pub(crate) async fn without(&self, leaving: BrokerId) -> Result<Self, ClientError> {
+    #[doc(hidden)]
+    pub async fn without(&self, leaving: BrokerId) -> Result<Self, ClientError> {
         self.metadata(Some(&[]), false).await?;
         let mut config = self.config.clone();
         let mut addresses = lock(&self.state).addresses.clone();
@@ -302,7 +307,8 @@ impl Client {
     }
 
     /// A new connection to the first of these brokers that answers, so that one that hangs costs no time.
-    pub(crate) async fn open_first(
+    #[doc(hidden)]
+    pub async fn open_first(
         &self,
         brokers: impl Iterator<Item = BrokerId>,
     ) -> Result<Connection, ClientError> {
@@ -313,7 +319,8 @@ impl Client {
     }
 
     /// Wait up to `limit` until `count` brokers are running. Returns how many are.
-    pub(crate) async fn wait_for_brokers(
+    #[doc(hidden)]
+    pub async fn wait_for_brokers(
         &self,
         count: usize,
         limit: Duration,
@@ -327,7 +334,8 @@ impl Client {
     }
 
     /// Ask for the metadata of `topics` until `holds`, but not for longer than `limit`. Returns the last answer.
-    pub(crate) async fn metadata_until(
+    #[doc(hidden)]
+    pub async fn metadata_until(
         &self,
         topics: &[String],
         limit: Duration,
@@ -377,7 +385,8 @@ impl Client {
 
     /// Wait for a response that the broker at `endpoint` needs the active controller for. If that takes long because there
     /// is none, the notice and the error say whom the broker waits for.
-    pub(crate) async fn waiting_for_controller<T>(
+    #[doc(hidden)]
+    pub async fn waiting_for_controller<T>(
         &self,
         endpoint: &Endpoint,
         response: Reply<T>,

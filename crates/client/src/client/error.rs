@@ -143,7 +143,8 @@ impl ClientError {
     }
 
     /// The message about the source of a mirror, to which the options and advice of the commands do not apply.
-    pub(crate) fn without_options(&self) -> String {
+    #[doc(hidden)]
+    pub fn without_options(&self) -> String {
         match self {
             Self::Connect { .. } => self.for_log(),
             Self::Refused { what, message, .. } if message.contains("`ottla ") => {

@@ -4,42 +4,52 @@
 //! generated types; the commands build and read them themselves. What changes while a cluster runs, leaders and
 //! coordinators above all, is looked up again by [`Retry`]. Each connection is checked to lead to the same cluster.
 
-pub(crate) mod address;
+#[doc(hidden)]
+pub mod address;
 mod brokers;
 mod cluster;
 mod config;
-pub(crate) mod configs;
+#[doc(hidden)]
+pub mod configs;
 mod connection;
 pub mod consumer;
 mod error;
-pub(crate) mod filter;
+#[doc(hidden)]
+pub mod filter;
 mod first_answer;
 mod groups;
 mod identity;
 mod inter_node;
-pub(crate) mod json_escapes;
+#[doc(hidden)]
+pub mod json_escapes;
 mod last_records;
 pub mod membership;
 mod notices;
 mod offsets;
-pub(crate) mod place;
+#[doc(hidden)]
+pub mod place;
 pub mod producer;
 mod reassignments;
-pub(crate) mod record_counts;
+#[doc(hidden)]
+pub mod record_counts;
 mod retry;
-pub(crate) mod schema_decoder;
-pub(crate) mod schema_registry;
+#[doc(hidden)]
+pub mod schema_decoder;
+#[doc(hidden)]
+pub mod schema_registry;
 mod socket;
 mod waiting_node;
 
 pub use brokers::{Brokers, Lane};
 pub use cluster::{Client, PATIENCE, topic_name};
 pub use config::{ClientConfig, ConfigFileError};
-pub(crate) use connection::SOFTWARE_NAME;
+#[doc(hidden)]
+pub use connection::SOFTWARE_NAME;
 pub use connection::{Connection, Reply};
 pub use error::{ClientError, check};
 pub use groups::{GroupMember, group_id};
-pub(crate) use offsets::OffsetQuery;
+#[doc(hidden)]
+pub use offsets::OffsetQuery;
 pub use offsets::{OffsetSpec, is_unknown};
 pub use reassignments::{Move, broker_ids, topic_partition};
 pub use retry::Retry;

@@ -32,15 +32,15 @@ const PER_OFFSET: i64 = 16 << 10;
 
 /// A number of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RecordCount {
-    pub(crate) records: i64,
+pub struct RecordCount {
+    pub records: i64,
     /// If not, the number may include transaction markers.
-    pub(crate) is_exact: bool,
+    pub is_exact: bool,
 }
 
 /// What is known about the markers near the end of one partition. It does no I/O.
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub struct Tail {
     log: Range<i64>,
     /// The offsets from which records are to be counted.
     wanted: Vec<i64>,
@@ -55,7 +55,7 @@ pub(crate) struct Tail {
 
 impl Tail {
     /// The tail of a log with these offsets, of which nothing is read yet.
-    pub(crate) fn new(log: Range<Offset>) -> Self {
+    pub fn new(log: Range<Offset>) -> Self {
         let end = log.end.max(log.start).0;
         Self {
             log: log.start.0..end,
@@ -68,12 +68,12 @@ impl Tail {
     }
 
     /// Asks for the count from `offset` on.
-    pub(crate) fn want(&mut self, offset: Offset) {
+    pub fn want(&mut self, offset: Offset) {
         self.wanted.push(self.within(offset));
     }
 
     /// The records from `offset` on. Aborted records count, and so do offsets that compaction has emptied.
-    pub(crate) fn count(&self, offset: Offset) -> RecordCount {
+    pub fn count(&self, offset: Offset) -> RecordCount {
         let from = self.within(offset);
         let markers = self.markers.len() - self.markers.partition_point(|marker| *marker < from);
         RecordCount {
@@ -117,7 +117,8 @@ impl Tail {
 impl Client {
     /// Finds the markers in `tails`, as far as the limits allow. A partition that cannot be read is left out: the user may
     /// lack the permission, or its leader may be down.
-    pub(crate) async fn find_markers(&self, tails: &mut BTreeMap<TopicPartition, Tail>) {
+    #[doc(hidden)]
+    pub async fn find_markers(&self, tails: &mut BTreeMap<TopicPartition, Tail>) {
         let _in_time = tokio::time::timeout(MAX_TIME, self.read_tails(tails)).await;
         tails.values_mut().for_each(|tail| tail.markers.sort());
     }

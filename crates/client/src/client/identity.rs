@@ -78,7 +78,8 @@ impl Connection {
     ///
     /// Controllers do not serve Metadata, and DescribeCluster needs a permission that brokers may lack. But a controller
     /// checks the cluster id of a Fetch request before it looks at the topics, so an empty one is enough.
-    pub(crate) async fn check_controller(&self, expected: &StrBytes) -> Result<(), ClientError> {
+    #[doc(hidden)]
+    pub async fn check_controller(&self, expected: &StrBytes) -> Result<(), ClientError> {
         let request = FetchRequest::default().with_cluster_id(Some(expected.clone()));
         let code = self.call(&request, FETCH).await?.error_code;
         match code == ResponseError::InconsistentClusterId.code() {

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// Whether `bytes` may have an escape in a JSON string: there is a backslash after a double quote.
-pub(crate) fn has_escapes(bytes: &[u8]) -> bool {
+pub fn has_escapes(bytes: &[u8]) -> bool {
     let quote = || bytes.iter().position(|byte| *byte == b'"');
     bytes.contains(&b'\\') && quote().is_some_and(|at| bytes[at..].contains(&b'\\'))
 }
 
 /// The escapes in `bytes`, each with its place and the character that it means. A backslash that begins no valid escape
 /// is passed over, and so is half of a surrogate pair.
-pub(crate) fn escapes(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, char)> {
+pub fn escapes(bytes: &[u8]) -> impl Iterator<Item = (Range<usize>, char)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
@@ -77,7 +77,7 @@ pub(crate) fn stored_position(bytes: &[u8], mut position: usize) -> usize {
 }
 
 /// JSON with the same meaning, and only the escapes that it needs: for quotes, backslashes and invisible characters.
-pub(crate) fn readable(json: &str) -> Cow<'_, str> {
+pub fn readable(json: &str) -> Cow<'_, str> {
     let (mut shown, mut at) = (String::new(), 0);
     for (place, character) in escapes(json.as_bytes()) {
         if is_invisible(character) {
