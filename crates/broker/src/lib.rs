@@ -20,7 +20,6 @@ pub mod cli;
 pub mod cluster;
 #[doc(hidden)]
 pub mod coordinator;
-mod error_code;
 #[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]
@@ -28,11 +27,7 @@ pub mod housekeeping;
 mod mirror;
 #[doc(hidden)]
 pub mod network;
-#[doc(hidden)]
-pub mod partition;
 mod preflight;
-#[doc(hidden)]
-pub mod quota;
 #[doc(hidden)]
 pub mod replica;
 #[doc(hidden)]
@@ -49,11 +44,14 @@ pub use ottla_config::config;
 pub use ottla_metadata::metadata;
 #[doc(hidden)]
 pub use ottla_metadata::response_budget;
+#[doc(hidden)]
+pub use ottla_partition::{partition, quota};
 pub use ottla_runtime::{clock, shutdown};
 pub use ottla_security::security;
 pub use ottla_telemetry::telemetry;
 
 use ottla_metadata::cluster_health;
+use ottla_partition::error_code;
 use ottla_runtime::{computation, expression, platform};
 use ottla_storage::lock;
 use ottla_telemetry::{memory_limit, version};

@@ -1,0 +1,31 @@
+//! Maps the log's errors to Kafka's error codes.
+
+use ottla_protocol::ResponseError;
+use ottla_storage::error::{AppendError, ReadError};
+
+/// The error code for a batch that the log rejected.
+pub fn of_append(error: &AppendError) -> ResponseError {
+    match error {
+        AppendError::BatchTooLarge { .. } => ResponseError::RecordListTooLarge,
+        AppendError::ControlBatch(_) => ResponseError::InvalidRecord,
+        AppendError::CorruptBatch { .. } => ResponseError::CorruptMessage,
+        AppendError::InvalidProducerEpoch { .. } => ResponseError::InvalidProducerEpoch,
+        AppendError::InvalidTxnState(_) => ResponseError::InvalidTxnState,
+        AppendError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
+        AppendError::TransactionCoordinatorFenced { .. } => {
+            ResponseError::TransactionCoordinatorFenced
+        }
+        AppendError::NoSpace(_)
+        | AppendError::OffsetsOutOfOrder { .. }
+        | AppendError::Storage(_) => ResponseError::KafkaStorageError,
+    }
+}
+
+/// The error code for a failed read.
+pub fn of_read(error: &ReadError) -> ResponseError {
+    match error {
+        ReadError::OffsetOutOfRange { .. } => ResponseError::OffsetOutOfRange,
+        ReadError::Corrupt { .. } => ResponseError::CorruptMessage,
+        ReadError::Io(_) => ResponseError::KafkaStorageError,
+    }
+}

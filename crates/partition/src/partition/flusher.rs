@@ -1,0 +1,450 @@
+//! Thread pool that makes partitions durable for waiting requests (group commit), and for followers before their next
+//! fetch.
+//!
+//! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
+//! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not
+//! take is flushed; several of these in parallel, because concurrent syncs cost little more than a single one. Each
+//! partition is queued at most once. The threads are started on demand, up to a limit; the async runtime's threads never
+//! wait for the disk.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::io;
+use std::mem::take;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+use ottla_storage::Journal;
+
+use crate::clock::Clock;
+use crate::computation::relay;
+use crate::lock::{lock, unpoisoned};
+use crate::partition::Partition;
+use crate::partition::disk_space::DiskSpace;
+use crate::partition::flushed_offset::CommitWait;
+use crate::telemetry::histogram::Histogram;
+use crate::telemetry::{Collect, Name, Page};
+use gathering::{EndedRound, Gathering};
+
+mod gathering;
+pub mod own_rounds;
+
+/// Handle to the thread pool; the threads stop when it is dropped.
+pub struct Flusher(Arc<Shared>);
+
+struct Shared {
+    queue: Mutex<Queue>,
+    work: Condvar,
+    /// Notified when a round has the requests that it waits for.
+    gathered: Condvar,
+    max_threads: usize,
+    clock: Arc<dyn Clock>,
+    times: Arc<FlushTimes>,
+    /// Number of requests so far, of all connections and followers.
+    requests: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    jobs: VecDeque<Job>,
+    /// One for each journal that has a round queued or running.
+    rounds: Vec<NextRound>,
+    gathering: Gathering,
+    threads: usize,
+    /// Number of threads that sleep, and of those that are about to look for a job.
+    idle: usize,
+    waking: usize,
+    stopped: bool,
+    /// The threads take nothing from the queue: a simulation decides when each flush happens.
+    held: bool,
+}
+
+#[derive(Debug)]
+enum Job {
+    Round(Arc<Journal>),
+    Flush(Arc<Partition>),
+    /// Create a journal, or sync segments to free it.
+    Maintain(Arc<Journal>, Arc<DiskSpace>),
+}
+
+#[derive(Debug)]
+struct NextRound {
+    journal: Arc<Journal>,
+    partitions: Vec<Arc<Partition>>,
+    /// Number of requests since the last round began, of any data directory.
+    requests: usize,
+    /// A thread sleeps until there are this many.
+    awaited: Option<usize>,
+}
+
+/// Who runs a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Runner {
+    Pool,
+    /// A thread that has other work to go back to.
+    Caller,
+    /// The thread of a connection, which gathers its requests itself.
+    Connection,
+}
+
+/// What follows from a round.
+struct Outcome {
+    /// The partitions that must be queued again.
+    again: Vec<Arc<Partition>>,
+    jobs: Vec<Job>,
+    bytes: u64,
+    took: Duration,
+}
+
+/// Histogram of flush times (`kafka.log:type=LogFlushStats`).
+#[derive(Debug, Default)]
+pub struct FlushTimes(Histogram);
+
+impl Flusher {
+    /// Start a pool of one thread, which grows to `max_threads` on demand.
+    ///
+    /// # Errors
+    /// The first thread cannot be started.
+    pub fn start(max_threads: usize, clock: Arc<dyn Clock>) -> io::Result<Self> {
+        let shared = Arc::new(Shared {
+            queue: Mutex::default(),
+            work: Condvar::new(),
+            gathered: Condvar::new(),
+            max_threads,
+            clock,
+            times: Arc::default(),
+            requests: AtomicU64::new(0),
+        });
+        shared.spawn(&mut shared.lock())?;
+        Ok(Self(shared))
+    }
+
+    /// Histogram of flush times.
+    pub fn times(&self) -> &Arc<FlushTimes> {
+        &self.0.times
+    }
+
+    /// Number of requests that have asked for a flush so far.
+    pub fn requests(&self) -> u64 {
+        self.0.requests.load(Ordering::Relaxed)
+    }
+
+    /// Queue `partition`, which must not be queued already. [`Self::wake`] or [`Self::help`] must follow.
+    pub(super) fn queue(&self, partition: Arc<Partition>) {
+        self.0.lock().add(partition);
+    }
+
+    /// A request has queued all its partitions, or found them queued. Have the threads begin.
+    pub(super) fn wake(&self) {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
+        if own_rounds::takes_request() {
+            return;
+        }
+        let mut queue = self.0.lock();
+        let is_gathered = queue.count_request();
+        self.0.wake(queue);
+        if is_gathered {
+            self.0.gathered.notify_all();
+        }
+    }
+
+    /// As [`Self::wake`], but take part on this thread, which would only sleep until `wait` is done.
+    pub(super) fn help(&self, wait: &CommitWait) {
+        self.0.requests.fetch_add(1, Ordering::Relaxed);
+        let mut queue = self.0.lock();
+        if wait.is_unfinished() && queue.count_request() {
+            self.0.gathered.notify_all();
+        }
+        let is_short = |job: &Job| !matches!(job, Job::Maintain(..));
+        while wait.is_unfinished()
+            && let Some(at) = queue.jobs.iter().position(is_short)
+            && let Some(job) = queue.jobs.remove(at)
+        {
+            queue = self.0.run_job(queue, job, Runner::Caller);
+        }
+        self.0.wake(queue);
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+impl Partition {
+    /// Let the flushes of this broker wait for [`Self::run_flushes`] from now on.
+    pub fn hold_flushes(&self) {
+        self.flusher.0.lock().held = true;
+    }
+
+    /// Run all queued flushes of this broker on this thread.
+    pub fn run_flushes(&self) {
+        let mut queue = self.flusher.0.lock();
+        while let Some(job) = queue.jobs.pop_front() {
+            queue = self.flusher.0.run_job(queue, job, Runner::Caller);
+        }
+    }
+}
+
+impl fmt::Debug for Flusher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Flusher")
+            .field("queue", &self.0.queue)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Drop for Flusher {
+    fn drop(&mut self) {
+        self.0.lock().stopped = true;
+        self.0.work.notify_all();
+    }
+}
+
+impl Queue {
+    fn add(&mut self, partition: Arc<Partition>) {
+        let journal = partition.log.journal();
+        if !journal.is_ready() {
+            return self.jobs.push_back(Job::Flush(partition));
+        }
+        match self.round_of(journal) {
+            Some(at) => self.rounds[at].partitions.push(partition),
+            None => {
+                let journal = Arc::clone(journal);
+                self.jobs.push_front(Job::Round(Arc::clone(&journal)));
+                let partitions = vec![partition];
+                self.rounds.push(NextRound {
+                    journal,
+                    partitions,
+                    requests: 0,
+                    awaited: None,
+                });
+            }
+        }
+    }
+
+    fn round_of(&self, journal: &Arc<Journal>) -> Option<usize> {
+        (self.rounds.iter()).position(|round| Arc::ptr_eq(&round.journal, journal))
+    }
+
+    /// The next round of `journal`, for the thread that runs its current one.
+    fn next_round(&mut self, journal: &Arc<Journal>) -> &mut NextRound {
+        let at = self.round_of(journal);
+        &mut self.rounds[at.expect("invariant: a round is listed until it has ended")]
+    }
+
+    /// Count a request. True if it is the last one that a round waits for.
+    fn count_request(&mut self) -> bool {
+        let mut is_gathered = false;
+        for round in &mut self.rounds {
+            round.requests += 1;
+            is_gathered |= round.awaited == Some(round.requests);
+        }
+        is_gathered
+    }
+
+    /// A round has ended. Queue the next one if a partition waits for it.
+    fn end_round(&mut self, journal: Arc<Journal>) {
+        match self.round_of(&journal) {
+            Some(at) if self.rounds[at].partitions.is_empty() => drop(self.rounds.swap_remove(at)),
+            _ => self.jobs.push_back(Job::Round(journal)),
+        }
+    }
+
+    /// A thread that was asleep, or is new, looks for a job. It may have woken up by itself.
+    fn woke_up(&mut self) {
+        match self.waking {
+            0 => self.idle -= 1,
+            _ => self.waking -= 1,
+        }
+    }
+}
+
+impl Shared {
+    fn spawn(self: &Arc<Self>, queue: &mut Queue) -> io::Result<()> {
+        let shared = Arc::clone(self);
+        let thread = thread::Builder::new().name("ottla-flush".to_owned());
+        thread.spawn(move || shared.run())?;
+        queue.threads += 1;
+        queue.waking += 1;
+        Ok(())
+    }
+
+    /// Wake or start a thread for each job that has none coming.
+    fn wake(self: &Arc<Self>, mut queue: MutexGuard<'_, Queue>) {
+        let mut sleepers = 0;
+        while !queue.held && queue.jobs.len() > queue.waking {
+            if queue.idle > 0 {
+                (queue.idle, queue.waking) = (queue.idle - 1, queue.waking + 1);
+                sleepers += 1;
+            } else if queue.threads >= self.max_threads {
+                break;
+            } else if let Err(error) = self.spawn(&mut queue) {
+                // The existing ones do the job later.
+                ottla_runtime::debug!(%error, "cannot start another flush thread");
+                break;
+            }
+        }
+        drop(queue);
+        (0..sleepers).for_each(|_| self.work.notify_one());
+    }
+
+    fn run(self: &Arc<Self>) {
+        let mut queue = self.lock();
+        loop {
+            queue.woke_up();
+            while !queue.held
+                && let Some(job) = queue.jobs.pop_front()
+            {
+                queue = self.run_job(queue, job, Runner::Pool);
+            }
+            if queue.stopped {
+                return;
+            }
+            queue.idle += 1;
+            queue = unpoisoned(self.work.wait(queue));
+        }
+    }
+
+    /// Run `job` without the lock, leave the rest of the queue to other threads, and queue what follows from the job.
+    ///
+    /// No partition is dropped while the queue is locked: the last one would drop the [`Flusher`].
+    fn run_job<'a>(
+        self: &'a Arc<Self>,
+        queue: MutexGuard<'a, Queue>,
+        job: Job,
+        runner: Runner,
+    ) -> MutexGuard<'a, Queue> {
+        match job {
+            Job::Round(journal) => {
+                let mut queue = self.run_round(queue, &journal, runner);
+                queue.end_round(journal);
+                queue
+            }
+            Job::Flush(partition) => {
+                self.wake(queue);
+                let is_needed_again = self.flush(&partition);
+                let maintenance = maintenance(partition.log.journal(), &partition);
+                let again = is_needed_again.then_some(partition);
+                let mut queue = self.lock();
+                again.into_iter().for_each(|partition| queue.add(partition));
+                queue.jobs.extend(maintenance);
+                queue
+            }
+            Job::Maintain(journal, space) => {
+                self.wake(queue);
+                let maintain = || journal.maintain(&|bytes| space.take_for_journal(bytes));
+                let _logged_by_the_hook = catch_unwind(AssertUnwindSafe(maintain));
+                self.lock()
+            }
+        }
+    }
+
+    /// Run the round of `journal`. A thread that has nothing else to do then sends the responses, and gathers the next one.
+    fn run_round<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
+        journal: &Arc<Journal>,
+        runner: Runner,
+    ) -> MutexGuard<'a, Queue> {
+        let next = queue.next_round(journal);
+        let (partitions, served) = (take(&mut next.partitions), take(&mut next.requests));
+        self.wake(queue);
+        let (outcome, woken) = relay::hold_back(|| self.write_round(journal, partitions));
+        let mut queue = self.lock();
+        for partition in outcome.again {
+            queue.add(partition);
+        }
+        queue.jobs.extend(outcome.jobs);
+        let is_free = runner != Runner::Caller && queue.jobs.is_empty();
+        let next = queue.next_round(journal);
+        let is_due = !next.partitions.is_empty();
+        // Those that came while the round began were served, too.
+        let late = if is_due { 0 } else { take(&mut next.requests) };
+        let ended = EndedRound {
+            served: served + late,
+            waiting: next.requests,
+            bytes: outcome.bytes,
+            took: outcome.took,
+        };
+        let plan = (is_free && runner == Runner::Pool)
+            .then(|| queue.gathering.plan(&ended))
+            .flatten();
+        drop(queue);
+        if is_free && (plan.is_some() || !is_due) {
+            woken.run_here();
+        } else {
+            drop(woken);
+        }
+        let mut queue = self.lock();
+        if let Some(plan) = plan {
+            queue.next_round(journal).awaited = Some(plan.requests);
+            let is_short = |queue: &mut Queue| queue.next_round(journal).requests < plan.requests;
+            (queue, _) =
+                unpoisoned((self.gathered).wait_timeout_while(queue, plan.limit, is_short));
+            let next = queue.next_round(journal);
+            next.awaited = None;
+            let came = next.requests - ended.waiting;
+            queue.gathering.learn(&ended, came);
+        }
+        queue
+    }
+
+    /// Write the journal for `partitions`.
+    fn write_round(&self, journal: &Arc<Journal>, partitions: Vec<Arc<Partition>>) -> Outcome {
+        let (started, written) = (self.clock.monotonic(), journal.stats().written);
+        let logs: Vec<_> = (partitions.iter().map(|it| Arc::clone(&it.log))).collect();
+        // A panic must not leave the producers of any partition waiting.
+        let taken = catch_unwind(AssertUnwindSafe(|| journal.commit(&logs))).unwrap_or_default();
+        let took = self.clock.monotonic().saturating_sub(started);
+        if taken.contains(&true) {
+            self.times.0.record_time(took);
+        }
+        let maintenance = partitions.first().and_then(|any| maintenance(journal, any));
+        let (mut again, mut jobs) = (Vec::new(), Vec::new());
+        for (index, partition) in partitions.into_iter().enumerate() {
+            if taken.get(index) != Some(&true) {
+                jobs.push(Job::Flush(partition));
+            } else if catch_unwind(AssertUnwindSafe(|| partition.after_flush(true)))
+                .unwrap_or_else(|_| partition.flush_failed())
+            {
+                again.push(partition);
+            }
+        }
+        jobs.extend(maintenance);
+        Outcome {
+            again,
+            jobs,
+            bytes: journal.stats().written - written,
+            took,
+        }
+    }
+
+    /// Flush a partition. True if it must be queued again.
+    fn flush(&self, partition: &Partition) -> bool {
+        let started = self.clock.monotonic();
+        let again = catch_unwind(AssertUnwindSafe(|| partition.flush()));
+        let again = again.unwrap_or_else(|_| partition.flush_failed());
+        (self.times.0).record_time(self.clock.monotonic().saturating_sub(started));
+        again
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        lock(&self.queue)
+    }
+}
+
+/// The job that `journal` asks for, if any. `partition` is in its data directory.
+fn maintenance(journal: &Arc<Journal>, partition: &Partition) -> Option<Job> {
+    let job = || Job::Maintain(Arc::clone(journal), partition.space.load_full());
+    journal.take_due().then(job)
+}
+
+impl Collect for FlushTimes {
+    fn collect(&self, page: &mut Page) {
+        let times = self.0.quantiles(page.monotonic, 0.001, 0);
+        page.summary(Name::LogFlushTime, &[], &times);
+    }
+}
+
+#[cfg(test)]
+mod tests;

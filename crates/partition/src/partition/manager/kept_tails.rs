@@ -1,0 +1,86 @@
+//! Truncates the logs of followers, and knows which of them have kept records in files (`partition/kept_tail.rs`).
+
+use ottla_protocol::ids::{LeaderEpoch, Offset, TopicPartition};
+use ottla_storage::TailKind;
+use ottla_storage::error::AppendError;
+
+use super::PartitionManager;
+use crate::partition::Partition;
+use crate::partition::kept_tail::Divergence;
+
+impl PartitionManager {
+    /// Remove the records of a follower from offset `from` on, for the leader of `leader_epoch`.
+    pub(in crate::partition) fn truncate_tail(
+        &self,
+        partition: &Partition,
+        leader_epoch: LeaderEpoch,
+        from: Offset,
+    ) -> Result<(), AppendError> {
+        let (log, reader) = (partition.log(), partition.reader());
+        let end = reader.log_end_offset();
+        let divergence = Divergence {
+            // Records below the start of the log were deleted on purpose.
+            from: from.max(reader.log_start_offset()),
+            end,
+            high_watermark: partition.offsets().high_watermark,
+            last_epoch: reader.epoch_at(end.plus(-1)),
+            leader_epoch,
+            allows_unclean: partition.rules().allows_unclean_election,
+        };
+        let Some(kind) = divergence.tail_kind() else {
+            return self.logs.truncate_to(log, from, self.now());
+        };
+        let files = self.logs.truncate_and_keep(log, from, kind, self.now())?;
+        let partition = &partition.id;
+        match kind {
+            TailKind::Committed => {
+                ottla_runtime::warn!(%partition, %from, %end, ?files, "removed committed records, because the leader does not have them after an unclean election or a lost disk; they are kept in files");
+            }
+            TailKind::Doubtful => {
+                ottla_runtime::warn!(%partition, %from, %end, ?files, "removed records that the leader does not have; they are kept in files, because they may have been committed");
+            }
+        }
+        self.look_for_tails(partition);
+        Ok(())
+    }
+
+    /// Look for kept records in the directories of all replicas that may have followed a leader.
+    pub(super) fn find_kept_tails(&self) {
+        if !self.config.is_single_node() {
+            let logs = self.logs.list();
+            (logs.iter()).for_each(|log| self.look_for_tails(log.topic_partition()));
+        }
+    }
+
+    /// Forget the files that an operator has deleted.
+    pub(super) fn check_kept_tails(&self) {
+        (self.kept_tails().iter()).for_each(|(partition, _)| self.look_for_tails(partition));
+    }
+
+    fn look_for_tails(&self, partition: &TopicPartition) {
+        let found = self
+            .logs
+            .get(partition)
+            .map(|log| self.logs.kept_tail(&log));
+        // A directory that cannot be listed keeps what is known of it.
+        if let Ok(kind) = found.transpose() {
+            self.kept_tails.set(partition, kind.flatten());
+        }
+    }
+
+    /// The replicas that have kept truncated records in files, by name.
+    pub fn kept_tails(&self) -> Vec<(TopicPartition, TailKind)> {
+        self.kept_tails.list()
+    }
+
+    /// The replicas that have removed committed records, in one line; `None` if there are none.
+    pub fn truncation_summary(&self) -> Option<String> {
+        let mut kept = self.kept_tails();
+        kept.retain(|(_, kind)| *kind == TailKind::Committed);
+        let (first, suffix) = (&kept.first()?.0, TailKind::Committed.suffix());
+        Some(format!(
+            "{} replicas have removed committed records that their leaders lack, such as {first}; the records are in the files *{suffix}",
+            kept.len()
+        ))
+    }
+}

@@ -1,0 +1,141 @@
+//! Partitions with replicas on other brokers: their events, and the periodic jobs for them.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::PartitionManager;
+use crate::lock::lock;
+use crate::metadata::image::PartitionRegistration;
+use crate::partition::Partition;
+use crate::partition::offline::Cause;
+use crate::partition::replication::ReplicaEvent;
+use crate::partition::role::{Assignment, Role};
+use crate::partition::throttling::ReplicationQuotas;
+use crate::partition::topic::Slot;
+use crate::telemetry::sample::ReplicationSample;
+
+impl PartitionManager {
+    /// What the partitions want from other brokers. `None` if somebody has taken it already.
+    pub fn take_replica_events(&self) -> Option<mpsc::UnboundedReceiver<ReplicaEvent>> {
+        lock(&self.replica_events).take()
+    }
+
+    /// The open partitions with replicas on other brokers, too.
+    pub(super) fn with_other_replicas(&self) -> Vec<Arc<Partition>> {
+        let topics = self.topics();
+        let partitions = topics.iter().flat_map(|topic| topic.with_other_replicas());
+        partitions.cloned().collect()
+    }
+
+    /// The limits on the bandwidth of replication.
+    pub fn replication_quotas(&self) -> &ReplicationQuotas {
+        &self.replicas.quotas
+    }
+
+    /// Count record bytes that were fetched from a leader.
+    pub fn count_replicated(&self, bytes: u64) {
+        self.telemetry.topics.replicated_in(bytes);
+    }
+
+    /// The state of replication, for metrics.
+    pub fn replication_sample(&self) -> ReplicationSample {
+        let partitions = self.with_other_replicas();
+        let lags = partitions.iter().map(|partition| partition.lag());
+        ReplicationSample {
+            max_lag: lags.max().unwrap_or(0),
+            ..self.replicas.isr_updates()
+        }
+    }
+
+    /// Remove replicas from the ISR that are not caught up. To be called at least twice per `replica.lag.time.max.ms`.
+    pub fn shrink_isrs(&self) {
+        (self.with_other_replicas().iter()).for_each(|partition| partition.shrink_isr());
+    }
+
+    /// Have replicas that cannot be written reported to the controller, and those that can be written again. Slow ones
+    /// give way. To be called every second.
+    pub fn check_replicas(&self) {
+        self.note_lost_records();
+        self.save_incomplete_replicas();
+        self.check_kept_tails();
+        let slow = &self.replicas.slow_brokers;
+        let (have_changed, slow) = (slow.check(self.clock.monotonic()), slow.ids().to_vec());
+        let is_slow = slow.contains(&self.config.node_id());
+        for topic in self.topics() {
+            let mut is_due = topic.has_offline_replica() || have_changed || is_slow;
+            for partition in topic.with_other_replicas() {
+                if !slow.is_empty() {
+                    partition.shrink_isr();
+                }
+                if have_changed {
+                    // A follower that has recovered joins the ISR at its next fetch, also if there are no new records.
+                    partition.waiters().wake_all();
+                }
+                is_due |= partition.check_write_health();
+                if partition.log().failure().is_some() {
+                    // Within a fetch session the leader would go on seeing the last offset that was reported.
+                    let event = ReplicaEvent::StopFollowing(Arc::clone(partition));
+                    self.replicas.send(event);
+                    self.replace_vanished(partition);
+                }
+            }
+            if is_due {
+                self.check_directories([topic.id]);
+            }
+        }
+    }
+
+    /// Have a new log created for a failed one whose directory has disappeared, once nothing depends on this replica.
+    fn replace_vanished(&self, partition: &Arc<Partition>) {
+        let _guard = self.lock_updates();
+        let (index, broker) = (partition.id.partition, self.config.node_id());
+        let Some(topic) = self.topic_by_id(partition.topic_id) else {
+            return;
+        };
+        let Some(slot) = topic.slot(index) else {
+            return;
+        };
+        // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
+        let has_given_way = |known: &Arc<PartitionRegistration>| {
+            known.has_leader()
+                && known.is_directory_lost(broker)
+                && !known.isr.contains(&broker)
+                && !known.eligible_leader_replicas.contains(&broker)
+        };
+        let Some(registration) = slot.registration().filter(has_given_way) else {
+            return;
+        };
+        if !self.logs.forget_vanished(partition.log()) {
+            return;
+        }
+        ottla_runtime::warn!(partition = %partition.id, "the directory of the log has disappeared: copying the partition from its leader again");
+        let assignment = slot.assignment();
+        let role = Role::None;
+        slot.apply(Assignment { role, ..assignment }, None);
+        let empty = Slot::new(assignment, Some(registration));
+        empty.set_offline();
+        self.write().put(&Arc::new(topic.with_slot(index, empty)));
+        let cause = Cause {
+            message: "the directory of the log has disappeared".to_owned(),
+            is_transient: true,
+        };
+        (self.offline).add(&partition.id, cause, self.clock.monotonic());
+    }
+
+    /// Checkpoint the high watermarks of partitions with several replicas.
+    pub fn checkpoint_high_watermarks(&self) {
+        let partitions = self.with_other_replicas();
+        let offsets: Vec<_> = (partitions.iter())
+            .map(|partition| {
+                (
+                    Arc::clone(partition.log()),
+                    partition.offsets().high_watermark,
+                )
+            })
+            .collect();
+        if let Err(error) = self.logs.checkpoint_high_watermarks(&offsets) {
+            ottla_runtime::error!(%error, "cannot checkpoint high watermarks");
+        }
+    }
+}

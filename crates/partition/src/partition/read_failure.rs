@@ -1,0 +1,29 @@
+//! Logs why a fetch could not read a log. The client gets only an error code, and most clients retry without a word.
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Offset;
+use ottla_storage::error::ReadError;
+use ottla_storage::scrub::segment_in;
+
+use crate::error_code;
+use crate::partition::Partition;
+use crate::partition::role::Role;
+
+impl Partition {
+    /// The error code for a fetch at `offset` that has failed. Damage and errors of the disk are also logged, and
+    /// make the segment suspect.
+    pub fn report_read_failure(&self, offset: Offset, error: &ReadError) -> ResponseError {
+        // The files of a replica that was just deleted are missing on purpose.
+        let is_expected = matches!(error, ReadError::OffsetOutOfRange { .. })
+            || self.assignment().role == Role::None;
+        if !is_expected {
+            self.suspect(segment_in(error).unwrap_or(offset));
+        }
+        if !is_expected
+            && let Some(suppressed) = self.read_failures.pass(self.context().wall_time())
+        {
+            ottla_runtime::error!(partition = %self.id, %offset, %error, suppressed, "cannot read the log for a fetch");
+        }
+        error_code::of_read(error)
+    }
+}

@@ -1,0 +1,379 @@
+//! The leader's side of replication: records the fetches of followers, and advances the high watermark and the ISR. The
+//! decisions are those of [`LeaderState`].
+//!
+//! A partition with a single replica has no [`LeaderState`], and none of this costs it time.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, Offset};
+use ottla_storage::Log;
+
+use crate::lock::lock;
+use crate::metadata::image::{ClusterImage, PartitionRegistration};
+use crate::metadata::lease::Lease;
+use crate::partition::flushed_offset::CommitWait;
+use crate::partition::in_sync_replicas::{IsrAnswer, ProposalId};
+use crate::partition::leader_state::{
+    Answered, DecisionInputs, IsrProposal, LeaderOffsets, LeaderState,
+};
+use crate::partition::replica::ReplicaFetch;
+use crate::partition::replica_context::ALONE;
+use crate::partition::returning_follower::CatchUp;
+use crate::partition::role::Assignment;
+use crate::partition::write_health::RefusedWrite;
+use crate::partition::{NotAppended, Partition, Uncommitted};
+
+pub use crate::partition::replica_context::{ReplicaContext, ReplicaEvent};
+
+/// The replicas of a partition, apart from its own log.
+#[derive(Default)]
+pub(super) struct Replication {
+    /// Set if this broker leads the partition and it has other replicas. Changes only while the log's lock is held.
+    has_followers: AtomicBool,
+    /// Present if `has_followers`. Locked after the log, if both are locked.
+    leader: Mutex<Option<Box<LeaderState>>>,
+    /// Requests that wait until the high watermark has reached an offset.
+    waiting: Mutex<Vec<(Offset, CommitWait)>>,
+    /// Held while the role changes, and while a follower's log is truncated.
+    pub(super) role_change: Mutex<()>,
+    /// Number of committed records that this follower does not have yet.
+    pub(super) lag: AtomicU64,
+    /// Set while this follower has taken over a log start offset that is not checkpointed yet: the earlier one, which it
+    /// still reports. Locked after the log.
+    pub(super) reported_start: Mutex<Option<Offset>>,
+    /// How often this follower has truncated its log. Changes only while the log's lock is held.
+    pub(super) truncations: AtomicU64,
+    /// Set while the log may be unable to take records. No other lock is taken while this one is held.
+    pub(super) refused_write: Mutex<Option<RefusedWrite>>,
+    /// The log start offset that a leader has last told this follower.
+    pub(super) leader_start: AtomicI64,
+    /// Only for followers of compacted topics.
+    pub(super) catch_up: Mutex<CatchUp>,
+    context: Option<Arc<ReplicaContext>>,
+}
+
+impl Partition {
+    /// Make the partition one of a broker that can have other replicas.
+    pub(super) fn with_context(mut self, context: Arc<ReplicaContext>) -> Self {
+        self.replication.context = Some(context);
+        self
+    }
+
+    pub(super) fn context(&self) -> &ReplicaContext {
+        self.replication.context.as_deref().unwrap_or(&ALONE)
+    }
+
+    /// Whether this broker leads the partition and it has other replicas.
+    pub(crate) fn has_followers(&self) -> bool {
+        self.replication.has_followers.load(Ordering::Acquire)
+    }
+
+    /// Whether another broker may lead the partition by now, without the knowledge of this one.
+    pub fn may_be_deposed(&self, lease: &Lease, now: Duration) -> bool {
+        if !self.has_followers() || !lease.has_expired(now) {
+            return false;
+        }
+        let successors = self
+            .lock_leader()
+            .as_ref()
+            .map(|it| it.possible_successors());
+        successors.is_none_or(|successors| !lease.is_followed_by(&successors, now))
+    }
+
+    pub(super) fn lock_leader(&self) -> MutexGuard<'_, Option<Box<LeaderState>>> {
+        lock(&self.replication.leader)
+    }
+
+    /// The state of the replicas, if this broker leads the partition and it has others.
+    pub fn leader_state(&self) -> Option<LeaderState> {
+        self.lock_leader().as_deref().cloned()
+    }
+
+    /// Whether this broker leads the partition, and `broker` has another replica of it.
+    pub(super) fn is_follower(&self, broker: BrokerId) -> bool {
+        let leader = self.lock_leader();
+        (leader.as_ref()).is_some_and(|leader| leader.follower(broker).is_some())
+    }
+
+    /// Whether this broker leads the partition, and `follower` is in the ISR.
+    pub fn is_in_sync(&self, follower: BrokerId) -> bool {
+        let leader = self.lock_leader();
+        (leader.as_ref()).is_some_and(|leader| leader.isr().committed().contains(&follower))
+    }
+
+    /// Whether a new leader does not know yet how much the previous one has committed: consumers may have seen more.
+    pub fn is_behind_previous_leader(&self) -> bool {
+        self.has_followers()
+            && (self.lock_leader().as_ref()).is_some_and(|leader| leader.is_behind_previous())
+    }
+
+    pub(super) fn min_isr(&self) -> usize {
+        usize::try_from(self.rules().min_in_sync_replicas).unwrap_or(usize::MAX)
+    }
+
+    fn decision_inputs<'a>(&self, cluster: &'a ClusterImage) -> DecisionInputs<'a> {
+        let context = self.context();
+        DecisionInputs {
+            cluster,
+            leader_end: self.reader().log_end_offset(),
+            now: context.now(),
+            max_lag: context.max_lag,
+            min_isr: self.min_isr(),
+        }
+    }
+
+    /// Take over the replicas in the registration, if this broker leads the partition and there are others. The caller holds
+    /// the log's lock. True if consumers may see more than before.
+    pub(super) fn set_replicas(
+        &self,
+        log: &mut Log,
+        old: Assignment,
+        registration: Option<&PartitionRegistration>,
+    ) -> bool {
+        let has_followers = &self.replication.has_followers;
+        let mut leader = self.lock_leader();
+        let Some(registration) = registration else {
+            has_followers.store(false, Ordering::Release);
+            *leader = None;
+            return false;
+        };
+        let now = self.context().now();
+        let end = log.log_end_offset();
+        let epoch_start = log
+            .epochs()
+            .latest()
+            .map_or(end, |latest| latest.start_offset);
+        match leader.as_mut() {
+            Some(leader) => {
+                let isr = leader.isr();
+                let (before, was_changing) = (isr.committed().len(), isr.is_changing());
+                let has_left = |id: &BrokerId| {
+                    registration.is_directory_lost(*id) && !registration.isr.contains(id)
+                };
+                // A follower that cannot write leaves before it is found to lag.
+                let has_lost_follower = isr.committed().iter().any(has_left);
+                leader.apply(registration, epoch_start, now);
+                // The metadata with a proposed change often arrives before the controller's answer.
+                if was_changing || has_lost_follower {
+                    let after = leader.isr().committed().len();
+                    self.context().count_isr_update(before, after, false);
+                }
+            }
+            None => {
+                let high_watermark = self.offsets().high_watermark;
+                let locally_durable_end = if old.is_leader() {
+                    // As the only replica, this broker has committed only what was durable on it.
+                    high_watermark
+                } else if self.rules().flush_on_acks_all {
+                    // A producer may wait for any of the others, so `apply` requests a flush.
+                    log.durable_offset()
+                } else {
+                    end
+                };
+                let offsets = LeaderOffsets {
+                    epoch_start,
+                    locally_durable_end,
+                    high_watermark,
+                };
+                let state = LeaderState::new(self.context().broker(), registration, offsets, now);
+                *leader = Some(Box::new(state));
+            }
+        }
+        has_followers.store(true, Ordering::Release);
+        drop(leader);
+        self.advance_high_watermark(log)
+    }
+
+    /// This broker, the leader, has appended records from offset `base` on. The caller holds the log's lock.
+    pub(super) fn appended_for_followers(&self, base: Offset) {
+        let now = self.context().now();
+        if let Some(leader) = self.lock_leader().as_mut() {
+            leader.appended(base, now);
+        }
+    }
+
+    /// All records below `upto` are as durable on this broker as they have to be. The caller holds the log's lock. True if
+    /// consumers may see more than before.
+    pub(super) fn commit(&self, log: &mut Log, upto: Offset) -> bool {
+        if !self.has_followers() {
+            return self.raise_high_watermark(log, upto);
+        }
+        if let Some(leader) = self.lock_leader().as_mut() {
+            leader.raise_locally_durable_end(upto);
+        }
+        self.advance_high_watermark(log)
+    }
+
+    /// Raise the high watermark to what all in-sync replicas have.
+    fn advance_high_watermark(&self, log: &mut Log) -> bool {
+        let cluster = self.context().cluster();
+        let inputs = self.decision_inputs(&cluster);
+        let committed = (self.lock_leader().as_mut()).map(|leader| leader.advance(&inputs));
+        let Some(committed) = committed.filter(|to| *to > self.offsets().high_watermark) else {
+            return false;
+        };
+        let is_raised = self.raise_high_watermark(log, committed);
+        self.complete_waits(committed);
+        is_raised
+    }
+
+    /// Check that there are enough in-sync replicas for records with acks=all.
+    pub(super) fn check_min_isr(&self) -> Result<(), NotAppended> {
+        let leader = self.lock_leader();
+        let check = |leader: &LeaderState| leader.check_min_isr(self.min_isr());
+        leader.as_deref().map_or(Ok(()), check)
+    }
+
+    /// Check that everything below `upto` is committed, with enough in-sync replicas.
+    pub(super) fn check_replicated(&self, upto: Offset) -> Result<(), ResponseError> {
+        let leader = self.lock_leader();
+        let check = |leader: &LeaderState| leader.check_committed(upto, self.min_isr());
+        leader.as_deref().map_or(Ok(()), check)
+    }
+
+    /// Let `wait` end only when the high watermark has reached the end of `records`, or this broker is no longer the leader.
+    pub(super) fn wait_for_replicas(&self, records: Uncommitted, wait: &CommitWait) {
+        let mut waiting = lock(&self.replication.waiting);
+        // Checked with the lock held, so that what completes the waits comes before this or finds it.
+        let is_pending = self.offsets().high_watermark < records.upto
+            && self.has_followers()
+            && self.is_leader_since(records.leader_epoch);
+        if is_pending {
+            // Remove requests that have timed out, before the list would have to grow.
+            if waiting.len() == waiting.capacity() {
+                waiting.retain(|(_, wait)| wait.is_needed());
+            }
+            wait.add_step();
+            waiting.push((records.upto, wait.clone()));
+        }
+    }
+
+    fn complete_waits(&self, high_watermark: Offset) {
+        let mut waiting = lock(&self.replication.waiting);
+        waiting.retain(|(upto, wait)| {
+            let is_done = *upto <= high_watermark;
+            if is_done {
+                wait.finish_step();
+            }
+            !is_done
+        });
+    }
+
+    /// End all waits for replicas, because there are none any more. If this broker still leads the partition, the requests
+    /// wait until their records are on disk.
+    pub(super) fn release_waits(self: &Arc<Self>, assignment: Assignment) {
+        let waiting = std::mem::take(&mut *lock(&self.replication.waiting));
+        for (upto, wait) in waiting {
+            if assignment.is_leader() {
+                let records = Uncommitted {
+                    upto,
+                    leader_epoch: assignment.leader_epoch,
+                    must_flush: true,
+                    must_replicate: true,
+                };
+                self.commit_upto(records, &wait);
+            }
+            wait.finish_step();
+        }
+    }
+
+    /// Record a follower's fetch, after its records were read.
+    ///
+    /// # Errors
+    /// NOT_LEADER_OR_FOLLOWER if the request is outdated.
+    pub fn follower_fetched(
+        self: &Arc<Self>,
+        follower: BrokerId,
+        fetch: &ReplicaFetch,
+    ) -> Result<(), ResponseError> {
+        let cluster = self.context().cluster();
+        let (proposal, can_advance) = {
+            let mut leader = self.lock_leader();
+            let leader = leader.as_mut();
+            let leader = leader.ok_or(ResponseError::NotLeaderOrFollower)?;
+            leader.fetched(follower, fetch, &cluster)?;
+            self.spare_slow_followers(leader);
+            let proposal = leader.expand(follower, &cluster);
+            (
+                proposal,
+                leader.can_advance(&self.decision_inputs(&cluster)),
+            )
+        };
+        if can_advance {
+            self.commit_replicated();
+        }
+        self.submit(proposal);
+        Ok(())
+    }
+
+    /// Commit what all in-sync replicas have, if this broker leads the partition and they are enough.
+    pub(super) fn commit_replicated(&self) {
+        let is_raised = {
+            let mut log = self.lock_log();
+            self.has_followers() && self.advance_high_watermark(&mut log)
+        };
+        if is_raised {
+            self.waiters.wake_all();
+        }
+    }
+
+    /// Remove replicas from the ISR that are not caught up.
+    pub fn shrink_isr(self: &Arc<Self>) {
+        if !self.has_followers() {
+            return;
+        }
+        let cluster = self.context().cluster();
+        let inputs = self.decision_inputs(&cluster);
+        let proposal = (self.lock_leader().as_mut()).and_then(|leader| {
+            self.spare_slow_followers(leader);
+            leader.shrink(&inputs)
+        });
+        if let Some(proposal) = &proposal {
+            ottla_runtime::info!(partition = %self.id, isr = ?proposal.isr, "removing replicas from the ISR that are not caught up, or have a slow disk");
+        }
+        self.submit(proposal);
+    }
+
+    fn spare_slow_followers(&self, leader: &mut LeaderState) {
+        leader.spare(&self.context().slow_brokers.ids(), self.min_isr());
+    }
+
+    fn submit(self: &Arc<Self>, proposal: Option<IsrProposal>) {
+        if let Some(proposal) = proposal {
+            let event = ReplicaEvent::AlterPartition(Arc::clone(self), proposal);
+            self.context().send(event);
+        }
+    }
+
+    /// Apply the controller's answer to a proposed ISR.
+    pub fn isr_answered(&self, proposal: ProposalId, answer: IsrAnswer) -> Answered {
+        let is_refused = matches!(answer, IsrAnswer::Refused(_));
+        let mut log = self.lock_log();
+        let answered = (self.lock_leader().as_mut()).map_or(Answered::Settled, |leader| {
+            let before = leader.isr().committed().len();
+            let answered = leader.answered(proposal, answer);
+            let after = leader.isr().committed().len();
+            (self.context()).count_isr_update(before, after, is_refused);
+            answered
+        });
+        let is_raised = answered == Answered::Changed && self.advance_high_watermark(&mut log);
+        drop(log);
+        if is_raised {
+            self.waiters.wake_all();
+        }
+        answered
+    }
+
+    /// The lowest log start offset of all live replicas.
+    pub fn low_watermark(&self) -> Offset {
+        let own_start = self.reader().log_start_offset();
+        let cluster = self.context().cluster();
+        let leader = self.lock_leader();
+        (leader.as_ref()).map_or(own_start, |leader| {
+            leader.low_watermark(own_start, &cluster)
+        })
+    }
+}
