@@ -19,8 +19,6 @@ pub mod cli;
 #[doc(hidden)]
 pub mod cluster;
 #[doc(hidden)]
-pub mod coordinator;
-#[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]
 pub mod housekeeping;
@@ -34,13 +32,13 @@ pub mod replica;
 pub mod request;
 mod schema_registry;
 pub mod server;
-#[doc(hidden)]
-pub mod share;
 mod status_page;
 mod supervisor;
 
 pub use ottla_client::client;
 pub use ottla_config::config;
+#[doc(hidden)]
+pub use ottla_coordinator::{coordinator, share};
 pub use ottla_metadata::metadata;
 #[doc(hidden)]
 pub use ottla_metadata::response_budget;

@@ -1,0 +1,511 @@
+//! The group coordinator of this broker: runs the shards of `__consumer_offsets` and routes requests to them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, TopicId};
+use tokio::sync::oneshot;
+use uuid::Uuid;
+
+use super::assignor::Assignor;
+use super::config::{
+    ConsumerTimings, DynamicConfigs, GroupConfig, MigrationPolicy, ShareTimings, StreamsSettings,
+};
+use super::deleted_offsets;
+use super::memory::GroupLimits;
+use super::message::{GroupRequest, GroupResponse};
+use super::records::GroupRecord;
+use super::topics::Topics;
+use crate::clock::Clock;
+use crate::computation::spawn;
+use crate::config::{
+    BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
+};
+use crate::coordinator::group::{self, GroupShard, partition_for};
+use crate::coordinator::runtime::{Answer, CoordinatorRuntime, CurrentRuntime, ShardContext};
+use crate::metadata::delta::MetadataDelta;
+use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::metadata::metadata_publisher::MetadataPublisher;
+use crate::metadata::topic_name::OFFSETS_TOPIC;
+use crate::partition::manager::PartitionManager;
+use crate::partition::topic::Topic;
+use crate::shutdown::Shutdown;
+use crate::telemetry::Page;
+use crate::telemetry::events::EventLog;
+
+/// The group coordinator of this broker.
+pub struct GroupCoordinator {
+    config: Arc<GroupConfig>,
+    limits: GroupLimits,
+    max_content: usize,
+    /// `offsets.commit.timeout.ms`
+    write_timeout: Duration,
+    view: Arc<ImageView>,
+    clock: Arc<dyn Clock>,
+    shutdown: Shutdown,
+    runtime: tokio::runtime::Handle,
+    partitions: Arc<PartitionManager>,
+    shards: CurrentRuntime<GroupShard>,
+    events: Option<Arc<EventLog>>,
+}
+
+/// The coordinator's settings from the broker configuration.
+fn group_config(settings: &GroupSettings, share: &ShareSettings) -> GroupConfig {
+    GroupConfig {
+        initial_rebalance_delay_ms: settings.group_initial_rebalance_delay_ms,
+        min_session_timeout_ms: settings.group_min_session_timeout_ms,
+        max_session_timeout_ms: settings.group_max_session_timeout_ms,
+        max_size: usize::try_from(settings.group_max_size).unwrap_or(usize::MAX),
+        consumer_max_size: usize::try_from(settings.group_consumer_max_size).unwrap_or(usize::MAX),
+        streams_max_size: usize::try_from(settings.group_streams_max_size).unwrap_or(usize::MAX),
+        share_max_size: usize::try_from(share.group_share_max_size).unwrap_or(0),
+        migration_policy: MigrationPolicy::by_name(&settings.group_consumer_migration_policy)
+            .unwrap_or(MigrationPolicy::Bidirectional),
+        offset_metadata_max: usize::try_from(settings.offset_metadata_max_bytes).unwrap_or(0),
+        offsets_retention_ms: i64::from(settings.offsets_retention_minutes) * 60_000,
+        offsets_retention_check_interval_ms: settings.offsets_retention_check_interval_ms,
+        ..GroupConfig::default()
+    }
+}
+
+impl GroupCoordinator {
+    /// Adds the series of the limits on the memory of groups.
+    pub fn write_limits(&self, page: &mut Page) {
+        self.limits
+            .members
+            .usage()
+            .write("group_members_bytes", page);
+        self.limits
+            .offsets
+            .usage()
+            .write("group_offsets_bytes", page);
+    }
+
+    /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.
+    pub fn new(
+        config: &BrokerConfig,
+        max_content: usize,
+        image: &MetadataImage,
+        partitions: Arc<PartitionManager>,
+        clock: Arc<dyn Clock>,
+        shutdown: Shutdown,
+    ) -> Self {
+        Self {
+            config: Arc::new(group_config(&config.groups, &config.share)),
+            limits: GroupLimits::new(
+                config.groups.ottla_group_members_memory_bytes,
+                config.groups.ottla_group_offsets_memory_bytes,
+            ),
+            max_content,
+            write_timeout: Duration::from_millis(
+                u64::try_from(config.groups.offsets_commit_timeout_ms).unwrap_or(0),
+            ),
+            view: Arc::new(ImageView::new(image, config)),
+            clock,
+            shutdown,
+            runtime: tokio::runtime::Handle::current(),
+            partitions: Arc::clone(&partitions),
+            shards: CurrentRuntime::new(OFFSETS_TOPIC, partitions),
+            events: None,
+        }
+    }
+
+    /// The same coordinator, whose rebalances are among these events.
+    pub fn reporting_to(mut self, events: Arc<EventLog>) -> Self {
+        self.events = Some(events);
+        self
+    }
+
+    /// Start the shards that this broker leads if the offsets topic exists, and return whether it does. From then on they
+    /// follow the metadata.
+    pub fn start(&self) -> bool {
+        if self.shards.active().is_none() {
+            self.shards.follow(|topic| self.new_runtime(topic));
+            for id in self.partitions.returning() {
+                self.tell_offsets(id);
+            }
+        }
+        self.shards.active().is_some()
+    }
+
+    /// Send a request to the shard that owns `group`.
+    ///
+    /// # Errors
+    /// NOT_COORDINATOR if the shard is not on this broker or stops, COORDINATOR_LOAD_IN_PROGRESS while it is loading.
+    pub async fn ask(
+        &self,
+        group: &str,
+        request: GroupRequest,
+    ) -> Result<GroupResponse, ResponseError> {
+        let shard = self.shard_of(group).ok_or(ResponseError::NotCoordinator)?;
+        self.ask_shard(shard, request).await
+    }
+
+    /// The shard that owns `group`; `None` if the offsets topic does not exist.
+    pub fn shard_of(&self, group: &str) -> Option<usize> {
+        Some(partition_for(group, self.shards.active()?.shard_count()))
+    }
+
+    /// The shards of the partitions that this broker leads.
+    pub fn led_shards(&self) -> Vec<usize> {
+        (self.shards.active()).map_or_else(Vec::new, |shards| shards.led())
+    }
+
+    /// Number of shards, including those on other brokers.
+    pub fn shard_count(&self) -> usize {
+        self.shards
+            .active()
+            .map_or(0, |shards| shards.shard_count())
+    }
+
+    /// Send a request to one shard; fails like [`Self::ask`].
+    pub async fn ask_shard(
+        &self,
+        shard: usize,
+        request: GroupRequest,
+    ) -> Result<GroupResponse, ResponseError> {
+        let shards = self.shards.active().ok_or(ResponseError::NotCoordinator)?;
+        shards.ask(shard, request).await
+    }
+
+    /// The configuration of a group: its own configs, and the broker's for the others.
+    #[deprecated(note = "read a group's configs with DescribeConfigs")]
+    pub fn config_of(&self, group: &str) -> DynamicGroupConfig {
+        self.view.group(group)
+    }
+
+    /// Numbers of shards of this broker that are loading, active and failed.
+    pub fn shard_states(&self) -> [usize; 3] {
+        let shards = self.shards.active();
+        shards.map(|shards| shards.states()).unwrap_or_default()
+    }
+
+    /// The broker that coordinates `group` according to `image`; `None` if no broker does at the moment.
+    pub fn coordinator_of(&self, image: &MetadataImage, group: &str) -> Option<BrokerId> {
+        self.shards.coordinator_of(image, group)
+    }
+
+    /// Why some shards are unavailable, for log messages; `None` if all are available.
+    pub fn failure(&self) -> Option<String> {
+        self.shards.active()?.failure()
+    }
+
+    /// The committed offsets of these topics in all groups.
+    ///
+    /// # Errors
+    /// As [`Self::ask`], for any of the shards.
+    pub async fn offsets_of_topics(
+        &self,
+        topics: Arc<[Arc<str>]>,
+    ) -> Result<Vec<GroupRecord>, ResponseError> {
+        let Some(shards) = self.shards.active() else {
+            return Ok(Vec::new());
+        };
+        let request = || GroupRequest::TopicOffsets(Arc::clone(&topics));
+        let asked = (shards.led().into_iter()).map(|shard| shards.ask(shard, request()));
+        let mut offsets = Vec::new();
+        for response in futures_util::future::join_all(asked).await {
+            if let GroupResponse::TopicOffsets(mut of_shard) = response? {
+                offsets.append(&mut of_shard);
+            }
+        }
+        Ok(offsets)
+    }
+
+    /// Complete the return of a topic from the trash: its committed offsets are restored and durable, and the trash no
+    /// longer has it.
+    ///
+    /// # Errors
+    /// The group coordinator is not available, or a file cannot be written. The caller should retry later.
+    pub async fn complete_return(&self, id: TopicId) -> io::Result<()> {
+        if let Some(shards) = self.shards.active() {
+            let offsets = self.returning_offsets(id, shards.shard_count());
+            let asked = offsets
+                .into_iter()
+                .map(|(shard, records)| shards.ask(shard, GroupRequest::RestoreOffsets(records)));
+            for response in futures_util::future::join_all(asked).await {
+                match response {
+                    Ok(GroupResponse::OffsetsRestored(Ok(()))) => {}
+                    _ => return Err(io::Error::other("the group coordinator is not available")),
+                }
+            }
+        }
+        let partitions = Arc::clone(&self.partitions);
+        let completed = spawn::blocking(move || partitions.complete_return(id));
+        completed.await.map_err(io::Error::other)?
+    }
+
+    /// The committed offsets of a topic that is being brought back, by shard.
+    fn returning_offsets(&self, id: TopicId, shards: usize) -> BTreeMap<usize, Vec<GroupRecord>> {
+        let mut by_shard = BTreeMap::new();
+        let Some(bytes) = self.partitions.returning_offsets(id) else {
+            return by_shard;
+        };
+        match deleted_offsets::decode(&bytes) {
+            Err(error) => {
+                ottla_runtime::error!(topic = %id, %error, "cannot restore the committed offsets of a deleted topic");
+            }
+            Ok(records) => {
+                for record in records {
+                    if let GroupRecord::OffsetCommit(key, _) = &record {
+                        let shard = partition_for(&key.group, shards);
+                        by_shard.entry(shard).or_insert_with(Vec::new).push(record);
+                    }
+                }
+            }
+        }
+        by_shard
+    }
+
+    /// Keep the offsets of deleted topics in the trash, once all shards have sent them.
+    fn keep_offsets(
+        &self,
+        topics: HashMap<Arc<str>, TopicId>,
+        responses: Vec<oneshot::Receiver<Answer<GroupShard>>>,
+    ) {
+        let (partitions, now) = (Arc::clone(&self.partitions), self.clock.now());
+        spawn::task_on(&self.runtime, async move {
+            let mut records = Vec::new();
+            for response in responses {
+                // Otherwise those that were collected before the deletion are kept.
+                let Ok(Ok(GroupResponse::TopicOffsets(mut offsets))) = response.await else {
+                    return;
+                };
+                records.append(&mut offsets);
+            }
+            let offsets = deleted_offsets::encode_by_topic(records, &topics, now);
+            let write = move || {
+                for (id, offsets) in offsets {
+                    partitions.keep_offsets(id, &offsets);
+                }
+            };
+            let _ = spawn::blocking(write).await;
+        });
+    }
+
+    /// Restore the committed offsets of a topic before any client learns that it exists again.
+    fn tell_offsets(&self, id: TopicId) {
+        if let Some(shards) = self.shards.active() {
+            for (shard, records) in self.returning_offsets(id, shards.shard_count()) {
+                shards.tell(shard, GroupRequest::RestoreOffsets(records));
+            }
+        }
+    }
+
+    fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<GroupShard> {
+        let (config, view) = (self.config.clone(), self.view.clone());
+        let (limits, events) = (self.limits.clone(), self.events.clone());
+        let assignors = Assignor::configured(&view.config.groups.group_consumer_assignors);
+        let new_shard = move || {
+            let new_id = Box::new(Uuid::new_v4);
+            GroupShard::new(config.clone(), view.clone(), view.clone(), new_id)
+                .limited_by(&limits)
+                .with_assignors(assignors.clone())
+                .reporting_to(events.clone())
+        };
+        let context = ShardContext {
+            clock: Arc::clone(&self.clock),
+            max_content: self.max_content,
+            write_timeout: self.write_timeout,
+            run_task: Box::new(|_, never| match never {}),
+        };
+        let (shutdown, runtime) = (self.shutdown.clone(), self.runtime.clone());
+        let partitions = topic.partition_count();
+        CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime)
+    }
+}
+
+impl fmt::Debug for GroupCoordinator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupCoordinator")
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Starts and stops shards as this broker gains and loses the leadership of their partitions, and deletes the committed
+/// offsets of deleted topics, and restores those of topics that come back from the trash.
+impl MetadataPublisher for GroupCoordinator {
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        self.view.update(delta, image);
+        if delta.is_topic_changed(OFFSETS_TOPIC) {
+            self.shards.follow(|topic| self.new_runtime(topic));
+        }
+        let deleted = delta.deleted_topics();
+        let ids: HashMap<Arc<str>, TopicId> = deleted
+            .map(|topic| (Arc::clone(topic.name()), topic.id()))
+            .collect();
+        let deleted: Arc<[Arc<str>]> = ids.keys().cloned().collect();
+        if let Some(shards) = self.shards.active().filter(|_| !deleted.is_empty()) {
+            let mut kept = Vec::new();
+            // Must not block metadata publishing on a shard that is busy or loading.
+            for shard in shards.led() {
+                if self.partitions.keeps_deleted() {
+                    let request = GroupRequest::TopicOffsets(Arc::clone(&deleted));
+                    kept.extend(shards.tell(shard, request));
+                }
+                shards.tell(shard, GroupRequest::TopicsDeleted(Arc::clone(&deleted)));
+            }
+            if !kept.is_empty() {
+                self.keep_offsets(ids, kept);
+            }
+        }
+        for topic in delta
+            .changed_topics()
+            .filter(|topic| topic.before.is_none())
+        {
+            self.tell_offsets(topic.after.id());
+        }
+    }
+}
+
+/// Topics and group configs from the latest metadata image.
+struct ImageView {
+    image: ArcSwap<MetadataImage>,
+    /// Offset of the last image that added topics (`lastMetadataImageWithNewTopics`).
+    last_image_with_new_topics: AtomicI64,
+    config: BrokerConfig,
+}
+
+impl ImageView {
+    fn new(image: &MetadataImage, config: &BrokerConfig) -> Self {
+        Self {
+            last_image_with_new_topics: AtomicI64::new(image.provenance.last_contained_offset.0),
+            image: ArcSwap::from_pointee(image.clone()),
+            config: config.clone(),
+        }
+    }
+
+    fn group(&self, group: &str) -> DynamicGroupConfig {
+        let image = self.image.load();
+        dynamic_group::effective(image.configs.group(group), &self.config)
+    }
+
+    fn update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        self.image.store(Arc::clone(image));
+        if delta.changed_topics().any(|topic| topic.before.is_none()) {
+            let offset = image.provenance.last_contained_offset.0;
+            self.last_image_with_new_topics
+                .store(offset, Ordering::Release);
+        }
+    }
+}
+
+impl fmt::Debug for ImageView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ImageView").finish_non_exhaustive()
+    }
+}
+
+impl DynamicConfigs for ImageView {
+    fn max_batch_bytes(&self) -> usize {
+        let configs = &self.image.load().configs;
+        let layers = configs.layers(&self.config, configs.topic(OFFSETS_TOPIC));
+        usize::try_from(dynamic::topic_config(&layers).max_message_bytes).unwrap_or(0)
+    }
+
+    fn consumer(&self, group: &str) -> ConsumerTimings {
+        let config = self.group(group);
+        ConsumerTimings {
+            session_timeout_ms: config.consumer_session_timeout_ms,
+            heartbeat_interval_ms: config.consumer_heartbeat_interval_ms,
+            assignment_interval_ms: config.consumer_assignment_interval_ms,
+        }
+    }
+
+    fn streams(&self, group: &str) -> StreamsSettings {
+        let image = self.image.load();
+        let config = dynamic_group::effective(image.configs.group(group), &self.config);
+        StreamsSettings {
+            session_timeout_ms: config.streams_session_timeout_ms,
+            heartbeat_interval_ms: config.streams_heartbeat_interval_ms,
+            initial_rebalance_delay_ms: config.streams_initial_rebalance_delay_ms,
+            assignment_interval_ms: config.streams_assignment_interval_ms,
+            num_standby_replicas: config.streams_num_standby_replicas,
+            rack_aware_assignment_tags: config.streams_rack_aware_assignment_tags,
+            ..StreamsSettings::default()
+        }
+    }
+
+    fn share(&self, group: &str) -> ShareTimings {
+        let config = self.group(group);
+        ShareTimings {
+            session_timeout_ms: config.share_session_timeout_ms,
+            heartbeat_interval_ms: config.share_heartbeat_interval_ms,
+            assignment_interval_ms: config.share_assignment_interval_ms,
+        }
+    }
+}
+
+impl Topics for ImageView {
+    fn by_name(&self, name: &str) -> Option<group::topics::Topic> {
+        self.image.load().topics.by_name(name).map(topic_view)
+    }
+
+    fn by_id(&self, id: TopicId) -> Option<group::topics::Topic> {
+        self.image.load().topics.get(id).map(topic_view)
+    }
+
+    fn names(&self) -> Vec<Arc<str>> {
+        let image = self.image.load();
+        let names = image.topics.iter().map(|topic| topic.name());
+        names.cloned().collect()
+    }
+
+    fn version(&self) -> i64 {
+        self.last_image_with_new_topics.load(Ordering::Acquire)
+    }
+}
+
+fn topic_view(topic: &TopicImage) -> group::topics::Topic {
+    group::topics::Topic {
+        id: topic.id(),
+        name: Arc::clone(topic.name()),
+        partitions: i32::try_from(topic.partition_count()).unwrap_or(i32::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
+    use ottla_protocol::ids::Offset;
+
+    #[test]
+    fn topics_version_changes_only_when_topics_are_created() {
+        let view = ImageView::new(&MetadataImage::default(), &BrokerConfig::default());
+        let mut image = view.image.load_full();
+        let mut apply = |offset: i64, record: MetadataRecord| {
+            let mut delta = MetadataDelta::new(Arc::clone(&image));
+            delta.replay(&record).unwrap();
+            image = Arc::new(MetadataImage {
+                provenance: crate::metadata::image::MetadataProvenance {
+                    last_contained_offset: Offset(offset),
+                    ..image.provenance
+                },
+                ..delta.image().clone()
+            });
+            view.update(&delta, &image);
+            (view.names().len(), view.version())
+        };
+        let topic = |id: u128, name: &str| TopicRecord {
+            name: name.to_owned(),
+            topic_id: TopicId(Uuid::from_u128(id)),
+        };
+        assert_eq!(apply(3, topic(1, "t").into()), (1, 3));
+        assert_eq!(apply(4, topic(2, OFFSETS_TOPIC).into()), (2, 4));
+        let config = ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".to_owned(),
+            name: "retention.ms".to_owned(),
+            value: Some("1".to_owned()),
+        };
+        assert_eq!(apply(5, config.into()), (2, 4));
+    }
+}
