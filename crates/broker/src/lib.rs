@@ -1,4 +1,4 @@
-//! Everything that has a socket, a clock or a policy: the broker around the logs.
+//! The broker as a whole: its network, its handlers and the command `ottla`.
 //!
 //! These modules are the library's interface:
 //!
@@ -11,23 +11,71 @@
 //! | check certificates, logins and ACLs | [`security`] |
 //!
 //! The other public modules are hidden from this documentation. They stay public for programs that already use them.
+//!
+//! Several modules come from the crates that `ARCHITECTURE.md` lists. This crate has these itself, the highest layer
+//! first:
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `cli` | the command line; `cli/log` inspects files without a broker, `habits.rs` knows the command lines of other tools, and `stand_in` acts as Kafka's tools in the drop-in image |
+//! | `server` | starts the parts of a broker in order and stops them in reverse order; `startup.rs` has the steps, `voter.rs` those of the controller of a voter |
+//! | `status_page` | the status pages of the HTTP listener: this broker's report with the history of the last minutes, its merge with the reports of the other brokers, and the records of topics |
+//! | `schema_registry` | the listener of the schema registry, and the reading and writing of the topic `_schemas` |
+//! | `network` | accepts connections, reads frames, sends responses in order |
+//! | `handlers` | one file per API or small family of APIs, and the tables of all APIs; `controller_apis` has those of the controller listeners |
+//! | `housekeeping` | periodic jobs: retention, compaction, checkpoints, flushes, tiered storage, and those of a controller |
+//! | `broker` | the state that all handlers share |
+//! | `request` | the context of a request, and what a handler returns |
+//! | `banner`, `preflight` | startup messages, and checks of the data directories before the start |
+//! | `supervisor` | notifications to systemd |
+//!
+//! # Adding an API
+//!
+//! Describe its request in `protocol/guard/shapes`, or declare its messages in `protocol/declared` if `kafka-protocol`
+//! lacks them, implement `Handler` in a new file under `handlers/`, and add it to `APIS`, or for the controller
+//! listeners to `CONTROLLER_APIS`. The file contains everything specific to the API: name, versions, which error codes
+//! are counted, where the throttle time goes, and which permissions the client needs. An API that only Ottla's brokers
+//! and commands send goes into `OWN_APIS`, of which ApiVersions tells no other client.
+//!
+//! # Connections
+//!
+//! A connection whose next request is always ready gives way to the others after each 64 KiB of requests
+//! (`Connection::serve_requests`). Threads outside of the runtime wake connections through a pipe, which saves waking a
+//! second worker. After a round with few responses, the flush thread polls their connections itself
+//! (`computation/relay.rs`), so nothing that a connection does after a commit may block.
+//!
+//! A connection that causes nearly all flushes moves to a thread of its own, which reads a window of requests at once,
+//! runs the round and sends the responses (`network/connection/own_thread.rs`). It moves back when it is idle or others
+//! produce too.
+//!
+//! An append blocks its worker if the disk hangs. `computation/stalled_workers.rs` notices that, and keeps the other
+//! workers going.
+//!
+//! A client that exceeds its quota receives its response immediately, with `throttle_time_ms`. The connection is muted
+//! for that time (`Connection::stay_muted`), because not all clients respect it. Handlers record usage and raise
+//! `RequestContext::throttle`; the longest throttle time of all quotas applies.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | How many bytes does a fetch return? | `handlers/fetch/max_bytes.rs` |
+//! | When may Kubernetes stop the next node? | `server/catch_up.rs` |
+//! | Where do the commands of `ottla cluster` put a replica? | `cli/cluster/planner.rs`; `reassignment.rs` beside it carries the plan out |
+//! | When may a voter be retired? | `Voters::without` in `cli/cluster/voters.rs` |
+//! | How does one node show the whole cluster? | `status_page/cluster.rs` asks all brokers with OttlaStatus, `peers.rs` decides how long to wait, and `reports.rs` merges the answers |
 
 mod banner;
 #[doc(hidden)]
 pub mod broker;
 pub mod cli;
 #[doc(hidden)]
-pub mod cluster;
-#[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]
 pub mod housekeeping;
-mod mirror;
 #[doc(hidden)]
 pub mod network;
 mod preflight;
-#[doc(hidden)]
-pub mod replica;
 #[doc(hidden)]
 pub mod request;
 mod schema_registry;
@@ -44,12 +92,15 @@ pub use ottla_metadata::metadata;
 pub use ottla_metadata::response_budget;
 #[doc(hidden)]
 pub use ottla_partition::{partition, quota};
+#[doc(hidden)]
+pub use ottla_replication::{cluster, replica};
 pub use ottla_runtime::{clock, shutdown};
 pub use ottla_security::security;
 pub use ottla_telemetry::telemetry;
 
 use ottla_metadata::cluster_health;
 use ottla_partition::error_code;
+use ottla_replication::mirror;
 use ottla_runtime::{computation, expression, platform};
 use ottla_storage::lock;
 use ottla_telemetry::{memory_limit, version};

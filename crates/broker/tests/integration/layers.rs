@@ -3,11 +3,26 @@
 #[path = "../../../storage/tests/layers/imports.rs"]
 mod imports;
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
-/// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
+/// The crates that the broker is divided into, without the one of the binary. Cargo keeps these apart, but not their
+/// modules.
+const PARTS: [&str; 9] = [
+    "runtime",
+    "config",
+    "telemetry",
+    "metadata",
+    "security",
+    "client",
+    "partition",
+    "coordinator",
+    "replication",
+];
+
+/// The modules of all these crates by layer, the lowest first. Modules of the same layer do not import each other.
 const LAYERS: [&[&str]; 20] = [
-    &["lock"],
+    &["lock", "logging"],
     &["clock", "computation", "platform"],
     &[
         "config",
@@ -37,9 +52,33 @@ const LAYERS: [&[&str]; 20] = [
     &["main"],
 ];
 
+fn source_of(name: &str) -> PathBuf {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    crates.join(name).join("src")
+}
+
 #[test]
 fn no_module_imports_from_its_own_layer_or_one_above() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let wrong = imports::upward_imports(&root, &LAYERS);
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    for name in PARTS.into_iter().chain(["broker"]) {
+        let wrong = imports::upward_imports(&source_of(name), &LAYERS);
+        assert!(wrong.is_empty(), "{name}: {wrong:#?}");
+    }
+}
+
+/// The macros of `tracing` would name the target after the crate, so that `ottla_broker::...` in a filter misses it.
+#[test]
+fn the_parts_log_under_the_name_of_the_broker() {
+    let macros = ["error", "warn", "info", "debug", "trace"];
+    for name in PARTS {
+        for path in imports::sources(&source_of(name)) {
+            let text = fs::read_to_string(&path).expect("a readable source file");
+            for level in macros {
+                assert!(
+                    !text.contains(&format!("tracing::{level}!")),
+                    "{} has to call ottla_runtime::{level}!",
+                    path.display()
+                );
+            }
+        }
+    }
 }

@@ -29,7 +29,8 @@ pub(crate) fn upward_imports(root: &Path, layers: &[&[&str]]) -> BTreeSet<String
     wrong
 }
 
-fn sources(dir: &Path) -> Vec<PathBuf> {
+/// The Rust files in `dir` and below it.
+pub(crate) fn sources(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("a readable directory");
     let paths = entries.map(|entry| entry.expect("a readable entry").path());
     let files = paths.flat_map(|path| match path.is_dir() {

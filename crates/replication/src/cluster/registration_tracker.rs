@@ -1,0 +1,74 @@
+//! Registers the broker again if the cluster comes to need more than its registration has (`BrokerRegistrationTracker`).
+//!
+//! Before `metadata.version` 3.7-IV2 registrations have no directory ids. Later levels need them for the assignment of
+//! partitions to directories.
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::BrokerId;
+
+use super::lifecycle::manager::LifecycleManager;
+use crate::metadata::delta::MetadataDelta;
+use crate::metadata::image::MetadataImage;
+use crate::metadata::metadata_publisher::MetadataPublisher;
+use crate::metadata::record::MetadataVersion;
+
+/// Watches `metadata.version`, and registers the broker again when a new level requires it.
+pub(super) struct RegistrationTracker {
+    pub(super) node_id: BrokerId,
+    pub(super) lifecycle: LifecycleManager,
+}
+
+impl MetadataPublisher for RegistrationTracker {
+    fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+        let lacks = |image: &MetadataImage| lacks_directories(image, self.node_id);
+        if lacks(image) && !lacks(delta.previous()) {
+            ottla_runtime::info!(
+                "registering again, because the cluster now needs the ids of directories"
+            );
+            self.lifecycle.register_again();
+        }
+    }
+}
+
+fn lacks_directories(image: &MetadataImage, node_id: BrokerId) -> bool {
+    let broker = image.cluster.broker(node_id);
+    image.features.metadata_version() >= MetadataVersion::IBP_3_7_IV2
+        && broker.is_some_and(|broker| broker.record().log_dirs.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::metadata::record::{
+        FeatureLevelRecord, METADATA_VERSION_FEATURE, RegisterBrokerRecord,
+    };
+
+    #[test]
+    fn directories_are_missing_from_the_level_on_that_needs_them() {
+        let node_id = BrokerId(3);
+        let mut image = MetadataImage::default();
+        let mut registration = RegisterBrokerRecord {
+            broker_id: node_id,
+            ..Default::default()
+        };
+        let level = |level: MetadataVersion| FeatureLevelRecord {
+            name: METADATA_VERSION_FEATURE.to_owned(),
+            feature_level: level.0,
+        };
+        image.replay(&registration.clone().into()).unwrap();
+        image
+            .replay(&level(MetadataVersion::IBP_3_7_IV0).into())
+            .unwrap();
+        assert!(!lacks_directories(&image, node_id));
+        image
+            .replay(&level(MetadataVersion::IBP_3_7_IV2).into())
+            .unwrap();
+        assert!(lacks_directories(&image, node_id));
+        registration.log_dirs = vec![Uuid::from_u128(500)];
+        image.replay(&registration.into()).unwrap();
+        assert!(!lacks_directories(&image, node_id));
+    }
+}

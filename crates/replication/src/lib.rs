@@ -1,0 +1,45 @@
+//! What a broker does with other brokers: it takes part in a cluster, copies partitions from their leaders, and mirrors
+//! topics of other clusters.
+//!
+//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
+//! other parts is hidden from this documentation, and can change in any release.
+//!
+//! The modules, the highest layer first:
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `mirror` | copies topics, configs and group offsets from other clusters; `mirror.rs` has its map |
+//! | `cluster` | a broker of a cluster: reads the metadata log, registers, sends heartbeats, passes requests on; the connections between voters |
+//! | `replica` | copies partitions from other brokers: a fetcher for each leader, requests to change the ISR, and the repair of damaged replicas |
+//!
+//! # Replication
+//!
+//! A partition with other replicas has a `LeaderState` on its leader, which decides who is in sync and which records
+//! are committed. Followers send Fetch requests like consumers, and get all records by `sendfile`.
+//! `replica/fetcher/response.rs` appends them as they are, or truncates the log where it differs from the leader's;
+//! `replica/fetcher_task.rs` fetches over a connection, in a fetch session. `partition/throttling.rs` decides which
+//! replicas have to wait during a reassignment. A leader asks the controller for each change of the ISR
+//! (`replica/alter_partition_manager.rs`). Before each fetch, what it reports is flushed (`partition/follower.rs`). The
+//! tests of `replica` simulate whole clusters on the simulated file system, with kills and power cuts.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | When does a mirror stop? | `mirror/cursor.rs` compares its log with the source; `mirror/router.rs` compares the ids of cluster and topic |
+
+#[doc(hidden)]
+pub mod cluster;
+#[doc(hidden)]
+pub mod mirror;
+#[doc(hidden)]
+pub mod replica;
+
+use ottla_client::client;
+use ottla_config::config;
+use ottla_coordinator::{coordinator, share};
+use ottla_metadata::{metadata, response_budget};
+use ottla_partition::partition;
+use ottla_runtime::{clock, computation, shutdown};
+use ottla_storage::lock;
+use ottla_telemetry::telemetry;

@@ -1,0 +1,48 @@
+//! The parts of the broker that mirrors use.
+
+use std::sync::Arc;
+
+use crate::client::Brokers;
+use crate::clock::Clock;
+use crate::config::mirror_topic::Mirror;
+use crate::coordinator::group::coordinator::GroupCoordinator;
+use crate::coordinator::group::lag::Leaders;
+use crate::coordinator::share::coordinator::ShareCoordinator;
+use crate::metadata::service::MetadataService;
+use crate::partition::manager::PartitionManager;
+use crate::partition::topic::Topic;
+use crate::share::share_partition_manager::SharePartitionManager;
+use crate::shutdown::Shutdown;
+
+pub struct Dependencies {
+    pub metadata: MetadataService,
+    pub partitions: Arc<PartitionManager>,
+    pub groups: Arc<GroupCoordinator>,
+    pub leaders: Arc<Leaders>,
+    pub shares: Arc<ShareCoordinator>,
+    pub share_partitions: Arc<SharePartitionManager>,
+    /// `None` on a single node.
+    pub others: Option<Arc<Brokers>>,
+    pub clock: Arc<dyn Clock>,
+    pub shutdown: Shutdown,
+}
+
+impl Dependencies {
+    /// All mirror topics of the cluster.
+    pub(super) fn mirrors(&self) -> impl Iterator<Item = (Arc<Topic>, Arc<Mirror>)> + use<> {
+        self.partitions
+            .mirror_topics()
+            .into_iter()
+            .filter_map(with_mirror)
+    }
+
+    /// The topic with this name, if it is a mirror of `source` at this moment.
+    pub(super) fn mirror(&self, source: &str, name: &str) -> Option<(Arc<Topic>, Arc<Mirror>)> {
+        with_mirror(self.partitions.topic(name)?).filter(|(_, mirror)| mirror.source == source)
+    }
+}
+
+fn with_mirror(topic: Arc<Topic>) -> Option<(Arc<Topic>, Arc<Mirror>)> {
+    let mirror = topic.rules().mirror.clone()?;
+    Some((topic, mirror))
+}

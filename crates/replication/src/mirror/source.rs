@@ -1,0 +1,160 @@
+//! A cluster from which topics are copied: the client for it, and what the tasks of its mirrors share.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::messages::{BrokerId, MetadataResponse};
+
+use super::group_watch::GroupWatch;
+use super::progress::LedPartition;
+use super::rate_limit::RateLimit;
+use crate::client::{Client, ClientConfig, ClientError, Connection};
+use crate::computation::spawn;
+use crate::config::mirror_source::SourceSettings;
+use crate::lock::lock;
+use crate::replica::fetch_session_handler::PartitionKey;
+use crate::telemetry::log::Repeats;
+
+/// After this time another broker of the source is asked for the metadata.
+const METADATA_LIMIT: Duration = Duration::from_secs(12);
+/// Failures are logged at most this often.
+const FAILURES_EVERY_MS: i64 = 30_000;
+
+pub(super) struct Source {
+    pub(super) name: String,
+    pub(super) settings: SourceSettings,
+    pub(super) rate_limit: RateLimit,
+    /// The partitions of its mirrors that this broker leads.
+    pub(super) led: ArcSwap<HashMap<PartitionKey, Arc<LedPartition>>>,
+    /// What has failed in the last copy of topics, configs and offsets.
+    pub(super) problems: Mutex<Vec<String>>,
+    /// What the copies of offsets have found.
+    pub(super) groups: Mutex<GroupWatch>,
+    /// Held during such a copy, so that older offsets never overwrite newer ones.
+    pub(super) sync_turn: tokio::sync::Semaphore,
+    client: Mutex<Option<Arc<Client>>>,
+    must_reconnect: AtomicBool,
+    is_metadata_doubted: AtomicBool,
+    failures: Repeats,
+}
+
+impl Source {
+    pub(super) fn new(name: &str, settings: &SourceSettings) -> Self {
+        Self {
+            name: name.to_owned(),
+            settings: settings.clone(),
+            rate_limit: RateLimit::new(settings.max_bytes_per_second),
+            led: ArcSwap::default(),
+            problems: Mutex::default(),
+            groups: Mutex::default(),
+            sync_turn: tokio::sync::Semaphore::new(1),
+            client: Mutex::default(),
+            must_reconnect: AtomicBool::new(false),
+            is_metadata_doubted: AtomicBool::new(false),
+            failures: Repeats::new(FAILURES_EVERY_MS),
+        }
+    }
+
+    /// Reads the client's file.
+    pub(super) async fn client_config(&self) -> Result<ClientConfig, ClientError> {
+        let file = self.settings.file.clone();
+        let read = spawn::blocking(move || ClientConfig::of_source(&file)).await;
+        read.unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(ClientError::Invalid)
+    }
+
+    pub(super) async fn client(&self) -> Result<Arc<Client>, ClientError> {
+        let old = lock(&self.client).clone();
+        let client = match old {
+            Some(old) if !self.must_reconnect.load(Ordering::Relaxed) => return Ok(old),
+            Some(old) => old.reconnect(self.client_config().await?).await?,
+            None => {
+                let config = self.client_config().await?;
+                config
+                    .warnings()
+                    .iter()
+                    .for_each(|warning| ottla_runtime::warn!(source = self.name, "{warning}"));
+                Client::connect(config).await?
+            }
+        };
+        // It learns the addresses of the brokers.
+        client.metadata(Some(&[]), false).await?;
+        let client = Arc::clone(lock(&self.client).insert(Arc::new(client)));
+        self.must_reconnect.store(false, Ordering::Relaxed);
+        Ok(client)
+    }
+
+    /// The metadata of these topics or of all, and the client that has got it.
+    pub(super) async fn metadata(
+        &self,
+        topics: Option<&[String]>,
+    ) -> Result<(Arc<Client>, MetadataResponse), ClientError> {
+        let asked = Box::pin(async {
+            let client = self.client().await?;
+            let metadata = client.metadata(topics, false).await?;
+            Ok((client, metadata))
+        });
+        let silent = |_| {
+            Err(ClientError::NotAvailable(format!(
+                "it has not answered for {} s",
+                METADATA_LIMIT.as_secs()
+            )))
+        };
+        let answer = tokio::time::timeout(METADATA_LIMIT, asked)
+            .await
+            .unwrap_or_else(silent);
+        answer.inspect_err(|_| self.must_reconnect.store(true, Ordering::Relaxed))
+    }
+
+    /// A new connection to a broker, if the source is still the cluster with this id.
+    pub(super) async fn open(
+        &self,
+        cluster_id: &str,
+        broker: BrokerId,
+    ) -> Result<Connection, ClientError> {
+        let client = self.client().await?;
+        match client.cluster_id() == cluster_id {
+            true => client.open(broker).await,
+            false => Err(ClientError::NotAvailable(
+                "its address leads to another cluster".to_owned(),
+            )),
+        }
+    }
+
+    /// Notes an error, and returns it in words. After one that a changed file could mend, the file is read again.
+    pub(super) fn failed(&self, error: &ClientError, now: Timestamp) -> String {
+        if error.code().is_none() && !error.is_retriable()
+            || matches!(error, ClientError::Timeout { .. })
+        {
+            self.must_reconnect.store(true, Ordering::Relaxed);
+        }
+        self.doubt_metadata();
+        let reason = format!("the source cannot be read: {}", error.without_options());
+        if let Some(suppressed) = self.failures.pass(now) {
+            ottla_runtime::warn!(source = self.name, suppressed, "{reason}");
+        }
+        reason
+    }
+
+    /// Has the leaders looked up again soon.
+    pub(super) fn doubt_metadata(&self) {
+        self.is_metadata_doubted.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_doubt(&self) -> bool {
+        self.is_metadata_doubted.swap(false, Ordering::Relaxed)
+    }
+
+    pub(super) fn resume(&self, topics: &[String]) {
+        let topics: HashSet<_> = topics.iter().collect();
+        self.led
+            .load()
+            .values()
+            .filter(|led| topics.contains(&led.partition.id.topic))
+            .for_each(|led| led.resume());
+    }
+}

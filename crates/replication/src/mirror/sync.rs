@@ -1,0 +1,129 @@
+//! The job that copies what is not a record: new topics and partitions, configs, and the offsets of groups.
+//!
+//! The running broker with the lowest id changes the topics. Each broker copies the groups that it coordinates, so a
+//! group has a single writer. Every step can be repeated.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ottla_protocol::declared::ottla_mirror::MirrorSync;
+
+use super::dependencies::Dependencies;
+use super::source::Source;
+use crate::client::ClientError;
+use crate::lock::lock;
+use pass::Pass;
+use topics::Unconfirmed;
+
+mod groups;
+mod pass;
+pub(super) mod topics;
+
+const PERIOD: Duration = Duration::from_secs(5);
+/// Problems that one pass reports. The last pass reports all, because the operator can accept some.
+const MAX_REPORTED: usize = 20;
+
+#[derive(Default)]
+struct LastPass {
+    /// If it has not reached the source, the partitions may not have been compared with the source's yet.
+    has_reached_source: bool,
+    unconfirmed: Unconfirmed,
+}
+
+pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
+    let (mut last, mut has_failed) = (LastPass::default(), false);
+    loop {
+        let mut problems = once(&broker, &source, None, &mut last).await.problems;
+        // A single pass can fail because of an election.
+        if !std::mem::replace(&mut has_failed, !problems.is_empty()) {
+            problems.clear();
+        }
+        let known = std::mem::replace(&mut *lock(&source.problems), problems.clone());
+        for problem in problems.iter().filter(|it| !known.contains(it)) {
+            ottla_runtime::warn!(
+                source = source.name,
+                "topics, configs or offsets are not copied: {problem}"
+            );
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// The last pass for `topics`.
+pub(super) async fn before_promotion(
+    broker: &Dependencies,
+    source: &Source,
+    topics: &[String],
+) -> MirrorSync {
+    once(broker, source, Some(topics), &mut LastPass::default()).await
+}
+
+async fn once(
+    broker: &Dependencies,
+    source: &Source,
+    promoted: Option<&[String]>,
+    last: &mut LastPass,
+) -> MirrorSync {
+    let _turn = source.sync_turn.acquire().await;
+    let mut outcome = MirrorSync::default();
+    if let Err(error) = Box::pin(copy(broker, source, promoted, last, &mut outcome)).await {
+        outcome
+            .problems
+            .push(source.failed(&error, broker.clock.now()));
+    }
+    outcome.problems.sort();
+    if promoted.is_none() && outcome.problems.len() > MAX_REPORTED {
+        let more = outcome.problems.split_off(MAX_REPORTED).len();
+        outcome.problems.push(format!("and {more} more"));
+    }
+    outcome
+}
+
+async fn copy(
+    broker: &Dependencies,
+    source: &Source,
+    promoted: Option<&[String]>,
+    last: &mut LastPass,
+    outcome: &mut MirrorSync,
+) -> Result<(), ClientError> {
+    let is_compared = std::mem::take(&mut last.has_reached_source) || promoted.is_some();
+    let first = broker
+        .metadata
+        .image()
+        .cluster
+        .brokers()
+        .filter(|it| it.is_active())
+        .map(|it| it.id())
+        .min();
+    let is_first = first == Some(broker.metadata.node_id());
+    let creates = is_first && promoted.is_none() && !source.settings.topics.is_empty();
+    let only: Option<HashSet<&str>> =
+        promoted.map(|names| names.iter().map(String::as_str).collect());
+    let mirrors = broker.mirrors().filter(|(topic, mirror)| {
+        mirror.source == source.name && only.as_ref().is_none_or(|only| only.contains(&*topic.name))
+    });
+    let names: Vec<_> = mirrors.map(|(topic, _)| topic.name.to_string()).collect();
+    if names.is_empty() && !creates {
+        // A mirror that is started later has nothing to compare.
+        last.has_reached_source = true;
+        if promoted.is_none() {
+            lock(&source.groups).listed(&HashSet::new(), broker.clock.monotonic());
+        }
+        return source.client_config().await.map(drop);
+    }
+    let (client, metadata) = source.metadata((!creates).then_some(&names)).await?;
+    let pass = Pass::new(broker, source, client, metadata, promoted.is_some());
+    last.has_reached_source = true;
+    if is_compared {
+        groups::copy(&pass, outcome).await?;
+    }
+    if is_first {
+        topics::update(&pass, &mut last.unconfirmed, &mut outcome.problems).await?;
+    }
+    if creates {
+        topics::create(&pass, &mut outcome.problems).await?;
+        outcome.problems.extend(topics::find_shadowed(&pass).await?);
+    }
+    Ok(())
+}

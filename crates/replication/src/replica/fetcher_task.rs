@@ -1,0 +1,355 @@
+//! Runs a [`Fetcher`] over a connection to its leader. One request is out at a time; the leader answers as soon as it has
+//! records, or after `replica.fetch.wait.max.ms`.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use ottla_protocol::messages::{
+    BrokerId as WireId, FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
+};
+use ottla_tiering::PartitionId;
+use tokio::sync::mpsc;
+
+use crate::client::{Brokers, ClientError, Connection};
+use crate::clock::Clock;
+use crate::computation::spawn;
+use crate::lock::lock;
+use crate::metadata::record::MetadataVersion;
+use crate::metadata::service::MetadataService;
+use crate::partition::Partition;
+use crate::replica::fetcher::{Fetcher, LeaderLog, OutOfRange};
+use crate::shutdown::Shutdown;
+use crate::telemetry::log::Repeats;
+
+/// `ListOffsetsRequest.LATEST_TIMESTAMP`
+const LATEST: i64 = -1;
+/// `ListOffsetsRequest.EARLIEST_TIMESTAMP`
+pub(super) const EARLIEST: i64 = -2;
+
+/// The partitions whose state is being downloaded from the remote tier.
+pub(super) type Starting = Arc<Mutex<HashSet<PartitionId>>>;
+
+/// An offset of each partition, with its leader epoch.
+type ListedOffsets = HashMap<TopicPartition, Result<(Offset, LeaderEpoch), ResponseError>>;
+
+/// Changes of the partitions that are fetched.
+pub(super) enum Command {
+    /// Fetch a partition, whose leader has this epoch.
+    Follow(Arc<Partition>, LeaderEpoch),
+    /// Do not fetch it any more.
+    StopFollowing(Arc<Partition>),
+    /// It has started from the remote tier. After a backoff, the leader might have deleted the next local segment as well.
+    Resume(Arc<Partition>),
+}
+
+/// The task that sends a fetcher's requests to its leader.
+pub(super) struct FetcherTask {
+    pub(super) leader: BrokerId,
+    pub(super) metadata: MetadataService,
+    pub(super) brokers: Arc<Brokers>,
+    /// Locked on blocking threads, because appends may wait for the disk. There is no contention.
+    pub(super) fetcher: Arc<Mutex<Fetcher>>,
+    pub(super) commands: mpsc::UnboundedReceiver<Command>,
+    /// For the work that this task starts in the background.
+    pub(super) own_commands: mpsc::WeakUnboundedSender<Command>,
+    pub(super) clock: Arc<dyn Clock>,
+    /// `replica.socket.timeout.ms`
+    pub(super) request_limit: Duration,
+    pub(super) connection: Option<Connection>,
+    pub(super) failures: Repeats,
+    /// Since when every request has failed.
+    pub(super) failing_since: Option<Duration>,
+    pub(super) shutdown: Shutdown,
+}
+
+impl FetcherTask {
+    /// Run until the sender of the commands is dropped, or the broker stops.
+    pub(super) async fn run(mut self) {
+        let starting = Starting::default();
+        while !self.shutdown.is_requested() {
+            loop {
+                match self.commands.try_recv() {
+                    Ok(command) => self.apply(command),
+                    Err(mpsc::error::TryRecvError::Empty) => break,
+                    Err(mpsc::error::TryRecvError::Disconnected) => return,
+                }
+            }
+            let out_of_range = lock(&self.fetcher).out_of_range();
+            if !out_of_range.is_empty() {
+                self.ask_offsets(out_of_range).await;
+            }
+            let moved = lock(&self.fetcher).take_moved();
+            if !moved.is_empty() {
+                Box::pin(self.start_from_tier(moved, &starting)).await;
+            }
+            if lock(&self.fetcher).needs_flush() {
+                self.flush().await;
+            }
+            self.checkpoint_starts();
+            let version = fetch_version(self.metadata_version());
+            let (now, epoch) = (self.clock.monotonic(), self.metadata.broker_epoch.get());
+            let next = lock(&self.fetcher).next_request(version, epoch, now);
+            match next {
+                Some(request) => self.fetch(&request, version).await,
+                None if !self.wait(now).await => return,
+                None => {}
+            }
+        }
+    }
+
+    /// The level that the cluster has finalized.
+    fn metadata_version(&self) -> MetadataVersion {
+        self.metadata.image().features.metadata_version()
+    }
+
+    fn apply(&self, command: Command) {
+        let mut fetcher = lock(&self.fetcher);
+        match command {
+            Command::Follow(partition, epoch) => fetcher.follow(partition, epoch),
+            Command::StopFollowing(partition) => fetcher.stop_following(&partition),
+            Command::Resume(partition) => fetcher.resume(&partition),
+        }
+    }
+
+    /// Wait until there may be something to fetch. False if the task is over.
+    async fn wait(&mut self, now: Duration) -> bool {
+        let (retry, is_idle) = {
+            let fetcher = lock(&self.fetcher);
+            (fetcher.next_retry(now), fetcher.is_empty())
+        };
+        if is_idle {
+            self.connection = None;
+        }
+        // Without a partition to retry, only a command changes anything.
+        let pause = retry.map_or(Duration::MAX, |retry| retry.saturating_sub(now));
+        match tokio::time::timeout(pause, self.commands.recv()).await {
+            Ok(Some(command)) => self.apply(command),
+            Ok(None) => return false,
+            Err(_) => {}
+        }
+        true
+    }
+
+    async fn fetch(&mut self, request: &FetchRequest, version: i16) {
+        let shutdown = self.shutdown.clone();
+        let answered = tokio::select! {
+            answered = self.call(request, version) => answered,
+            () = shutdown.requested() => return,
+        };
+        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
+        match answered {
+            // Nothing to write, so no thread is needed that may wait for the disk.
+            Ok(response) if is_quiet(&response) => {
+                lock(&fetcher).handle_response(&response, clock.monotonic());
+            }
+            Ok(response) => {
+                let work = move || {
+                    let mut fetcher = lock(&fetcher);
+                    fetcher.handle_response(&response, clock.monotonic());
+                    drop(response);
+                    fetcher.flush(clock.monotonic());
+                };
+                if let Err(error) = spawn::blocking(work).await {
+                    ottla_runtime::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+            }
+            Err(error) => {
+                self.report(&error);
+                lock(&fetcher).handle_failure(clock.monotonic());
+            }
+        }
+    }
+
+    /// Have new log start offsets written in the background. A shutdown waits for that.
+    fn checkpoint_starts(&self) {
+        if let Some(save) = lock(&self.fetcher).next_checkpoint(self.clock.monotonic()) {
+            let busy = self.shutdown.busy();
+            spawn::blocking(move || {
+                save();
+                drop(busy);
+            });
+        }
+    }
+
+    /// Write the records to disk that the next request reports.
+    async fn flush(&mut self) {
+        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
+        let work = move || lock(&fetcher).flush(clock.monotonic());
+        if let Err(error) = spawn::blocking(work).await {
+            ottla_runtime::error!(leader = %self.leader, %error, "cannot flush the records of the leader");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    pub(super) async fn call<R>(
+        &mut self,
+        request: &R,
+        newest: i16,
+    ) -> Result<R::Response, ClientError>
+    where
+        R: ottla_protocol::kafka_protocol::protocol::Request,
+        R::Response: Send + 'static,
+    {
+        let known = self.connection.take().filter(|known| !known.is_closed());
+        let connection = match known {
+            Some(known) => known,
+            None => self.brokers.open(self.leader).await?,
+        };
+        let answer = connection
+            .send(request, newest, self.request_limit)?
+            .await?;
+        (self.connection, self.failing_since) = (Some(connection), None);
+        Ok(answer)
+    }
+
+    /// A leader that stops or starts is gone for a moment, which is no reason for a warning.
+    fn report(&mut self, error: &ClientError) {
+        const MOMENT: Duration = Duration::from_secs(3);
+        let now = self.clock.monotonic();
+        let is_gone = matches!(
+            error,
+            ClientError::Connect { .. } | ClientError::Closed { .. } | ClientError::NotAvailable(_)
+        );
+        if now < *self.failing_since.get_or_insert(now) + MOMENT && is_gone {
+            ottla_runtime::debug!(leader = %self.leader, "cannot fetch from the leader: {}", error.for_log());
+        } else if let Some(suppressed) = self.failures.pass(self.clock.now()) {
+            ottla_runtime::warn!(leader = %self.leader, suppressed, "cannot fetch from the leader: {}", error.for_log());
+        }
+    }
+
+    /// Ask the leader for its offsets, for partitions whose logs are outside of the leader's.
+    async fn ask_offsets(&mut self, partitions: Vec<OutOfRange>) {
+        let latest = self.list_offsets(&partitions, LATEST).await;
+        let earliest = self.list_offsets(&partitions, EARLIEST).await;
+        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
+        let work = move || {
+            for partition in partitions {
+                let of = |known: &ListedOffsets| {
+                    let offset = known.get(&partition.partition.id).copied();
+                    let offset = offset.unwrap_or(Err(ResponseError::NetworkException));
+                    offset.map(|(offset, _)| offset)
+                };
+                let leader =
+                    of(&earliest).and_then(|start| of(&latest).map(|end| LeaderLog { start, end }));
+                lock(&fetcher).handle_leader_log(&partition, leader, clock.monotonic());
+            }
+        };
+        if let Err(error) = spawn::blocking(work).await {
+            ottla_runtime::error!(leader = %self.leader, %error, "cannot truncate the logs that are outside of the leader's");
+        }
+    }
+
+    pub(super) async fn list_offsets(
+        &mut self,
+        partitions: &[OutOfRange],
+        timestamp: i64,
+    ) -> ListedOffsets {
+        let topics = partitions.iter().map(|asked| {
+            let id = &asked.partition.id;
+            let partition = ListOffsetsPartition::default()
+                .with_partition_index(id.partition.0)
+                .with_current_leader_epoch(asked.leader_epoch.0)
+                .with_timestamp(timestamp);
+            ListOffsetsTopic::default()
+                .with_name(TopicName(id.topic.clone().into()))
+                .with_partitions(vec![partition])
+        });
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(WireId(self.metadata.node_id().0))
+            .with_topics(topics.collect());
+        let version = list_offsets_version(self.metadata_version());
+        let answered = self.call(&request, version).await;
+        let answer = answered.unwrap_or_else(|error| {
+            self.report(&error);
+            Default::default()
+        });
+        let mut found = HashMap::new();
+        for topic in answer.topics {
+            for partition in topic.partitions {
+                let id = TopicPartition {
+                    topic: topic.name.to_string(),
+                    partition: ottla_protocol::ids::PartitionIndex(partition.partition_index),
+                };
+                let offset = match ResponseError::try_from_code(partition.error_code) {
+                    Some(error) => Err(error),
+                    None => Ok((
+                        Offset(partition.offset),
+                        LeaderEpoch(partition.leader_epoch),
+                    )),
+                };
+                found.insert(id, offset);
+            }
+        }
+        found
+    }
+}
+
+/// Whether a response changes nothing but offsets in memory.
+fn is_quiet(response: &FetchResponse) -> bool {
+    let mut partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
+    partitions.all(|data| {
+        let has_records = data
+            .records
+            .as_ref()
+            .is_some_and(|records| !records.is_empty());
+        !has_records && data.diverging_epoch.end_offset < 0
+    })
+}
+
+/// The version of a follower's Fetch requests follows from the cluster's `metadata.version`, because a follower of Apache
+/// Kafka does not ask its leader (`MetadataVersion.fetchRequestVersion`).
+fn fetch_version(level: MetadataVersion) -> i16 {
+    match level.0 {
+        27.. => 18,
+        21.. => 17,
+        19.. => 16,
+        10.. => 15,
+        9 => 14,
+        _ => 13,
+    }
+}
+
+/// As [`fetch_version`], for ListOffsets (`MetadataVersion.listOffsetRequestVersion`).
+fn list_offsets_version(level: MetadataVersion) -> i16 {
+    match level.0 {
+        29.. => 11,
+        25.. => 10,
+        21.. => 9,
+        9.. => 8,
+        _ => 7,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_follow_from_the_level_of_the_cluster() {
+        let versions = |name| {
+            let level = MetadataVersion::from_name(name).unwrap();
+            (fetch_version(level), list_offsets_version(level))
+        };
+        let table = [
+            ("3.3-IV3", (13, 7)),
+            ("3.5-IV0", (14, 8)),
+            ("3.5-IV1", (15, 8)),
+            ("3.7-IV4", (16, 8)),
+            ("3.9-IV0", (17, 9)),
+            ("4.0-IV3", (17, 10)),
+            ("4.1-IV1", (18, 10)),
+            ("4.4-IV2", (18, 11)),
+        ];
+        for (name, expected) in table {
+            assert_eq!(versions(name), expected, "{name}");
+        }
+    }
+}

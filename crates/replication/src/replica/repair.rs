@@ -1,0 +1,312 @@
+//! Examines the suspect segments of this broker's replicas, and mends them from the other replicas.
+//!
+//! The copies are fetched as a consumer would fetch them, which leaders and followers of Ottla and of Apache Kafka all
+//! answer. So they are committed records, and two damaged replicas can mend each other.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, Offset, ProducerId};
+use ottla_protocol::messages::FetchRequest;
+use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ottla_protocol::messages::fetch_response::PartitionData;
+use ottla_protocol::record::BatchHeader;
+use ottla_storage::CleanError;
+use ottla_storage::scrub::{
+    Damage, DamageKind, Examined, Fetched, Mended, Replicas, examine, mend, with_missing_files,
+};
+use tokio::runtime::Handle;
+
+use crate::client::{Brokers, Lane};
+use crate::computation::spawn;
+use crate::metadata::cache::MetadataCache;
+use crate::partition::Partition;
+use crate::partition::damage::{Outlook, offsets_of};
+use crate::partition::manager::PartitionManager;
+use crate::shutdown::Shutdown;
+use crate::telemetry::events::{Action, EventLog, NewEvent};
+
+/// The first version of Fetch with topic ids.
+const FETCH_VERSION: i16 = 13;
+/// The replica id of a broker that reads as a consumer does (`FetchRequest.DEBUGGING_CONSUMER_ID`).
+pub const READING_BROKER: i32 = -2;
+const FETCH_BYTES: i32 = 1 << 20;
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// One partition gets at most this many examinations in a row.
+const STEPS: usize = 64;
+
+pub struct Repair {
+    pub partitions: Arc<PartitionManager>,
+    pub metadata: Arc<MetadataCache>,
+    pub own_id: BrokerId,
+    pub fetch: Fetch,
+    pub events: Arc<EventLog>,
+    pub shutdown: Shutdown,
+}
+
+/// Sends a fetch of one partition to another broker, and blocks. `None` if there is no answer.
+pub type Fetch = Box<dyn Fn(BrokerId, &FetchRequest) -> Option<PartitionData> + Send + Sync>;
+
+/// Fetches over the connections to `brokers`, which a single node does not have. Call this within the runtime.
+pub fn fetch_from(brokers: Option<Arc<Brokers>>, shutdown: Shutdown) -> Fetch {
+    let runtime = Handle::current();
+    Box::new(move |broker, request| {
+        let answer = brokers
+            .as_ref()?
+            .call(broker, Lane::Status, request, FETCH_VERSION);
+        let response = spawn::block_on(&runtime, async {
+            tokio::select! {
+                answer = tokio::time::timeout(FETCH_TIMEOUT, answer) => answer.ok()?.ok(),
+                () = shutdown.requested() => None,
+            }
+        });
+        response?.responses.pop()?.partitions.pop()
+    })
+}
+
+impl Repair {
+    /// Do what is due. This blocks.
+    pub fn run(&self) {
+        let context = self.partitions.replica_context();
+        for id in context.suspects() {
+            let partition = self.partitions.replica(&id);
+            let partition = partition.filter(|it| it.log().failure().is_none());
+            if let Some(partition) = &partition {
+                self.repair(partition);
+            }
+            context.clear_suspect(&id, || partition.as_ref().is_some_and(|it| it.is_suspect()));
+            // It may have to step down, or may lead again.
+            self.partitions
+                .check_directories(partition.map(|it| it.topic_id));
+        }
+    }
+
+    fn repair(&self, partition: &Arc<Partition>) {
+        let image = self.metadata.image();
+        let topic = image.topics.get(partition.topic_id);
+        let Some(registration) = topic.and_then(|it| it.partition(partition.id.partition)) else {
+            return;
+        };
+        let mut others = registration.replicas.clone();
+        others.retain(|broker| *broker != self.own_id);
+        others.sort_by_key(|broker| !registration.isr.contains(broker));
+        let others = OtherReplicas {
+            repair: self,
+            partition,
+            isr: &registration.isr,
+            brokers: others,
+        };
+        for step in (0..STEPS).take_while(|_| !self.shutdown.is_requested()) {
+            let Some(offset) = partition.next_suspect(&registration.isr) else {
+                return;
+            };
+            if step == 0 {
+                // The read that has failed may have needed the files of later segments.
+                let missing = with_missing_files(partition.log()).unwrap_or_default();
+                missing.into_iter().for_each(|base| partition.suspect(base));
+            }
+            let examined = examine(self.partitions.logs(), partition.log(), offset);
+            partition.log().lock().close_idle_files();
+            let Ok(examined) = examined else {
+                // The log has changed, or there are no file descriptors at the moment.
+                return partition.suspect(offset);
+            };
+            self.record(partition, offset, &examined);
+            if !examined.damage.is_empty() {
+                self.mend(partition, &examined, &others);
+            }
+        }
+    }
+
+    fn record(&self, partition: &Partition, offset: Offset, examined: &Examined) {
+        let before = partition.damage();
+        partition.record_damage(offset, examined);
+        let is_new = |damage| before.iter().all(|(known, _)| known != damage);
+        for damage in examined
+            .damage
+            .iter()
+            .filter(|it| it.kind != DamageKind::Gap && is_new(*it))
+        {
+            ottla_runtime::error!(partition = %partition.id, segment = %examined.from, "the replica is damaged: {damage}");
+        }
+        self.partitions.check_directories([partition.topic_id]);
+    }
+
+    fn mend(&self, partition: &Arc<Partition>, examined: &Examined, others: &OtherReplicas<'_>) {
+        let pace = |bytes| {
+            if bytes == 0 {
+                partition.set_outlook(examined, Outlook::Mending);
+                self.partitions.check_directories([partition.topic_id]);
+            }
+            // The reserve of the disk is not for this.
+            !self.shutdown.is_requested() && partition.has_space_for(bytes)
+        };
+        let (log, now) = (
+            partition.log(),
+            self.partitions.cluster_clock().deletion_time(),
+        );
+        let (mends, first) = (log.mends(), examined.damage[0]);
+        let is_lost = || log.lost_ranges().iter().any(|it| it.contains(&first.from));
+        // After a copy, the rest of a range is usually an ordinary gap.
+        let is_whole_loss =
+            is_lost() && partition.damage().iter().all(|it| it.1 != Outlook::Mending);
+        let outlook = match mend(
+            self.partitions.logs(),
+            log,
+            examined.from,
+            others,
+            now,
+            &pace,
+        ) {
+            Ok(Mended::Changed) => {
+                if log.mends() > mends {
+                    (self.partitions.replica_context().mended_segments)
+                        .fetch_add(1, Ordering::Relaxed);
+                    let what = format!(
+                        "mended a segment at offset {}, which was damaged: {first}",
+                        examined.from
+                    );
+                    self.announce(Action::ReplicaMended, partition, &what);
+                }
+                return;
+            }
+            Ok(Mended::NoCopyYet) => Outlook::Waiting,
+            Ok(Mended::NoCopy) => Outlook::NoCopy,
+            Err(error) => {
+                let cause = match error {
+                    CleanError::GivenUp => "the disk is full, or the log has changed".to_owned(),
+                    error => error.to_string(),
+                };
+                ottla_runtime::warn!(partition = %partition.id, segment = %examined.from, cause, "cannot mend the segment now, will retry");
+                return partition.postpone_mend(offsets_of(examined));
+            }
+        };
+        // A compacted log keeps its start, because consumers may stand in the gap.
+        let is_at_start = first.from <= partition.reader().log_start_offset() && !is_lost();
+        if is_at_start && others.all_lack(&first) && self.give_up_below(partition, first.below) {
+            return;
+        }
+        // A gap that another replica has too comes from an earlier compaction, or from the source of a mirror.
+        let is_shared = || (others.brokers.iter()).any(|broker| others.skips(*broker, &first));
+        let has_only_gaps = examined.damage.iter().all(|it| it.kind == DamageKind::Gap);
+        let outlook = match outlook {
+            Outlook::Waiting if has_only_gaps && !is_at_start && is_shared() => Outlook::NoCopy,
+            Outlook::Waiting if has_only_gaps && is_lost() && others.all_withhold(&first) => {
+                Outlook::NoCopy
+            }
+            outlook => outlook,
+        };
+        if is_whole_loss && has_only_gaps && outlook == Outlook::NoCopy {
+            let what = format!("{first}, and no replica has them. The log goes on without them");
+            self.announce(Action::RecordsLost, partition, &what);
+        }
+        partition.set_outlook(examined, outlook);
+        partition.postpone_mend(offsets_of(examined));
+    }
+
+    fn announce(&self, action: Action, partition: &Partition, what: &str) {
+        let text = format!("{} on broker {}: {what}", partition.id, self.own_id);
+        (self.events).record(NewEvent::new(action, &text).topic(&partition.id.topic));
+    }
+
+    /// Let the log start after records that no replica has any more.
+    fn give_up_below(&self, partition: &Partition, offset: Offset) -> bool {
+        if !partition.give_up_below(offset) {
+            return false;
+        }
+        let what = format!(
+            "no replica has the first records of the log any more: it starts after them, at offset {offset}"
+        );
+        self.announce(Action::RecordsLost, partition, &what);
+        if let Err(error) = self
+            .partitions
+            .logs()
+            .release(&[Arc::clone(partition.log())])
+        {
+            ottla_runtime::error!(%error, "cannot checkpoint log start offsets");
+        }
+        true
+    }
+}
+
+/// The replicas of a partition on other brokers, those in the ISR first.
+struct OtherReplicas<'a> {
+    repair: &'a Repair,
+    partition: &'a Partition,
+    brokers: Vec<BrokerId>,
+    isr: &'a [BrokerId],
+}
+
+impl OtherReplicas<'_> {
+    /// Whether each of them shows that it has none of the damaged records, which are at the start of the log.
+    fn all_lack(&self, damage: &Damage) -> bool {
+        // For a replica outside the ISR, or an offset that is not committed, the error may also mean that its log is shorter.
+        let has_deleted = |broker: BrokerId| {
+            let answer = || self.ask(broker, damage.below.plus(-1));
+            self.isr.contains(&broker)
+                && damage.below <= self.partition.offsets().high_watermark
+                && answer()
+                    .is_some_and(|it| it.error_code == ResponseError::OffsetOutOfRange.code())
+        };
+        let mut brokers = self.brokers.iter().copied();
+        !self.brokers.is_empty() && brokers.all(|it| self.skips(it, damage) || has_deleted(it))
+    }
+
+    /// Whether each of them is in sync, and cannot serve these records either.
+    fn all_withhold(&self, damage: &Damage) -> bool {
+        let fails = |index| self.fetch(index, damage.from) == Fetched::Damaged;
+        let mut brokers = self.brokers.iter().enumerate();
+        brokers.all(|(index, broker)| self.isr.contains(broker) && fails(index))
+    }
+
+    /// Whether the log of `broker` has later records, but none of the damaged ones.
+    fn skips(&self, broker: BrokerId, damage: &Damage) -> bool {
+        let records = self.ask(broker, damage.from).and_then(|it| it.records);
+        let first = records.and_then(|records| BatchHeader::read(&records));
+        first.is_some_and(|it| !it.is_legacy() && it.base_offset() >= damage.below)
+    }
+
+    fn ask(&self, broker: BrokerId, from: Offset) -> Option<PartitionData> {
+        let wanted = FetchPartition::default()
+            .with_partition(self.partition.id.partition.0)
+            .with_fetch_offset(from.0)
+            .with_partition_max_bytes(FETCH_BYTES);
+        let topic = FetchTopic::default()
+            .with_topic_id(self.partition.topic_id.0)
+            .with_partitions(vec![wanted]);
+        let request = FetchRequest::default()
+            .with_replica_id(READING_BROKER.into())
+            .with_max_bytes(FETCH_BYTES)
+            .with_isolation_level(1)
+            .with_topics(vec![topic]);
+        (self.repair.fetch)(broker, &request)
+    }
+}
+
+impl Replicas for OtherReplicas<'_> {
+    fn count(&self) -> usize {
+        self.brokers.len()
+    }
+
+    fn fetch(&self, replica: usize, from: Offset) -> Fetched {
+        let answer = self.ask(self.brokers[replica], from);
+        let data = match answer {
+            Some(data) if data.error_code == 0 => data,
+            Some(data) if data.error_code == ResponseError::KafkaStorageError.code() => {
+                return Fetched::Damaged;
+            }
+            _ => return Fetched::Unavailable,
+        };
+        let aborted = data.aborted_transactions.unwrap_or_default().into_iter();
+        let mut aborted: Vec<_> = aborted
+            .map(|it| (ProducerId(it.producer_id.0), Offset(it.first_offset)))
+            .collect();
+        aborted.sort_by_key(|(_, first)| *first);
+        Fetched::Batches {
+            records: data.records.unwrap_or_default().into(),
+            aborted,
+        }
+    }
+}
