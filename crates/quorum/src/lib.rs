@@ -33,6 +33,13 @@
 //! An entry is lost only if a leader is elected before that by a majority in which nobody has the entry any more.
 //!
 //! openraft logs every failed message. This crate logs what an operator needs, so the target `openraft` can be off.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | When do voters elect a leader before a timeout? | `voter/leader_watch.rs` and `engine/candidacy.rs` |
+//! | What keeps a copy of a voter's disk out of the quorum? | `voter/copies.rs` |
 
 mod codec;
 mod engine;

@@ -7,6 +7,39 @@
 //!
 //! [`Log`] is the log of one partition, [`LogReader`] reads it, [`LogManager`] manages all logs of a node, and
 //! [`LogDir`] is a data directory.
+//!
+//! The modules, the highest layer first. `tests/layers` checks that a module imports only from those below it.
+//!
+//! | Module | Content |
+//! |---|---|
+//! | `backup` | takes images of running and stopped brokers, stores them, removes old ones, and restores them |
+//! | `inspect` | checks and repairs files without a broker |
+//! | `scrub` | finds damage in an open log, and writes a damaged segment anew from other replicas |
+//! | `cleaner` | compaction |
+//! | `log_dir` | a data directory: lock, `meta.properties`, clean shutdown marker; `log_manager` opens, checkpoints and closes its logs |
+//! | `journal` | the file that makes the new batches of all logs in a data directory durable with one write: format, ring, damage, replay |
+//! | `log` | one partition: append, read, retention, truncation, recovery, leader epochs, producer state |
+//! | `segment` | batches with their indexes; a message of format v0 or v1 counts as a batch |
+//! | `checkpoint` | checkpoint files and `partition.metadata` |
+//! | `fs` | the file system, with simulated crashes and I/O errors for tests |
+//! | `error`, `lock` | errors of a log; locks that ignore poisoning, which the other crates use as well |
+//! | `platform` | the calls for files that only Linux has, each with a portable alternative |
+//!
+//! # Compaction
+//!
+//! The broker's `housekeeping/cleaner.rs` runs the module `cleaner`. In it, `manager` selects the log with the highest
+//! dirty ratio, `offset_map` collects the keys of its dirty part, `filter` decides which records of each batch to keep,
+//! `output` writes them to a new segment, and `swap` replaces the old segments. Only the swap locks the log, and not
+//! while it waits for the disk; readers continue to use the old files.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | Which files can a power cut damage, and who mends them? | `log/recovery.rs`, `log/inherited.rs` and `segment/index_check.rs` |
+//! | Why does the journal bring back nothing that was removed? | `log/journal_mark.rs` |
+//! | Why is a transaction marker not counted as a record? | `segment/marker_index.rs` |
+//! | How is a lost segment of a compacted log noticed? | `log_dir/log_manager/segment_list.rs` |
 
 pub mod backup;
 pub mod checkpoint;

@@ -6,6 +6,12 @@
 //! The crate is synchronous. [`Tier`] has what all partitions share, and reads from the store without ever making its
 //! caller wait for it. [`RemoteLogManager`] copies and deletes segments; the broker gives it its partitions and the topic
 //! through [`Host`]. Threads start when they are first needed.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | Which remote segment has an offset? | `catalog.rs`, which counts only segments whose epochs agree with the log's |
 
 pub mod backup;
 pub mod catalog;
