@@ -18,11 +18,11 @@ def consumer(group):
                      "enable.auto.commit": False, "topic.metadata.refresh.interval.ms": 500, "session.timeout.ms": 6000})
 
 
-def read(client, count, patience_s=60):
-    """The values of the next records; after the last one its offset is committed."""
+def read(client, last, patience_s=60):
+    """The values of the next records, up to the value `last`; then its offset is committed."""
     values, deadline = [], time.monotonic() + patience_s
-    while len(values) < count:
-        assert time.monotonic() < deadline, f"{len(values)} of {count} records"
+    while values[-1:] != [last]:
+        assert time.monotonic() < deadline, f"{len(values)} records, but not {last}"
         message = client.poll(0.2)
         # While the topic is deleted, its consumers are told so.
         if message is not None and not message.error():
@@ -47,7 +47,7 @@ def group_goes_on():
     stopped, running = consumer(f"{PREFIX}-stopped"), consumer(f"{PREFIX}-running")
     for client in (stopped, running):
         client.subscribe([topic])
-        assert read(client, COUNT // 2) == list(range(COUNT // 2))
+        assert read(client, COUNT // 2 - 1) == list(range(COUNT // 2))
     stopped.close()
     admin.delete_topics([topic])[topic].result(30)
     early = [int(message.value()) for message in running.consume(10, 2) if not message.error()]
@@ -57,8 +57,11 @@ def group_goes_on():
     rest = list(range(COUNT // 2, COUNT + 10))
     again = consumer(f"{PREFIX}-stopped")
     again.subscribe([topic])
-    for client, seen in ((again, []), (running, early)):
-        assert seen + read(client, len(rest) - len(seen)) == rest
+    assert read(again, rest[-1]) == rest
+    # If the running consumer has noticed the deletion, it has lost its partition and begun again at its last commit.
+    got = early + read(running, rest[-1])
+    assert got == rest[:len(got) - len(rest)] + rest, got
+    for client in (again, running):
         (committed,) = client.committed([TopicPartition(topic, 0)], timeout=15)
         assert committed.offset == COUNT + 10
         client.close()
