@@ -52,9 +52,11 @@ fn imports(text: &str) -> BTreeSet<&str> {
         .lines()
         .map(|line| line.split("//").next().unwrap_or(line));
     let paths = code.flat_map(|line| line.split("crate::").skip(1));
-    let names = paths.map(|path| {
-        path.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-            .next()
+    let names = paths.filter_map(|path| {
+        let end = path.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+        let (name, rest) = path.split_at(end.unwrap_or(path.len()));
+        // An exported macro is at the root of its crate, and in no module.
+        (!rest.starts_with('!')).then_some(name)
     });
-    names.flatten().filter(|name| !name.is_empty()).collect()
+    names.filter(|name| !name.is_empty()).collect()
 }
