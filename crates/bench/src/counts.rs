@@ -18,28 +18,6 @@ const SWITCHES: &str = "context-switches";
 const CALLS: &str = "raw_syscalls:sys_enter";
 const INTERVAL: Duration = Duration::from_millis(25);
 
-/// What a server did in a run; `None` where that is unknown.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
-    /// Produce requests, as the client counts them.
-    pub(crate) requests: Option<u64>,
-    pub(crate) journal_writes: Option<u64>,
-    pub(crate) switches: Option<u64>,
-    pub(crate) calls: Option<u64>,
-}
-
-impl Counts {
-    /// Journal writes, thread switches and system calls for each request.
-    pub(crate) fn cells(&self) -> [String; 3] {
-        [self.journal_writes, self.switches, self.calls].map(|count| {
-            match count.zip(self.requests) {
-                Some((count, requests)) => format!("{:.2}", count as f64 / requests as f64),
-                None => "-".to_owned(),
-            }
-        })
-    }
-}
-
 /// Adds the switches and calls of the process `pid` to the sample of `work`.
 pub(crate) fn during(pid: Pid, work: &dyn Fn() -> Result<Sample>) -> Result<Sample> {
     let (sample, switches, calls) = match start_perf(pid) {
@@ -138,6 +116,7 @@ fn switches_in(status: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sample::Counts;
 
     #[test]
     fn counts_are_read_and_divided() {

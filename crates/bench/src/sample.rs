@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::counts::Counts;
 use crate::stats::median;
 
 const GIB: f64 = (1u64 << 30) as f64;
@@ -40,6 +39,28 @@ pub(crate) struct Sample {
     pub(crate) hot_evicted: f64,
     /// Percentage of the backfill file that is in the page cache afterwards.
     pub(crate) cold_resident: f64,
+}
+
+/// What a server did in a run; `None` where that is unknown.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    /// Produce requests, as the client counts them.
+    pub(crate) requests: Option<u64>,
+    pub(crate) journal_writes: Option<u64>,
+    pub(crate) switches: Option<u64>,
+    pub(crate) calls: Option<u64>,
+}
+
+impl Counts {
+    /// Journal writes, thread switches and system calls for each request.
+    pub(crate) fn cells(&self) -> [String; 3] {
+        [self.journal_writes, self.switches, self.calls].map(|count| {
+            match count.zip(self.requests) {
+                Some((count, requests)) => format!("{:.2}", count as f64 / requests as f64),
+                None => "-".to_owned(),
+            }
+        })
+    }
 }
 
 /// A metric that is computed from a sample.

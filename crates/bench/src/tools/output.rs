@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use crate::counts::Counts;
-use crate::sample::Sample;
+use crate::sample::{Counts, Sample};
 
 /// The last summary of `kafka-producer-perf-test`, if it has sent `records`.
 pub(super) fn of_producer(lines: &[String], records: usize) -> Option<Sample> {
