@@ -506,7 +506,7 @@ fn measure(
     if args.readme.is_some() {
         readme::choose(&mut cases, stage, args.part)?;
         cases = cases.into_iter().map(|case| caveats.guard(case)).collect();
-        (warm_up_limit, limit) = stage.published_limits(args.part);
+        (warm_up_limit, limit) = args.part.limits(stage);
     } else if args.only == [Path::Floor] {
         warm_up_limit = testbed.settings.warm_up * 3 / 2;
     }

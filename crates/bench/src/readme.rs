@@ -5,6 +5,7 @@
 //! outdated without notice.
 
 use std::path::Path as FilePath;
+use std::time::Duration;
 
 use crate::case::{Case, Outcome, Path};
 use crate::error::{BenchError, Context, Result};
@@ -51,6 +52,18 @@ impl Part {
             Self::Defaults => defaults::PATHS.contains(&path),
             Self::Floor => path == Path::Floor,
         }
+    }
+
+    /// Time limits of the warm-up and of the repeats of a stage.
+    pub(crate) fn limits(self, stage: Stage) -> (Duration, Duration) {
+        let (warm_up, repeats) = match (stage, self) {
+            (Stage::Single, Self::Floor) => (120, 720),
+            (Stage::Single, Self::Defaults) => (300, 720),
+            (Stage::Single, Self::All) => (420, 1000),
+            (Stage::Cluster, _) => (150, 170),
+            (Stage::Raw, _) => (0, 80),
+        };
+        (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }
 }
 

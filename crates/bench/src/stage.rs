@@ -1,10 +1,7 @@
 //! A run has up to three stages, each with brokers of its own, so that none is disturbed by the idle JVMs of another.
 
-use std::time::Duration;
-
 use crate::affinity::Pinning;
 use crate::case::Path;
-use crate::readme::Part;
 
 /// A stage, in the order of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,18 +42,6 @@ impl Stage {
             Self::Cluster => "the loads with three replicas",
             Self::Raw => "the raw loops",
         }
-    }
-
-    /// Time limits of its warm-up and of its repeats in a run for the published figures.
-    pub(crate) fn published_limits(self, part: Part) -> (Duration, Duration) {
-        let (warm_up, repeats) = match (self, part) {
-            (Self::Single, Part::Floor) => (120, 720),
-            (Self::Single, Part::Defaults) => (300, 720),
-            (Self::Single, Part::All) => (420, 1000),
-            (Self::Cluster, _) => (150, 170),
-            (Self::Raw, _) => (0, 80),
-        };
-        (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }
 
     /// Where its processes run without `--pin`. A JVM needs a second CPU for its compiler and its collector.
