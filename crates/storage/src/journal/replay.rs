@@ -30,8 +30,7 @@ use crate::fs::{File, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_
 use crate::lock::{lock, unpoisoned};
 use crate::log::dir_name::DirName;
 use crate::log::journal_mark::{Generation, random_bits};
-use crate::log::recovery::files::check_present;
-use crate::log::recovery::removed::unused_path;
+use crate::log::recovery::files::{check_present, unused_path};
 use crate::segment::lazy_file::LogPath;
 use crate::segment::{LOG_SUFFIX, Segment, file_name, parse_offset};
 

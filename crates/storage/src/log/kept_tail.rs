@@ -11,8 +11,8 @@ use ottla_protocol::ids::Offset;
 use crate::error::{AppendError, ReadError};
 use crate::fs::{OpenMode, Source, remove_if_exists};
 use crate::log::Log;
-use crate::log::recovery::files::REMOVED_SUFFIX;
-use crate::log::recovery::removed::{Tail, unused_path_with};
+use crate::log::recovery::files::{REMOVED_SUFFIX, unused_path_with};
+use crate::log::recovery::removed::Tail;
 use crate::segment::{LOG_SUFFIX, Segment, file_name};
 
 /// Why truncated batches are kept.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
@@ -12,7 +12,6 @@ use crate::fs::{Entry, EntryKind, Fs, OpenMode, remove_if_exists, unreachable_li
 use crate::log::dir_name::DirName;
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
-use crate::log::recovery::removed::unused_path;
 use crate::segment::lazy_file::LogPath;
 use crate::segment::{LOG_SUFFIX, SUFFIXES, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
 
@@ -89,6 +88,34 @@ fn names_of(entries: &[Entry]) -> HashSet<String> {
 pub(crate) fn is_removed(name: &str) -> bool {
     let without_number = name.trim_end_matches(|it: char| it == '-' || it.is_ascii_digit());
     without_number.ends_with(REMOVED_SUFFIX)
+}
+
+/// A new name for removed batches of the segment `base` from `position` on.
+pub(crate) fn unused_path(
+    fs: &dyn Fs,
+    dir: &Path,
+    base: Offset,
+    position: u64,
+) -> io::Result<PathBuf> {
+    let suffix = format!("{LOG_SUFFIX}{REMOVED_SUFFIX}");
+    unused_path_with(fs, dir, (base, position), &suffix)
+}
+
+/// As [`unused_path`], for a name that ends with `suffix`.
+pub(crate) fn unused_path_with(
+    fs: &dyn Fs,
+    dir: &Path,
+    (base, position): (Offset, u64),
+    suffix: &str,
+) -> io::Result<PathBuf> {
+    let stem = file_name(base, &format!("-at-{position}"));
+    let mut path = dir.join(format!("{stem}{suffix}"));
+    let mut number = 1;
+    while fs.stat(&path)?.is_some() {
+        number += 1;
+        path = dir.join(format!("{stem}-{number}{suffix}"));
+    }
+    Ok(path)
 }
 
 /// Delete the files of a segment.

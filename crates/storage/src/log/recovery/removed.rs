@@ -13,7 +13,7 @@ use ottla_protocol::record::batch::CRC_START;
 use ottla_protocol::record::legacy_record::lengths_agree;
 use ottla_protocol::record::stored::{Prefix, split_stored};
 
-use super::files::{REMOVED_SUFFIX, remove_segment};
+use super::files::{remove_segment, unused_path};
 use crate::fs::{File, Fs, OpenMode, read_up_to, remove_if_exists, temporary, write_all_at};
 use crate::segment::{LOG_SUFFIX, file_name};
 
@@ -160,34 +160,6 @@ pub(super) fn set_aside(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<Opt
     }
     remove_segment(fs, dir, base)?;
     Ok(kept)
-}
-
-/// A new name for batches of the segment `base` from `position` on.
-pub(crate) fn unused_path(
-    fs: &dyn Fs,
-    dir: &Path,
-    base: Offset,
-    position: u64,
-) -> io::Result<PathBuf> {
-    let suffix = format!("{LOG_SUFFIX}{REMOVED_SUFFIX}");
-    unused_path_with(fs, dir, (base, position), &suffix)
-}
-
-/// As [`unused_path`], for a name that ends with `suffix`.
-pub(crate) fn unused_path_with(
-    fs: &dyn Fs,
-    dir: &Path,
-    (base, position): (Offset, u64),
-    suffix: &str,
-) -> io::Result<PathBuf> {
-    let stem = file_name(base, &format!("-at-{position}"));
-    let mut path = dir.join(format!("{stem}{suffix}"));
-    let mut number = 1;
-    while fs.stat(&path)?.is_some() {
-        number += 1;
-        path = dir.join(format!("{stem}-{number}{suffix}"));
-    }
-    Ok(path)
 }
 
 /// Copy up to `len` bytes from position `from` of `file` to position `to` of `out`. Returns their number.
