@@ -123,31 +123,16 @@ impl OffsetIndex {
         offset: Offset,
         size: u64,
     ) -> io::Result<Option<OffsetPosition>> {
-        let (mut last, mut count) = (None, 0);
-        self.index.for_each(|entry| {
-            let is_trusted = entry.follows(last)
-                && u64::from(entry.position) < size
-                && self.base.plus(entry.relative.into()) < offset;
-            if is_trusted {
-                last = Some(entry);
-                count += 1;
-            }
-            is_trusted
+        let last = self.index.trust_while(|entry| {
+            u64::from(entry.position) < size && self.base.plus(entry.relative.into()) < offset
         })?;
-        self.index.truncate_to(count)?;
         Ok(last.map(|entry| self.absolute(Some(entry))))
     }
 
     /// All entries, or `None` unless they are whole and ascending.
     pub(crate) fn ascending_entries(&self) -> io::Result<Option<Vec<OffsetPosition>>> {
-        let (mut last, mut entries) = (None, Vec::new());
-        let mut is_ascending = !self.index.has_surplus()?;
-        self.index.for_each(|entry| {
-            is_ascending &= entry.follows(last.replace(entry));
-            entries.push(self.absolute(Some(entry)));
-            is_ascending
-        })?;
-        Ok(is_ascending.then_some(entries))
+        self.index
+            .ascending_entries(|entry| self.absolute(Some(entry)))
     }
 
     /// Remove all entries.
@@ -201,16 +186,14 @@ struct Entry {
     position: u32,
 }
 
-impl Entry {
-    /// Whether this can be the entry after `last`. The first batch has no entry, so zeros are none.
+impl IndexEntry for Entry {
+    const SIZE: usize = OffsetIndex::ENTRY_SIZE;
+
+    /// The first batch has no entry, so zeros are none.
     fn follows(self, last: Option<Self>) -> bool {
         let (relative, position) = last.map_or((-1, 0), |last| (last.relative, last.position));
         self.relative > relative && self.position > position
     }
-}
-
-impl IndexEntry for Entry {
-    const SIZE: usize = OffsetIndex::ENTRY_SIZE;
 
     fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.relative.to_be_bytes());

@@ -27,6 +27,8 @@ pub(crate) trait IndexEntry: Copy {
     fn encode(self, out: &mut Vec<u8>);
     /// Decode an entry from [`Self::SIZE`] bytes.
     fn decode(bytes: &[u8]) -> Self;
+    /// Whether this can be the entry after `last`, or the first one if that is `None`.
+    fn follows(self, last: Option<Self>) -> bool;
 }
 
 /// One index. All entries except the newest are in the file, and the newest ones are in memory.
@@ -125,8 +127,40 @@ impl<E: IndexEntry> SparseIndex<E> {
         self.truncate_to(count)
     }
 
+    /// Remove the first entry that is out of order or not valid, and all later ones. Returns the last remaining entry.
+    pub(crate) fn trust_while(&self, is_valid: impl Fn(E) -> bool) -> io::Result<Option<E>> {
+        let mut last = None;
+        let mut count = 0;
+        self.for_each(|entry| {
+            let is_trusted = entry.follows(last) && is_valid(entry);
+            if is_trusted {
+                last = Some(entry);
+                count += 1;
+            }
+            is_trusted
+        })?;
+        self.truncate_to(count)?;
+        Ok(last)
+    }
+
+    /// All entries after `convert`, or `None` unless they are whole and ascending.
+    pub(crate) fn ascending_entries<T>(
+        &self,
+        convert: impl Fn(E) -> T,
+    ) -> io::Result<Option<Vec<T>>> {
+        let mut last = None;
+        let mut entries = Vec::new();
+        let mut is_ascending = !self.read(Source::Disk)?.has_surplus;
+        self.for_each(|entry| {
+            is_ascending &= entry.follows(last.replace(entry));
+            entries.push(convert(entry));
+            is_ascending
+        })?;
+        Ok(is_ascending.then_some(entries))
+    }
+
     /// Keep the first `count` entries.
-    pub(crate) fn truncate_to(&self, count: u32) -> io::Result<()> {
+    fn truncate_to(&self, count: u32) -> io::Result<()> {
         let mut state = self.write()?;
         if count >= state.len() && !state.has_surplus {
             return Ok(());
@@ -175,8 +209,8 @@ impl<E: IndexEntry> SparseIndex<E> {
         Ok(())
     }
 
-    /// Visit all entries in order until `visit` returns false. Used by recovery.
-    pub(crate) fn for_each(&self, mut visit: impl FnMut(E) -> bool) -> io::Result<()> {
+    /// Visit all entries in order until `visit` returns false.
+    fn for_each(&self, mut visit: impl FnMut(E) -> bool) -> io::Result<()> {
         let mut state = unpoisoned(self.state.write());
         if !state.loaded {
             self.load(&mut state)?;
@@ -199,11 +233,6 @@ impl<E: IndexEntry> SparseIndex<E> {
         }
         state.tail.iter().all(|entry| visit(*entry));
         Ok(())
-    }
-
-    /// Whether the file ends within an entry.
-    pub(crate) fn has_surplus(&self) -> io::Result<bool> {
-        Ok(self.read(Source::Disk)?.has_surplus)
     }
 
     pub(crate) fn file(&self) -> &LazyFile {

@@ -143,29 +143,16 @@ impl TimeIndex {
     /// Keep the entries that are ascending and below `offset`. All entries from the first invalid one on are removed.
     /// Returns the last remaining entry.
     pub(crate) fn trust_below(&self, offset: Offset) -> io::Result<Option<TimestampOffset>> {
-        let (mut last, mut count) = (None, 0);
-        self.index.for_each(|entry| {
-            let is_trusted = entry.follows(last) && self.base.plus(entry.relative.into()) < offset;
-            if is_trusted {
-                last = Some(entry);
-                count += 1;
-            }
-            is_trusted
-        })?;
-        self.index.truncate_to(count)?;
+        let last = self
+            .index
+            .trust_while(|entry| self.base.plus(entry.relative.into()) < offset)?;
         Ok(last.map(|entry| self.absolute(Some(entry))))
     }
 
     /// All entries, or `None` unless they are whole and ascending.
     pub(crate) fn ascending_entries(&self) -> io::Result<Option<Vec<TimestampOffset>>> {
-        let (mut last, mut entries) = (None, Vec::new());
-        let mut is_ascending = !self.index.has_surplus()?;
-        self.index.for_each(|entry| {
-            is_ascending &= entry.follows(last.replace(entry));
-            entries.push(self.absolute(Some(entry)));
-            is_ascending
-        })?;
-        Ok(is_ascending.then_some(entries))
+        self.index
+            .ascending_entries(|entry| self.absolute(Some(entry)))
     }
 
     /// Remove all entries.
@@ -210,16 +197,13 @@ struct Entry {
     relative: i32,
 }
 
-impl Entry {
-    /// Whether this can be the entry after `last`.
+impl IndexEntry for Entry {
+    const SIZE: usize = TimeIndex::ENTRY_SIZE;
+
     fn follows(self, last: Option<Self>) -> bool {
         let (timestamp, relative) = last.map_or((-1, 0), |last| (last.timestamp, last.relative));
         self.timestamp > timestamp && self.relative >= relative
     }
-}
-
-impl IndexEntry for Entry {
-    const SIZE: usize = TimeIndex::ENTRY_SIZE;
 
     fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.timestamp.to_be_bytes());
