@@ -109,7 +109,7 @@ impl Detour {
     async fn fetch(&mut self) -> Result<(), Miss> {
         let endpoint = self.finder.next().cloned().ok_or(Miss::AskAgain)?;
         let Ok((connection, (named, fetched))) = self.ask(&endpoint).await else {
-            self.finder.is_silent();
+            self.finder.record_silence();
             return Err(Miss::AskAgain);
         };
         match named.map(|named| self.finder.answered(&endpoint, named)) {
@@ -119,7 +119,7 @@ impl Detour {
                 return Err(Miss::AskAgain);
             }
             None => {
-                self.finder.is_silent();
+                self.finder.record_silence();
                 return Err(Miss::AskAgain);
             }
         }

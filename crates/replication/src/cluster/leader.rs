@@ -97,7 +97,7 @@ impl LeaderFinder {
     }
 
     /// [`Self::next`] did not answer.
-    pub(super) fn is_silent(&mut self) {
+    pub(super) fn record_silence(&mut self) {
         if let Some(leader) = self.leader.as_ref().filter(|_| !self.is_leader_silent) {
             let is_next = self.bootstrap.get(self.next) == Some(&leader.endpoint);
             self.is_leader_silent = true;
@@ -115,7 +115,7 @@ impl LeaderFinder {
         use ResponseError::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownLeaderEpoch};
         if named.epoch < self.epoch || named.error == Some(UnknownLeaderEpoch) {
             // It has not heard of the latest election yet.
-            self.is_silent();
+            self.record_silence();
             return Verdict::AskAgain;
         }
         let is_leader = !matches!(named.error, Some(FencedLeaderEpoch | NotLeaderOrFollower));
@@ -196,7 +196,7 @@ mod tests {
             let asked = finder.next().unwrap().clone();
             let node = (1..=3).find(|node| endpoint(*node) == asked).unwrap();
             if self.down.contains(&node) {
-                finder.is_silent();
+                finder.record_silence();
                 return None;
             }
             let is_behind = self.behind.contains(&node);

@@ -410,7 +410,7 @@ impl Observer {
                 Ok((endpoint, answer))
             }
             Some(Err(error)) => {
-                self.finder.is_silent();
+                self.finder.record_silence();
                 Err(Fault::Silence(error.for_log()))
             }
             None => Err(Fault::AskAgain),
@@ -426,7 +426,7 @@ impl Observer {
     ) -> Result<(), Fault> {
         let Some(named) = named else {
             let error = refusal.unwrap_or(ResponseError::UnknownServerError);
-            self.finder.is_silent();
+            self.finder.record_silence();
             return Err(self.refused(error));
         };
         let before = self.finder.leader().cloned();

@@ -476,7 +476,7 @@ impl Cursor {
                 .last()
                 .map_or(Timestamp::NONE, |last| last.header.max_timestamp()),
         };
-        led.progress().has_batch_of(known, intake.now);
+        led.progress().record_batch_time(known, intake.now);
         self.end = appended.upto;
         Ok(())
     }

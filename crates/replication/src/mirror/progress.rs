@@ -104,7 +104,7 @@ impl Progress {
     }
 
     /// Takes the timestamp of a copied batch as a bound: the source got all later batches after it.
-    pub(super) fn has_batch_of(&mut self, timestamp: Timestamp, now: Timestamp) {
+    pub(super) fn record_batch_time(&mut self, timestamp: Timestamp, now: Timestamp) {
         if timestamp <= now {
             self.complete_at = self.complete_at.max(timestamp);
         }
@@ -147,7 +147,7 @@ impl LedPartition {
             delete_retention_ms: None,
             answered_at: now,
         };
-        progress.has_batch_of(partition.last_timestamp().unwrap_or(Timestamp::NONE), now);
+        progress.record_batch_time(partition.last_timestamp().unwrap_or(Timestamp::NONE), now);
         Self {
             partition: Arc::clone(partition),
             leader_epoch: partition.leader_epoch(),
