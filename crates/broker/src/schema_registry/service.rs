@@ -194,7 +194,10 @@ impl Service {
                     return Ok(answer);
                 }
                 Ok(false) => {}
-                Err(error) => *obstacle = judge(&error, &call.request)?,
+                Err(error) => match AfterFailure::of(&error, &call.request) {
+                    AfterFailure::Retry(error) => *obstacle = error,
+                    AfterFailure::Fail(error) => return Err(error),
+                },
             }
             sleep(at_random(pause)).await;
             pause = MAX_PAUSE.min(pause * 5 / 4);
@@ -296,25 +299,40 @@ impl Service {
     }
 }
 
-/// The error for a failed write: `Ok` if the request can be decided again.
-fn judge(error: &io::Error, request: &Request) -> Result<Error, Error> {
-    let cause = error.get_ref();
-    let code = cause.and_then(|it| {
-        it.downcast_ref()
-            .copied()
-            .or(it.downcast_ref().map(NotAppended::code))
-    });
-    let failed = format!("The topic {TOPIC} cannot be written: {error}");
-    match code {
-        Some(ResponseError::InvalidRecord) => Ok(Code::Store.because(format!(
-            "The leader of the topic {TOPIC} has refused the change. Either other changes kept coming first, or that broker \
-             does not have ottla.schema.registry.listener, which all brokers with a replica of the topic need"
-        ))),
-        Some(ResponseError::MessageTooLarge) => Err(Code::TooLarge.because(format!("The change exceeds max.message.bytes of the topic {TOPIC}"))),
-        Some(ResponseError::NotEnoughReplicas) => Ok(Code::Store.because(failed)),
-        // A second attempt to delete the latest version could delete another one.
-        _ if request.method == "DELETE" => Err(Code::Store.because(format!("{failed}. The deletion may still take effect"))),
-        _ => Ok(Code::Store.because(failed)),
+/// What follows a failed write.
+enum AfterFailure {
+    /// The request is decided again. The client gets this error if its time runs out.
+    Retry(Error),
+    /// The client gets this error at once.
+    Fail(Error),
+}
+
+impl AfterFailure {
+    fn of(error: &io::Error, request: &Request) -> Self {
+        let cause = error.get_ref();
+        let code = cause.and_then(|it| {
+            it.downcast_ref()
+                .copied()
+                .or(it.downcast_ref().map(NotAppended::code))
+        });
+        let failed = format!("The topic {TOPIC} cannot be written: {error}");
+        match code {
+            Some(ResponseError::InvalidRecord) => Self::Retry(Code::Store.because(format!(
+                "The leader of the topic {TOPIC} has refused the change. Either other changes kept coming first, or that \
+                 broker does not have ottla.schema.registry.listener, which all brokers with a replica of the topic need"
+            ))),
+            Some(ResponseError::MessageTooLarge) => {
+                let reason = format!("The change exceeds max.message.bytes of the topic {TOPIC}");
+                Self::Fail(Code::TooLarge.because(reason))
+            }
+            Some(ResponseError::NotEnoughReplicas) => Self::Retry(Code::Store.because(failed)),
+            // A second attempt to delete the latest version could delete another one.
+            _ if request.method == "DELETE" => {
+                let reason = format!("{failed}. The deletion may still take effect");
+                Self::Fail(Code::Store.because(reason))
+            }
+            _ => Self::Retry(Code::Store.because(failed)),
+        }
     }
 }
 
