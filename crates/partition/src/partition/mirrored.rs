@@ -138,6 +138,7 @@ impl Partition {
 pub(super) fn turn_away(header: &BatchHeader, log: &Log) -> Result<Produced, NotAppended> {
     let id = header.producer_id();
     if !header.is_control() {
+        // Producers retry after this error, so one that was moved early waits for the promotion instead of failing.
         return Err(NotAppended::NotEnoughReplicas);
     }
     if log
