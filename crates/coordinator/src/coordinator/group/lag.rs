@@ -45,6 +45,7 @@ pub async fn sample_shards(groups: &GroupCoordinator) -> Vec<Option<ShardSample>
 }
 
 /// The group with this id; `None` if it does not exist or its shard does not respond in time.
+#[deprecated(note = "it samples a whole shard for one group; use `sample_shards`")]
 pub async fn sample_group(groups: &GroupCoordinator, id: &str) -> Option<GroupView> {
     let shard = groups.shard_of(id)?;
     let sample = sample(groups, shard, Instant::now() + TIMEOUT).await?;
