@@ -14,10 +14,12 @@ use super::source::Source;
 use crate::client::ClientError;
 use crate::lock::lock;
 use pass::Pass;
+use steps::{Occasion, Steps};
 use topics::Unconfirmed;
 
 mod groups;
 mod pass;
+mod steps;
 pub(super) mod topics;
 
 const PERIOD: Duration = Duration::from_secs(5);
@@ -26,7 +28,6 @@ const MAX_REPORTED: usize = 20;
 
 #[derive(Default)]
 struct LastPass {
-    /// If it has not reached the source, the partitions may not have been compared with the source's yet.
     has_reached_source: bool,
     unconfirmed: Unconfirmed,
 }
@@ -87,24 +88,23 @@ async fn copy(
     last: &mut LastPass,
     outcome: &mut MirrorSync,
 ) -> Result<(), ClientError> {
-    let is_compared = std::mem::take(&mut last.has_reached_source) || promoted.is_some();
-    let first = broker
-        .metadata
-        .image()
-        .cluster
-        .brokers()
-        .filter(|it| it.is_active())
-        .map(|it| it.id())
-        .min();
-    let is_first = first == Some(broker.metadata.node_id());
-    let creates = is_first && promoted.is_none() && !source.settings.topics.is_empty();
+    let occasion = match (promoted, std::mem::take(&mut last.has_reached_source)) {
+        (Some(_), _) => Occasion::Promotion,
+        (None, true) => Occasion::Regular,
+        (None, false) => Occasion::FirstContact,
+    };
+    let steps = Steps::of(
+        occasion,
+        has_lowest_id(broker),
+        !source.settings.topics.is_empty(),
+    );
     let only: Option<HashSet<&str>> =
         promoted.map(|names| names.iter().map(String::as_str).collect());
     let mirrors = broker.mirrors().filter(|(topic, mirror)| {
         mirror.source == source.name && only.as_ref().is_none_or(|only| only.contains(&*topic.name))
     });
     let names: Vec<_> = mirrors.map(|(topic, _)| topic.name.to_string()).collect();
-    if names.is_empty() && !creates {
+    if names.is_empty() && !steps.creates_topics {
         // A mirror that is started later has nothing to compare.
         last.has_reached_source = true;
         if promoted.is_none() {
@@ -112,18 +112,27 @@ async fn copy(
         }
         return source.client_config().await.map(drop);
     }
-    let (client, metadata) = source.metadata((!creates).then_some(&names)).await?;
+    let (client, metadata) = source
+        .metadata((!steps.creates_topics).then_some(&names))
+        .await?;
     let pass = Pass::new(broker, source, client, metadata, promoted.is_some());
     last.has_reached_source = true;
-    if is_compared {
+    if steps.copies_groups {
         groups::copy(&pass, outcome).await?;
     }
-    if is_first {
+    if steps.updates_topics {
         topics::update(&pass, &mut last.unconfirmed, &mut outcome.problems).await?;
     }
-    if creates {
+    if steps.creates_topics {
         topics::create(&pass, &mut outcome.problems).await?;
         outcome.problems.extend(topics::find_shadowed(&pass).await?);
     }
     Ok(())
+}
+
+/// Whether this broker has the lowest id of those that run.
+fn has_lowest_id(broker: &Dependencies) -> bool {
+    let image = broker.metadata.image();
+    let running = image.cluster.brokers().filter(|it| it.is_active());
+    running.map(|it| it.id()).min() == Some(broker.metadata.node_id())
 }
