@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use ottla_protocol::ids::Offset;
+use ottla_protocol::record::BatchHeader;
 
 use super::delta::MetadataDelta;
 use super::error::MetadataError;
@@ -102,6 +103,24 @@ impl MetadataLoader {
         };
         let applied = self.replay(&replayed.record, at);
         applied.map_err(|reason| MetadataError::Replay { offset, reason })
+    }
+
+    /// Replay the records of the log's batch with this header.
+    #[doc(hidden)]
+    pub fn apply_batch(
+        &mut self,
+        header: &BatchHeader,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), MetadataError> {
+        for (index, record) in (0..).zip(records) {
+            self.apply(&Replayed {
+                offset: header.base_offset().plus(index),
+                epoch: header.leader_epoch(),
+                timestamp: header.max_timestamp(),
+                record,
+            })?;
+        }
+        Ok(())
     }
 
     /// The latest image, including records that cannot be published yet. The controller bases its decisions on it.

@@ -4,9 +4,10 @@
 //! records are in separate batches with the control bit set (see [`super::record::control`]). Producer fields are
 //! unused.
 
+use bytes::Bytes;
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::ValidBatch;
-use ottla_protocol::record::batch::{BatchHeader, MAGIC_V2};
+use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 use ottla_protocol::record::builder::{BatchBuilder, BuildError};
 use ottla_protocol::record::control::ControlType;
 use ottla_protocol::record::record::{RecordError, RecordReader};
@@ -193,6 +194,22 @@ pub fn encode_control(
         );
     }
     Ok(builder.build()?)
+}
+
+/// Take the header and the body of the first batch from `batches`; `None` if they end before it does.
+///
+/// # Errors
+/// The batch has an invalid size.
+#[doc(hidden)]
+pub fn take_first(batches: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>, DecodeBatchError> {
+    let Some(header) = BatchHeader::read(batches) else {
+        return Ok(None);
+    };
+    let size = header.size().ok_or(DecodeBatchError::Corrupt)?;
+    if size > batches.len() {
+        return Ok(None);
+    }
+    Ok(Some((header, batches.split_to(size).slice(HEADER_LEN..))))
 }
 
 /// Verify the checksum of a batch and decode its records.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::messages::FetchRequest;
-use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
+use ottla_protocol::record::batch::BatchHeader;
 use tokio::time::{sleep, timeout};
 
 use super::fetch::{
@@ -195,15 +195,8 @@ impl LogInMemory {
                 return Err(format!("a batch begins at {base}, not at {}", self.end));
             }
             if let Content::Metadata(records) = content {
-                for (index, record) in (0..).zip(&records) {
-                    let at = MetadataProvenance {
-                        last_contained_offset: base.plus(index),
-                        last_contained_epoch: header.leader_epoch(),
-                        last_contained_log_time: header.max_timestamp(),
-                    };
-                    let replayed = self.loader.replay(record, at);
-                    replayed.map_err(|error| error.to_string())?;
-                }
+                let applied = self.loader.apply_batch(&header, records);
+                applied.map_err(|error| error.to_string())?;
             }
             (self.end, self.last_epoch) = (header.next_offset(), header.leader_epoch());
         }
@@ -249,13 +242,10 @@ impl LogInMemory {
 
 /// Take the first batch from `batches`, unless they end before it does.
 fn next_batch(batches: &mut Bytes) -> Result<Option<(BatchHeader, Content)>, String> {
-    let Some(header) = BatchHeader::read(batches) else {
+    let taken = raft_batch::take_first(batches);
+    let Some((header, body)) = taken.map_err(|error| error.to_string())? else {
         return Ok(None);
     };
-    let size = header.size().ok_or("a batch has an invalid size")?;
-    if size > batches.len() {
-        return Ok(None);
-    }
-    let content = raft_batch::decode(&header, &batches.split_to(size)[HEADER_LEN..]);
+    let content = raft_batch::decode(&header, &body);
     Ok(Some((header, content.map_err(|error| error.to_string())?)))
 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::ValidBatch;
-use ottla_protocol::record::batch::{BatchHeader, HEADER_LEN};
 use ottla_storage::AppendOrigin;
 use ottla_storage::backup::MetadataLogFiles;
 
@@ -100,16 +99,12 @@ impl FollowedLog {
     pub fn append(&mut self, records: &Bytes, now: Timestamp) -> Result<i64, MetadataLogError> {
         let start = self.end().0;
         let mut rest = records.clone();
-        while let Some(header) = BatchHeader::read(&rest) {
+        loop {
             let offset = self.end().0;
             let failed = |reason| MetadataLogError::Batch { offset, reason };
-            let Some(size) = header.size() else {
-                return Err(failed(DecodeBatchError::Corrupt));
-            };
-            if size > rest.len() {
+            let Some((header, body)) = raft_batch::take_first(&mut rest).map_err(failed)? else {
                 break;
-            }
-            let body = rest.split_to(size).slice(HEADER_LEN..);
+            };
             if header.base_offset() != offset || !raft_batch::is_intact(&header, &body) {
                 return Err(failed(DecodeBatchError::Corrupt));
             }

@@ -30,8 +30,8 @@ use crate::metadata::loader::MetadataLoader;
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::raft_batch::Content;
+use crate::metadata::raft_log::MetadataLogConfig;
 use crate::metadata::raft_log::voter_log::{VoterLog, io_error, kind_of};
-use crate::metadata::raft_log::{MetadataLogConfig, Replayed};
 use crate::metadata::record::control::ControlRecord;
 use crate::metadata::snapshot::SnapshotId;
 use crate::metadata::snapshot::download::SnapshotDownload;
@@ -217,15 +217,8 @@ impl Replica {
                     }
                 }
                 Content::Metadata(records) => {
-                    for (index, record) in (0..).zip(records) {
-                        let replayed = Replayed {
-                            offset: header.base_offset().plus(index),
-                            epoch: header.leader_epoch(),
-                            timestamp: header.max_timestamp(),
-                            record,
-                        };
-                        loaded.loader.apply(&replayed).map_err(io::Error::other)?;
-                    }
+                    let applied = loaded.loader.apply_batch(&header, records);
+                    applied.map_err(io::Error::other)?;
                 }
             }
         }
