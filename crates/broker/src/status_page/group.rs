@@ -10,6 +10,7 @@ use super::html::Html;
 use super::layout::{fact, record_link, topic_link};
 use super::table::{self, Column, Listing, Row};
 use super::units::{counted, signed};
+use crate::coordinator::group::group_type::GroupType;
 
 const OFFSETS: &[Column<OffsetStatus>] = &[
     Column::text("topic", "Topic"),
@@ -70,8 +71,10 @@ pub(super) fn page(group: GroupStatus, events: &Events, listing: &Listing, html:
 fn partitions(group: GroupStatus, listing: &Listing, html: &mut Html) {
     html.markup("<section id=\"rows\" data-live><h2>Partitions</h2>");
     if group.offsets.is_empty() {
-        html.markup(match group.protocol.as_str() {
-            "share" => "<p>This page does not show the progress of share groups.</p></section>",
+        html.markup(match GroupType::parse(&group.protocol) {
+            GroupType::Share => {
+                "<p>This page does not show the progress of share groups.</p></section>"
+            }
             _ => "<p>The group has not committed an offset yet.</p></section>",
         });
         return;

@@ -6,6 +6,7 @@ use super::events::Events;
 use super::units::{counted, duration, signed};
 use super::verdict::Line;
 use crate::cluster_health::Severity;
+use crate::coordinator::group::group_type::GroupType;
 use crate::telemetry::events::{Action, Event, is_of_group};
 
 /// A group is behind if it has not read a record for this long, ms.
@@ -75,7 +76,7 @@ pub(super) fn unknown_lags(groups: &[GroupStatus]) -> Option<Line> {
     // The coordinator never knows the lag of a share group.
     let unknown = groups
         .iter()
-        .filter(|it| !it.is_lag_complete && it.protocol != "share");
+        .filter(|it| !it.is_lag_complete && GroupType::parse(&it.protocol) != GroupType::Share);
     let ids: Vec<_> = unknown.map(|group| group.id.clone()).collect();
     let what = counted(ids.len() as u64, "group has", "groups have") + " a lag that is unknown:";
     let advice = "The leader of a partition has not told it yet.";

@@ -11,6 +11,7 @@ pub mod config;
 pub mod consumer_protocol;
 pub mod coordinator;
 pub mod deleted_offsets;
+pub mod group_type;
 pub mod lag;
 pub mod message;
 pub mod offsets;

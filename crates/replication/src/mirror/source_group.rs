@@ -15,6 +15,7 @@ use ottla_protocol::messages::{BrokerId, ListGroupsRequest};
 
 use crate::client::{Client, ClientError, Connection, check};
 use crate::computation::in_order::InOrder;
+use crate::coordinator::group::group_type::GroupType;
 
 /// The last version of OffsetFetch with a single group, and the first that can wait for transactions.
 const ONE_GROUP: i16 = 7;
@@ -107,7 +108,7 @@ pub(super) async fn list(
     );
     let groups = listed.groups.iter().map(|group| SourceGroup {
         id: group.group_id.to_string(),
-        is_share_group: group.group_type.eq_ignore_ascii_case("share"),
+        is_share_group: GroupType::parse(&group.group_type) == GroupType::Share,
         has_members: has_members(&group.group_state),
         is_read_alone,
         coordinator,

@@ -10,6 +10,7 @@ use ottla_protocol::ids::Offset;
 
 use super::{Reader, Room, widen};
 use crate::computation::spawn;
+use crate::coordinator::group::group_type::GroupType;
 use crate::coordinator::group::lag::{GroupLags, PartitionLag, sample_shards};
 use crate::coordinator::group::sample::GroupView;
 use crate::status_page::history::SAMPLES;
@@ -217,7 +218,7 @@ impl Reader<'_> {
         for group in shards.into_iter().flat_map(|shard| shard.groups) {
             if group.is_lag_complete {
                 lags.insert(group.id.into(), group.lag);
-            } else if group.protocol != "share" {
+            } else if GroupType::parse(&group.protocol) != GroupType::Share {
                 is_complete = false;
             }
         }
@@ -246,14 +247,15 @@ fn missed_offsets(missed: &BTreeMap<Arc<str>, i64>) -> Option<NodeProblem> {
 /// Also returns its offsets that have records after them.
 fn summary(view: &GroupView, lags: &mut GroupLags<'_>) -> (GroupStatus, Vec<Position>) {
     let mut positions = Vec::new();
+    // A share group commits no offsets. The leaders of its partitions have its progress.
+    let commits_offsets = GroupType::parse(view.protocol) != GroupType::Share;
     let mut group = GroupStatus {
         id: view.id.to_string(),
         protocol: view.protocol.to_owned(),
         state: view.state.clone(),
         member_count: to_i64(view.members),
-        // A share group commits no offsets. The leaders of its partitions have its progress.
-        is_lag_complete: view.protocol != "share",
-        lacks_offsets: view.protocol != "share" && view.offsets.is_empty(),
+        is_lag_complete: commits_offsets,
+        lacks_offsets: commits_offsets && view.offsets.is_empty(),
         ..GroupStatus::default()
     };
     for (topic, index, at) in &view.offsets {

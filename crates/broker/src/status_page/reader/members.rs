@@ -6,6 +6,7 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
 use super::Reader;
 use crate::coordinator::group::consumer_protocol::{self, TopicIndexes, decode_assignment};
+use crate::coordinator::group::group_type::GroupType;
 use crate::coordinator::group::lag;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
 use crate::coordinator::group::sample::GroupView;
@@ -26,11 +27,11 @@ impl Reader<'_> {
     /// None if the shard does not answer in time.
     pub(super) async fn members(&self, group: &GroupView) -> Vec<Member> {
         let (ids, budget) = (vec![Arc::clone(&group.id)], ResponseBudget::default());
-        let request = match group.protocol {
-            "consumer" => GroupRequest::ConsumerGroupDescribe(ids, budget),
-            "share" => GroupRequest::ShareGroupDescribe(ids, budget),
-            "streams" => GroupRequest::StreamsGroupDescribe(ids, budget),
-            _ => {
+        let request = match GroupType::parse(group.protocol) {
+            GroupType::Consumer => GroupRequest::ConsumerGroupDescribe(ids, budget),
+            GroupType::Share => GroupRequest::ShareGroupDescribe(ids, budget),
+            GroupType::Streams => GroupRequest::StreamsGroupDescribe(ids, budget),
+            GroupType::Classic | GroupType::Unknown => {
                 let origin = Origin {
                     version: 5,
                     client_id: "".into(),

@@ -9,6 +9,7 @@ use super::classic::ClassicGroup;
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol;
 use super::footprint::Footprint;
+use super::group_type::GroupType;
 use super::offset_expiration::OffsetExpiration;
 use super::records::{GroupMetadataKey, GroupRecord};
 use super::share::ShareGroup;
@@ -169,12 +170,13 @@ impl Group {
     }
 
     pub(super) fn type_name(&self) -> &'static str {
-        match self {
-            Self::Classic(_) => "classic",
-            Self::Consumer(_) => "consumer",
-            Self::Streams(_) => "streams",
-            Self::Share(_) => "share",
-        }
+        let group_type = match self {
+            Self::Classic(_) => GroupType::Classic,
+            Self::Consumer(_) => GroupType::Consumer,
+            Self::Streams(_) => GroupType::Streams,
+            Self::Share(_) => GroupType::Share,
+        };
+        group_type.name()
     }
 
     pub(super) fn protocol_type(&self) -> &str {
