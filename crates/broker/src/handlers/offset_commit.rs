@@ -17,7 +17,7 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::offset_commit_request as coordinator;
 
 use super::group_request::{ask, origin};
-use super::offset_topics::{OffsetTopic, OffsetTopics};
+use super::offset_topics::OffsetTopics;
 use super::{Errors, Handler, ThrottleTime, group_events};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
@@ -90,8 +90,9 @@ fn sort_out(
     request: OffsetCommitRequest,
 ) -> (coordinator::OffsetCommitRequest, OffsetCommitResponse) {
     let may_commit = broker.authorize(context, Operation::Read, Resource::Group(&request.group_id));
+    let refusal = (!may_commit).then_some(ResponseError::GroupAuthorizationFailed);
     let image = broker.metadata().image();
-    let mut topics = OffsetTopics::new(broker, context, &image);
+    let mut topics = OffsetTopics::new(broker, context, &image, version >= TOPIC_IDS_FROM, refusal);
     let mut known = coordinator::OffsetCommitRequest::default()
         .with_group_id(StrBytes::from_string(request.group_id).into())
         .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
@@ -100,43 +101,33 @@ fn sort_out(
         .with_retention_time_ms(request.retention_time_ms);
     let mut response = OffsetCommitResponse::default();
     for wanted in request.topics {
-        let topic = match (may_commit, version >= TOPIC_IDS_FROM) {
-            (false, _) => OffsetTopic(Err(ResponseError::GroupAuthorizationFailed)),
-            (true, true) => topics.by_id(wanted.topic_id),
-            (true, false) => topics.by_name(&wanted.name),
-        };
-        let mut offsets = Vec::with_capacity(wanted.partitions.len());
-        let mut results = Vec::with_capacity(wanted.partitions.len());
-        for partition in wanted.partitions {
-            let error = topic.error(partition.partition_index);
-            results.push(OffsetCommitResponsePartition {
-                partition_index: partition.partition_index,
-                error_code: error.map_or(0, |error| error.code()),
+        let checked = topics.check(&wanted.name, wanted.topic_id, wanted.partitions, |it| {
+            it.partition_index
+        });
+        if let Some((topic, partitions)) = checked.accepted {
+            let offsets = partitions.into_iter().map(|it| {
+                coordinator::OffsetCommitRequestPartition::default()
+                    .with_partition_index(it.partition_index)
+                    .with_committed_offset(it.committed_offset)
+                    .with_committed_leader_epoch(it.committed_leader_epoch)
+                    .with_committed_metadata(it.committed_metadata.map(StrBytes::from_string))
             });
-            if error.is_none() {
-                let metadata = partition.committed_metadata.map(StrBytes::from_string);
-                offsets.push(
-                    coordinator::OffsetCommitRequestPartition::default()
-                        .with_partition_index(partition.partition_index)
-                        .with_committed_offset(partition.committed_offset)
-                        .with_committed_leader_epoch(partition.committed_leader_epoch)
-                        .with_committed_metadata(metadata),
-                );
-            }
-        }
-        if let (Ok(topic), false) = (topic.0, offsets.is_empty()) {
             known.topics.push(
                 coordinator::OffsetCommitRequestTopic::default()
                     .with_name(StrBytes::from_string(topic.name().to_string()).into())
                     .with_topic_id(topic.id().0)
-                    .with_partitions(offsets),
+                    .with_partitions(offsets.collect()),
             );
         }
-        if topic.is_in_response(results.len()) {
+        if let Some(codes) = checked.error_codes {
+            let result = |(partition_index, error_code)| OffsetCommitResponsePartition {
+                partition_index,
+                error_code,
+            };
             response.topics.push(OffsetCommitResponseTopic {
                 name: wanted.name,
                 topic_id: wanted.topic_id,
-                partitions: results,
+                partitions: codes.into_iter().map(result).collect(),
             });
         }
     }

@@ -8,6 +8,7 @@ use ottla_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use ottla_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use uuid::Uuid;
 
 use super::group_events::offsets_deleted;
 use super::group_request::ask;
@@ -97,27 +98,29 @@ fn without_unknown(
     request: &mut OffsetDeleteRequest,
 ) -> Vec<OffsetDeleteResponseTopic> {
     let image = broker.metadata().image();
-    let mut topics = OffsetTopics::new(broker, context, &image);
+    let mut topics = OffsetTopics::new(broker, context, &image, false, None);
     let mut results = Vec::new();
     for wanted in &mut request.topics {
-        let topic = topics.by_name(&wanted.name);
-        let mut unknown = Vec::new();
-        wanted.partitions.retain(|partition| {
-            let index = partition.partition_index;
-            let error = topic.error(index);
-            unknown.extend(error.map(|error| {
+        let partitions = std::mem::take(&mut wanted.partitions);
+        let checked = topics.check(&wanted.name, Uuid::nil(), partitions, |it| {
+            it.partition_index
+        });
+        wanted.partitions = checked.accepted.map_or_else(Vec::new, |(_, known)| known);
+        let Some(codes) = checked.error_codes else {
+            continue;
+        };
+        // A topic with an error is included in the response even if the request lists none of its partitions.
+        if codes.is_empty() || codes.len() > wanted.partitions.len() {
+            let unknown = codes.into_iter().filter(|(_, code)| *code != 0);
+            let unknown = unknown.map(|(index, code)| {
                 OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
-                    .with_error_code(error.code())
-            }));
-            error.is_none()
-        });
-        // A topic with an error is included in the response even if the request lists none of its partitions.
-        if topic.is_in_response(unknown.len()) {
+                    .with_error_code(code)
+            });
             results.push(
                 OffsetDeleteResponseTopic::default()
                     .with_name(wanted.name.clone())
-                    .with_partitions(unknown),
+                    .with_partitions(unknown.collect()),
             );
         }
     }

@@ -17,67 +17,96 @@ pub(super) struct OffsetTopics<'a, 'c> {
     broker: &'a Broker,
     context: &'a RequestContext<'c>,
     image: &'a MetadataImage,
-    found: HashMap<String, OffsetTopic<'a>>,
+    /// Whether the request has ids instead of names.
+    has_ids: bool,
+    /// The error for all partitions, if the whole request is refused.
+    refusal: Option<ResponseError>,
+    found: HashMap<String, Found<'a>>,
 }
 
 /// A topic, or why its offsets cannot be changed. The error for a name that the client may not read does not reveal
 /// whether the topic exists.
-#[derive(Clone, Copy)]
-pub(super) struct OffsetTopic<'a>(pub(super) Result<&'a TopicImage, ResponseError>);
+type Found<'a> = Result<&'a TopicImage, ResponseError>;
+
+/// What becomes of one topic of a request, whose partitions have the type `P`.
+pub(super) struct Checked<'a, P> {
+    /// The topic with the partitions that go to the coordinator; `None` if there are none.
+    pub(super) accepted: Option<(&'a TopicImage, Vec<P>)>,
+    /// The index and the error code of each partition, which is 0 for an accepted one. `None` if the response omits the
+    /// topic, because it has neither an error nor partitions (`KafkaApis.handleOffsetCommitRequest`,
+    /// `handleTxnOffsetCommitRequest`).
+    pub(super) error_codes: Option<Vec<(i32, i16)>>,
+}
 
 impl<'a, 'c> OffsetTopics<'a, 'c> {
     pub(super) fn new(
         broker: &'a Broker,
         context: &'a RequestContext<'c>,
         image: &'a MetadataImage,
+        has_ids: bool,
+        refusal: Option<ResponseError>,
     ) -> Self {
         Self {
             broker,
             context,
             image,
+            has_ids,
+            refusal,
             found: HashMap::new(),
         }
     }
 
-    /// The topic with this name.
-    pub(super) fn by_name(&mut self, name: &str) -> OffsetTopic<'a> {
+    /// Find the partitions of a topic whose offsets can be changed.
+    pub(super) fn check<P>(
+        &mut self,
+        name: &str,
+        id: Uuid,
+        mut partitions: Vec<P>,
+        index_of: impl Fn(&P) -> i32,
+    ) -> Checked<'a, P> {
+        let found = match self.refusal {
+            Some(error) => Err(error),
+            None if self.has_ids => self.by_id(id),
+            None => self.by_name(name),
+        };
+        let mut error_codes = Vec::with_capacity(partitions.len());
+        partitions.retain(|partition| {
+            let index = index_of(partition);
+            let error = match found {
+                Ok(topic) if topic.partition(PartitionIndex(index)).is_some() => None,
+                Ok(_) => Some(ResponseError::UnknownTopicOrPartition),
+                Err(error) => Some(error),
+            };
+            error_codes.push((index, error.map_or(0, |error| error.code())));
+            error.is_none()
+        });
+        Checked {
+            accepted: found
+                .ok()
+                .zip((!partitions.is_empty()).then_some(partitions)),
+            error_codes: (found.is_err() || !error_codes.is_empty()).then_some(error_codes),
+        }
+    }
+
+    fn by_name(&mut self, name: &str) -> Found<'a> {
         if let Some(found) = self.found.get(name) {
             return *found;
         }
         let may_read =
             (self.broker).authorize(self.context, Operation::Read, Resource::Topic(name));
-        let found = OffsetTopic(match may_read {
+        let found = match may_read {
             true => (self.image.topics.by_name(name)).ok_or(ResponseError::UnknownTopicOrPartition),
             false => Err(ResponseError::TopicAuthorizationFailed),
-        });
+        };
         self.found.insert(name.to_owned(), found);
         found
     }
 
-    /// The topic with this id.
-    pub(super) fn by_id(&mut self, id: Uuid) -> OffsetTopic<'a> {
+    fn by_id(&mut self, id: Uuid) -> Found<'a> {
         let image = self.image;
         match image.topics.get(TopicId(id)) {
             Some(topic) => self.by_name(topic.name()),
-            None => OffsetTopic(Err(ResponseError::UnknownTopicId)),
+            None => Err(ResponseError::UnknownTopicId),
         }
-    }
-}
-
-impl OffsetTopic<'_> {
-    /// Why the offset of a partition cannot be changed.
-    pub(super) fn error(self, partition: i32) -> Option<ResponseError> {
-        match self.0 {
-            Ok(topic) if topic.partition(PartitionIndex(partition)).is_some() => None,
-            Ok(_) => Some(ResponseError::UnknownTopicOrPartition),
-            Err(error) => Some(error),
-        }
-    }
-
-    /// Whether the response includes the topic if it has this many partitions. The response lists topics without an
-    /// error by partition, so one without partitions is omitted (`KafkaApis.handleOffsetCommitRequest`,
-    /// `handleTxnOffsetCommitRequest`).
-    pub(super) fn is_in_response(self, partitions: usize) -> bool {
-        partitions > 0 || self.0.is_err()
     }
 }

@@ -19,7 +19,7 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::txn_offset_commit_request as coordinator;
 
 use super::group_request::ask;
-use super::offset_topics::{OffsetTopic, OffsetTopics};
+use super::offset_topics::OffsetTopics;
 use super::transaction_request::{begin_writes, producer};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
@@ -98,7 +98,7 @@ fn sort_out(
         None
     };
     let image = broker.metadata().image();
-    let mut topics = OffsetTopics::new(broker, context, &image);
+    let mut topics = OffsetTopics::new(broker, context, &image, version >= TOPIC_IDS_FROM, refusal);
     let mut known = coordinator::TxnOffsetCommitRequest::default()
         .with_transactional_id(StrBytes::from_string(request.transactional_id).into())
         .with_group_id(StrBytes::from_string(request.group_id).into())
@@ -109,42 +109,32 @@ fn sort_out(
         .with_group_instance_id(request.group_instance_id.map(StrBytes::from_string));
     let mut response = TxnOffsetCommitResponse::default();
     for wanted in request.topics {
-        let topic = match (refusal, version >= TOPIC_IDS_FROM) {
-            (Some(error), _) => OffsetTopic(Err(error)),
-            (None, true) => topics.by_id(wanted.topic_id),
-            (None, false) => topics.by_name(&wanted.name),
-        };
-        let mut offsets = Vec::with_capacity(wanted.partitions.len());
-        let mut results = Vec::with_capacity(wanted.partitions.len());
-        for partition in wanted.partitions {
-            let error = topic.error(partition.partition_index);
-            results.push(TxnOffsetCommitResponsePartition {
-                partition_index: partition.partition_index,
-                error_code: error.map_or(0, |error| error.code()),
+        let checked = topics.check(&wanted.name, wanted.topic_id, wanted.partitions, |it| {
+            it.partition_index
+        });
+        if let Some((topic, partitions)) = checked.accepted {
+            let offsets = partitions.into_iter().map(|it| {
+                coordinator::TxnOffsetCommitRequestPartition::default()
+                    .with_partition_index(it.partition_index)
+                    .with_committed_offset(it.committed_offset)
+                    .with_committed_leader_epoch(it.committed_leader_epoch)
+                    .with_committed_metadata(it.committed_metadata.map(StrBytes::from_string))
             });
-            if error.is_none() {
-                let metadata = partition.committed_metadata.map(StrBytes::from_string);
-                offsets.push(
-                    coordinator::TxnOffsetCommitRequestPartition::default()
-                        .with_partition_index(partition.partition_index)
-                        .with_committed_offset(partition.committed_offset)
-                        .with_committed_leader_epoch(partition.committed_leader_epoch)
-                        .with_committed_metadata(metadata),
-                );
-            }
-        }
-        if let (Ok(topic), false) = (topic.0, offsets.is_empty()) {
             known.topics.push(
                 coordinator::TxnOffsetCommitRequestTopic::default()
                     .with_name(StrBytes::from_string(topic.name().to_string()).into())
-                    .with_partitions(offsets),
+                    .with_partitions(offsets.collect()),
             );
         }
-        if topic.is_in_response(results.len()) {
+        if let Some(codes) = checked.error_codes {
+            let result = |(partition_index, error_code)| TxnOffsetCommitResponsePartition {
+                partition_index,
+                error_code,
+            };
             response.topics.push(TxnOffsetCommitResponseTopic {
                 name: wanted.name,
                 topic_id: wanted.topic_id,
-                partitions: results,
+                partitions: codes.into_iter().map(result).collect(),
             });
         }
     }
