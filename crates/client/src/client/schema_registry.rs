@@ -19,7 +19,7 @@ use url::Url;
 use super::schema_decoder::SchemaSource;
 use crate::config::Password;
 use crate::security::tls::ClientTls;
-use channel::Channel;
+use channel::{Channel, Failure, is_repeatable};
 
 /// The registry of a client that names none.
 pub const DEFAULT_URL: &str = "http://localhost:8081";
@@ -182,7 +182,8 @@ impl RegistryClient {
         read(url, &response)
     }
 
-    /// The URL and the response of the first node that answers, beginning with the one that has answered last.
+    /// The URL and the response of the first node that answers, beginning with the one that has answered last. A
+    /// deletion goes to no further node once it may have reached one.
     fn send(
         &self,
         method: &Method,
@@ -196,7 +197,8 @@ impl RegistryClient {
         });
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let (first, mut channel) = idle().take().unwrap_or_default();
-        let (tls, mut failures) = (self.tls.as_ref().map(|it| it.config()), Vec::new());
+        let tls = self.tls.as_ref().map(|it| it.config());
+        let mut failures = Vec::new();
         for index in (first..self.nodes.len()).chain(0..first) {
             let (url, login) = &self.nodes[index];
             let mut request = Request::builder()
@@ -208,14 +210,21 @@ impl RegistryClient {
             }
             match request
                 .body(body.clone())
-                .map_err(|error| error.to_string())
-                .and_then(|it| channel.send(&it, tls.as_ref(), self.timeout))
+                .map_err(Failure::unsent)
+                .and_then(|it| channel.send(it, tls.clone(), self.timeout))
             {
                 Ok(response) => {
                     *idle() = Some((index, channel));
                     return Ok((url, response));
                 }
-                Err(reason) => failures.push(format!("the schema registry at {url}: {reason}")),
+                Err(Failure { reason, was_sent }) => {
+                    let failure = format!("the schema registry at {url}: {reason}");
+                    if was_sent && !is_repeatable(method) {
+                        failures.push(format!("{failure}. The deletion may still take effect"));
+                        break;
+                    }
+                    failures.push(failure);
+                }
             }
             channel = Channel::default();
         }
