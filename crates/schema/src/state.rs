@@ -24,7 +24,7 @@ pub(crate) const DELETED_ID_BYTES: usize = 160;
 #[derive(Clone, Default)]
 pub struct State {
     versions: RedBlackTreeMapSync<(Subject, i32), Version>,
-    index: RedBlackTreeSetSync<(Trait, Subject, i32)>,
+    index: RedBlackTreeSetSync<(IndexKey, Subject, i32)>,
     settings: RedBlackTreeMapSync<(Setting, Subject), Json>,
     /// Keys as other registries have spelt them. A tombstone removes only the records with its very bytes.
     spellings: RedBlackTreeSetSync<(Key, String)>,
@@ -39,7 +39,7 @@ pub struct State {
 
 /// What versions are looked up by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Trait {
+pub(crate) enum IndexKey {
     Named(SchemaId),
     Hash(Uuid),
     RefersTo(Subject, i32),
@@ -66,16 +66,16 @@ impl Version {
         Key::Schema(self.subject.clone(), self.number)
     }
 
-    fn entries(&self) -> impl Iterator<Item = (Trait, Subject, i32)> {
+    fn entries(&self) -> impl Iterator<Item = (IndexKey, Subject, i32)> {
         let own = [
-            Trait::Named(SchemaId::Id(self.id)),
-            Trait::Named(SchemaId::Guid(self.guid)),
-            Trait::Hash(self.hash),
+            IndexKey::Named(SchemaId::Id(self.id)),
+            IndexKey::Named(SchemaId::Guid(self.guid)),
+            IndexKey::Hash(self.hash),
         ];
         let targets = self
             .definition
             .targets(self.subject.context())
-            .map(|(subject, number)| Trait::RefersTo(subject, number));
+            .map(|(subject, number)| IndexKey::RefersTo(subject, number));
         own.into_iter()
             .chain(targets)
             .map(|it| (it, self.subject.clone(), self.number))
@@ -337,7 +337,7 @@ impl State {
         self.versions.get(&(subject.clone(), number))
     }
 
-    pub(crate) fn with(&self, wanted: Trait) -> impl Iterator<Item = &Version> {
+    pub(crate) fn with(&self, wanted: IndexKey) -> impl Iterator<Item = &Version> {
         let entries = self
             .index
             .range((wanted.clone(), Subject::default(), i32::MIN)..);
@@ -351,7 +351,7 @@ impl State {
         context: &'a str,
         id: i32,
     ) -> impl Iterator<Item = &'a Version> {
-        self.with(Trait::Named(SchemaId::Id(id)))
+        self.with(IndexKey::Named(SchemaId::Id(id)))
             .filter(move |it| it.subject.context() == context)
     }
 
@@ -366,11 +366,11 @@ impl State {
             && !subject.name().is_empty()
             && self.versions(subject).next().is_none();
         let namesake = may_be_elsewhere.then(|| {
-            self.with(Trait::Named(id))
+            self.with(IndexKey::Named(id))
                 .find(|it| it.subject.name() == subject.name())
         });
         let subject = namesake.flatten().map_or(subject, |it| &it.subject).clone();
-        self.with(Trait::Named(id)).filter(move |it| {
+        self.with(IndexKey::Named(id)).filter(move |it| {
             matches!(id, SchemaId::Guid(_)) || it.subject.context() == subject.context()
         })
     }

@@ -5,7 +5,7 @@ use super::call::{Action, Answer, Call, subject_not_found, version_not_found, ve
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::record::{Key, PLACEHOLDER, Record, Setting, schema_value};
-use crate::state::{Trait, Version};
+use crate::state::{IndexKey, Version};
 use crate::subject::Subject;
 
 impl<'a> Call<'a> {
@@ -131,7 +131,7 @@ impl<'a> Call<'a> {
     /// Refuse if a version outside the subject `leaving` needs this one. A soft-deleted one needs it to stay readable.
     fn check_unused(&self, version: &Version, leaving: Option<&Subject>) -> Result<(), Error> {
         let (subject, number) = (&version.subject, version.number);
-        let mut referrers = self.state.with(Trait::RefersTo(subject.clone(), number));
+        let mut referrers = self.state.with(IndexKey::RefersTo(subject.clone(), number));
         let Some(referrer) = referrers
             .find(|it| Some(&it.subject) != leaving && (version.is_deleted || !it.is_deleted))
         else {

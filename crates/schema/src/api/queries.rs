@@ -6,7 +6,7 @@ use super::call::{Action, Call};
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::limits::MAX_LIST_BYTES;
-use crate::state::{Trait, Version, schema_not_found};
+use crate::state::{IndexKey, Version, schema_not_found};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 use crate::wire::SchemaId;
 
@@ -231,7 +231,7 @@ impl<'a> Call<'a> {
     pub(super) fn referrers(&self, version: &Version) -> Result<Json, Error> {
         let referrers = self
             .state
-            .with(Trait::RefersTo(version.subject.clone(), version.number));
+            .with(IndexKey::RefersTo(version.subject.clone(), version.number));
         Ok(self
             .page(BTreeSet::from_iter(
                 referrers.filter(|it| self.shows(it)).map(|it| it.id),

@@ -9,7 +9,7 @@ use crate::json::{Json, object};
 use crate::limits::{MAX_CONTEXTS, MAX_SCHEMA_BYTES};
 use crate::record::{Key, Setting, schema_value, stated_guid, with_guid};
 use crate::schema::{Format, Schema};
-use crate::state::{Trait, Version, missing_reference};
+use crate::state::{IndexKey, Version, missing_reference};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 
 /// The schema of a request.
@@ -241,7 +241,7 @@ impl<'a> Call<'a> {
             )));
         }
         let hash = definition.hash();
-        let mut equal = self.state.with(Trait::Hash(hash));
+        let mut equal = self.state.with(IndexKey::Hash(hash));
         if let Some(equal) =
             equal.find(|it| it.subject.context() == context && *it.definition == *definition)
         {
