@@ -48,9 +48,9 @@ pub(super) struct Reader<'a> {
 }
 
 /// The bytes that a report still has room for; `None` once a row did not fit.
-struct Room(Option<usize>);
+struct ByteBudget(Option<usize>);
 
-impl Room {
+impl ByteBudget {
     const fn of(bytes: usize) -> Self {
         Self(Some(bytes))
     }
@@ -65,7 +65,7 @@ impl Room {
 impl Reader<'_> {
     /// The parts that `request` wants.
     pub(super) fn report(&self, request: &OttlaStatusRequest) -> OttlaStatusResponse {
-        let mut room = Room::of(match self.broker.config().is_single_node() {
+        let mut budget = ByteBudget::of(match self.broker.config().is_single_node() {
             true => usize::MAX,
             false => MAX_REPORT,
         });
@@ -74,10 +74,11 @@ impl Reader<'_> {
             topics: self.topics(request),
             ..OttlaStatusResponse::default()
         };
-        (report.topics).retain(|topic| room.take(topic.name.len() + ROW * topic.partitions.len()));
+        (report.topics)
+            .retain(|topic| budget.take(topic.name.len() + ROW * topic.partitions.len()));
         if request.groups || !request.detailed_groups.is_empty() {
             let mut problems = Vec::new();
-            report.shards = self.shards(request, &mut room, &mut problems, &mut Vec::new());
+            report.shards = self.shards(request, &mut budget, &mut problems, &mut Vec::new());
             if !problems.is_empty() {
                 report
                     .node
@@ -88,9 +89,9 @@ impl Reader<'_> {
         }
         if request.clients {
             report.clients = self.clients();
-            (report.clients).retain(|client| room.take(client.id.len() + client.software.len()));
+            (report.clients).retain(|client| budget.take(client.id.len() + client.software.len()));
         }
-        report.is_cut = room.0.is_none();
+        report.is_cut = budget.0.is_none();
         report
     }
 

@@ -8,7 +8,7 @@ use ottla_protocol::declared::ottla_status::{
 };
 use ottla_protocol::ids::Offset;
 
-use super::{Reader, Room, widen};
+use super::{ByteBudget, Reader, widen};
 use crate::computation::spawn;
 use crate::coordinator::group::group_type::GroupType;
 use crate::coordinator::group::lag::{GroupLags, PartitionLag, sample_shards};
@@ -30,7 +30,7 @@ impl Reader<'_> {
     pub(super) fn shards(
         &self,
         request: &OttlaStatusRequest,
-        room: &mut Room,
+        budget: &mut ByteBudget,
         problems: &mut Vec<NodeProblem>,
         waiting: &mut Vec<(Position, bool)>,
     ) -> Vec<ShardStatus> {
@@ -60,7 +60,7 @@ impl Reader<'_> {
                 let (mut group, positions) = summary(&view, &mut lags);
                 let wants_stalls = request.node || (is_detailed && !request.members);
                 if wants_stalls && stalled < MAX_STUCK && self.is_stalled(&view, &positions) {
-                    self.add_stalls(&view, &mut lags, &mut group, room);
+                    self.add_stalls(&view, &mut lags, &mut group, budget);
                     stalled += usize::from(!group.offsets.is_empty());
                 }
                 let positions = positions.into_iter().take(MAX_POSITIONS - waiting.len());
@@ -76,13 +76,13 @@ impl Reader<'_> {
                     group.curve = widen(&lags, &samples);
                 }
                 if is_detailed && request.members {
-                    self.add_members(&view, &mut lags, &mut group, room);
+                    self.add_members(&view, &mut lags, &mut group, budget);
                     problems.extend(missed_offsets(&self.broker.leaders().missed_by(&view)));
                 }
                 groups.push(group);
             }
             // A shard with only some of its groups would pass for complete.
-            if groups.iter().all(|group| room.take(group.id.len())) {
+            if groups.iter().all(|group| budget.take(group.id.len())) {
                 shards.push(ShardStatus { index, groups });
             }
         }
@@ -109,9 +109,9 @@ impl Reader<'_> {
         view: &GroupView,
         lags: &mut GroupLags<'_>,
         group: &mut GroupStatus,
-        room: &mut Room,
+        budget: &mut ByteBudget,
     ) {
-        self.add_members(view, lags, group, room);
+        self.add_members(view, lags, group, budget);
         group.members.clear();
         let (samples, now) = (self.history.lock(), self.broker.clock().monotonic());
         group.offsets.retain(|it| {
@@ -143,7 +143,7 @@ impl Reader<'_> {
         view: &GroupView,
         lags: &mut GroupLags<'_>,
         group: &mut GroupStatus,
-        room: &mut Room,
+        budget: &mut ByteBudget,
     ) {
         let members = spawn::block_on(self.runtime, self.members(view));
         let mut owners = HashMap::new();
@@ -169,7 +169,7 @@ impl Reader<'_> {
         partitions.sort_by(|a, b| a.0.cmp(&b.0));
         let now = self.broker.now();
         for ((topic, partition), committed, owner) in partitions {
-            if !room.take(topic.len() + owner.map_or(0, str::len)) {
+            if !budget.take(topic.len() + owner.map_or(0, str::len)) {
                 break;
             }
             let known = lags.of(
@@ -210,8 +210,8 @@ impl Reader<'_> {
             groups: true,
             ..OttlaStatusRequest::default()
         };
-        let (room, mut waiting) = (&mut Room::of(usize::MAX), Vec::new());
-        let shards = self.shards(&request, room, &mut Vec::new(), &mut waiting);
+        let (budget, mut waiting) = (&mut ByteBudget::of(usize::MAX), Vec::new());
+        let shards = self.shards(&request, budget, &mut Vec::new(), &mut waiting);
         (self.history.lock().stalls).sample(self.broker.clock().monotonic(), waiting);
         let mut is_complete = shards.len() >= self.broker.groups().led_shards().len();
         let mut lags = HashMap::new();

@@ -14,7 +14,7 @@ use crate::status_page::html::Html;
 use crate::status_page::indent::indent;
 
 /// How much is shown of a record.
-struct Room {
+struct Limits {
     /// Bytes of the key, and of each key and value of a header.
     label: usize,
     /// Bytes of the value.
@@ -24,13 +24,13 @@ struct Room {
 }
 
 /// In a list.
-const PREVIEW: Room = Room {
+const PREVIEW: Limits = Limits {
     label: 200,
     value: 1024,
     headers: 10,
 };
 /// On a page of its own. The headers together have as many bytes as the value.
-const WHOLE: Room = Room {
+const WHOLE: Limits = Limits {
     label: 2 << 20,
     value: 2 << 20,
     headers: 1000,
@@ -95,20 +95,20 @@ impl Contents {
                 failure: decoded.error(side).map(ToString::to_string),
             })
         });
-        let room = if is_whole { WHOLE } else { PREVIEW };
+        let limits = if is_whole { WHOLE } else { PREVIEW };
         let mut left = WHOLE.value;
         let mut label = |bytes: &[u8]| {
-            let excerpt = Excerpt::of(bytes, room.label.min(left), filter);
+            let excerpt = Excerpt::of(bytes, limits.label.min(left), filter);
             left -= excerpt.bytes.len();
             excerpt
         };
         let mut headers = Vec::new();
-        for (key, value) in record.headers.take(room.headers) {
+        for (key, value) in record.headers.take(limits.headers) {
             headers.push((label(key), value.map(&mut label)));
         }
         Self {
-            key: record.key.map(|key| Excerpt::of(key, room.label, filter)),
-            value: (record.value).map(|value| Excerpt::of(value, room.value, filter)),
+            key: record.key.map(|key| Excerpt::of(key, limits.label, filter)),
+            value: (record.value).map(|value| Excerpt::of(value, limits.value, filter)),
             more_headers: record.headers.len() - headers.len(),
             headers,
             size: batch::size(stored),
@@ -128,10 +128,12 @@ impl Contents {
 }
 
 impl Excerpt {
-    fn of(bytes: &[u8], room: usize, filter: &Filter) -> Self {
-        let found = (bytes.len() > room).then(|| filter.find(bytes)).flatten();
+    fn of(bytes: &[u8], max_bytes: usize, filter: &Filter) -> Self {
+        let found = (bytes.len() > max_bytes)
+            .then(|| filter.find(bytes))
+            .flatten();
         let mut skipped = match found {
-            Some(found) if found.end > room => found.start.saturating_sub(room / 8),
+            Some(found) if found.end > max_bytes => found.start.saturating_sub(max_bytes / 8),
             _ => 0,
         };
         let has_escapes =
@@ -141,7 +143,7 @@ impl Excerpt {
             let next = escapes(bytes).find(|(place, _)| place.end > skipped);
             skipped = next.map_or(skipped, |(place, _)| place.start.min(skipped));
         }
-        let end = bytes.len().min(skipped + room);
+        let end = bytes.len().min(skipped + max_bytes);
         Self {
             bytes: bytes[skipped..end].to_vec(),
             skipped,
@@ -321,9 +323,9 @@ mod tests {
 
     use super::*;
 
-    fn block(bytes: &[u8], room: usize, text: &str) -> String {
+    fn block(bytes: &[u8], max_bytes: usize, text: &str) -> String {
         let (filter, mut html) = (Filter::new("", text).unwrap(), Html::default());
-        Excerpt::of(bytes, room, &filter).block(&filter, 100, &mut html);
+        Excerpt::of(bytes, max_bytes, &filter).block(&filter, 100, &mut html);
         html.finish().replace("&quot;", "\"")
     }
 
@@ -374,11 +376,11 @@ mod tests {
         #[test]
         fn records_never_become_markup(
             value in "[<>&\"'{}\\[\\]:,\\\\aä \n\r\u{0}]{0,30}",
-            room in 1..40_usize,
+            max_bytes in 1..40_usize,
             text in "[<aä:]{0,2}|0xc3",
         ) {
             let (filter, mut html) = (Filter::new("", &text).unwrap(), Html::default());
-            let excerpt = Excerpt::of(value.as_bytes(), room, &filter);
+            let excerpt = Excerpt::of(value.as_bytes(), max_bytes, &filter);
             excerpt.block(&filter, 3, &mut html);
             excerpt.inline(&filter, &mut html);
             let mut shown = html.finish();
