@@ -268,9 +268,9 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let figures = reports.topics(std::slice::from_ref(&topic)).remove(0);
     let row = cluster.row(&topic, &figures);
     let partitions = topic.partitions.into_iter().zip(figures.partitions);
-    let partitions = partitions.map(|(known, told)| PartitionRow {
+    let partitions = partitions.map(|(known, reported)| PartitionRow {
         known,
-        told: told.unwrap_or_default(),
+        reported: reported.unwrap_or_default(),
     });
     let details = TopicDetails {
         row,

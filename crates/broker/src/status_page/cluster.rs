@@ -162,8 +162,8 @@ impl Cluster<'_> {
             }
         });
         let partitions = topic.partitions.iter().zip(&figures.partitions);
-        let offline =
-            partitions.filter(|(known, told)| super::topic::is_offline(known, told.as_ref()));
+        let offline = partitions
+            .filter(|(known, reported)| super::topic::is_offline(known, reported.as_ref()));
         TopicRow {
             name: topic.name.clone(),
             is_internal: is_internal(&topic.name),
@@ -178,7 +178,9 @@ impl Cluster<'_> {
     /// The rows of `topics`, internal ones last.
     pub(super) fn rows(&self, topics: &[TopicState], reports: &Reports) -> Vec<TopicRow> {
         let rows = topics.iter().zip(reports.topics(topics));
-        let mut rows: Vec<_> = rows.map(|(topic, told)| self.row(topic, &told)).collect();
+        let mut rows: Vec<_> = rows
+            .map(|(topic, figures)| self.row(topic, &figures))
+            .collect();
         rows.sort_by_key(|row| row.is_internal);
         rows
     }

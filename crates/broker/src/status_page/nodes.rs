@@ -18,8 +18,8 @@ pub(super) struct BrokerRow {
     pub(super) standing: Standing,
     /// Numbers of its replicas and of the partitions that it leads.
     pub(super) counts: [usize; 2],
-    /// What it has told about itself.
-    pub(super) told: Option<NodeStatus>,
+    /// What it has reported about itself.
+    pub(super) reported: Option<NodeStatus>,
 }
 
 /// How a browser gets to the page of another node.
@@ -60,10 +60,10 @@ fn endpoint(listener: &HttpListener) -> Endpoint {
 
 /// The link from the page of `own` to that of `other`.
 fn link(own: Option<&BrokerRow>, other: &BrokerRow) -> Link {
-    let (Some(told), Some(advertised)) = (&other.told, &other.address) else {
+    let (Some(reported), Some(advertised)) = (&other.reported, &other.address) else {
         return Link::Unknown;
     };
-    let Some(listener) = &told.http else {
+    let Some(listener) = &reported.http else {
         return Link::TurnedOff;
     };
     let mut at = endpoint(listener);
@@ -72,7 +72,10 @@ fn link(own: Option<&BrokerRow>, other: &BrokerRow) -> Link {
     }
     // If this page is on loopback too, the browser is on this machine. That helps if the other node is.
     let is_beside = own.is_some_and(|own| {
-        let http = own.told.as_ref().and_then(|told| told.http.as_ref());
+        let http = own
+            .reported
+            .as_ref()
+            .and_then(|reported| reported.http.as_ref());
         http.is_some_and(|http| endpoint(http).is_loopback() && endpoint(http) != at)
             && (own.address.as_ref()).is_some_and(|own| own.host == advertised.host)
     });
@@ -89,8 +92,8 @@ pub(super) fn brokers(rows: &[BrokerRow], own: i32, html: &mut Html) {
     html.markup("<section id=\"brokers\"><h2>Brokers</h2>");
     table::open(BROKERS, None, html);
     for row in rows {
-        let told = |text: &dyn Fn(&NodeStatus) -> String| match &row.told {
-            Some(told) => text(told),
+        let reported = |text: &dyn Fn(&NodeStatus) -> String| match &row.reported {
+            Some(reported) => text(reported),
             None => UNKNOWN.to_owned(),
         };
         let is_well = matches!(row.standing, Standing::Running | Standing::Cordoned);
@@ -100,9 +103,9 @@ pub(super) fn brokers(rows: &[BrokerRow], own: i32, html: &mut Html) {
             .cell(|html| state(row.standing.word(), is_well, html))
             .value(&count(row.counts[0] as u64))
             .value(&count(row.counts[1] as u64))
-            .value(&told(&|node| bytes_per_second(node.traffic.bytes_in)))
-            .value(&told(&|node| bytes_per_second(node.traffic.bytes_out)))
-            .value(&told(&free_space))
+            .value(&reported(&|node| bytes_per_second(node.traffic.bytes_in)))
+            .value(&reported(&|node| bytes_per_second(node.traffic.bytes_out)))
+            .value(&reported(&free_space))
             .cell(|html| {
                 match link(this, row) {
                     _ if row.id == own => html.markup("this one"),
@@ -169,7 +172,7 @@ mod tests {
         });
         BrokerRow {
             address: Endpoint::parse(&format!("{host}:9092")).ok(),
-            told: Some(NodeStatus {
+            reported: Some(NodeStatus {
                 http,
                 ..NodeStatus::default()
             }),

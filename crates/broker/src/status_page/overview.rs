@@ -148,7 +148,7 @@ fn add_brokers(
     state.explain_absences(slow.problems().into_iter().map(|(id, text)| (id.0, text)));
     let rows = state.brokers.iter().map(|broker| {
         let listener = registration(broker.id).and_then(|it| it.record().end_points.first());
-        let told = reports.nodes().find(|(id, _)| *id == broker.id);
+        let reported = reports.nodes().find(|(id, _)| *id == broker.id);
         BrokerRow {
             id: broker.id,
             address: listener.map(|listener| Endpoint {
@@ -157,7 +157,7 @@ fn add_brokers(
             }),
             standing: broker.standing.clone(),
             counts: counts.get(&broker.id).copied().unwrap_or_default(),
-            told: told.map(|(_, node)| node.clone()),
+            reported: reported.map(|(_, node)| node.clone()),
         }
     });
     rows.collect()

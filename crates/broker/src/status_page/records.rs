@@ -101,7 +101,7 @@ fn read(cluster: &Cluster<'_>, topic: &Topic, query: &Query) -> Result<Outcome, 
     }
     let leaders = other_leaders(cluster, topic, partitions.clone());
     let time = place.time(broker.now()).filter(|_| query.page.is_none());
-    let mut told = leaders.bounds(topic.rules().remote.is_some(), time);
+    let mut answers = leaders.bounds(topic.rules().remote.is_some(), time);
     let fetch = |index, from, is_committed, room| leaders.fetch(index, from, is_committed, room);
     let mut cursors = Vec::new();
     for (number, index) in partitions.clone().enumerate() {
@@ -109,9 +109,9 @@ fn read(cluster: &Cluster<'_>, topic: &Topic, query: &Query) -> Result<Outcome, 
             None => place,
             Some((_, offsets)) => Place::Offset(Offset(offsets.get(number).copied().unwrap_or(0))),
         };
-        let told = leaders.ids.get(&index).copied().zip(told.remove(&index));
+        let other_leader = leaders.ids.get(&index).copied().zip(answers.remove(&index));
         let mut note = |note| notes.push((index, note));
-        match choose(broker, topic, index, told, &fetch, place, &mut note) {
+        match choose(broker, topic, index, other_leader, &fetch, place, &mut note) {
             Ok(Some((origin, bounds))) => {
                 cursors.push(open(index, origin, bounds, place, &is_late, &mut note));
             }
@@ -186,13 +186,14 @@ fn other_leaders<'a>(
     }
 }
 
-/// Where to read a partition, and its offsets there; `None` if nowhere. `told` is its leader, if that is another broker,
-/// with the answer. This broker's replica is read if it leads, if it has the same offsets as the leader, or if no leader answers.
+/// Where to read a partition, and its offsets there; `None` if nowhere. `other_leader` is its leader, if that is another
+/// broker, with the answer. This broker's replica is read if it leads, if it has the same offsets as the leader, or if no
+/// leader answers.
 fn choose<'a>(
     broker: &Broker,
     topic: &'a Topic,
     index: i32,
-    told: Option<(i32, Result<Bounds, Absence>)>,
+    other_leader: Option<(i32, Result<Bounds, Absence>)>,
     fetch: Fetch<'a>,
     place: Place,
     note: &mut dyn FnMut(Note),
@@ -200,7 +201,7 @@ fn choose<'a>(
     let replica = topic
         .replica_in(LeaderEpoch::NONE, PartitionIndex(index))
         .ok();
-    match (told, replica) {
+    match (other_leader, replica) {
         (Some((_, Ok(bounds))), replica) => {
             if topic.rules().delivery_delay_ms > 0 {
                 note(Note::Delayed);

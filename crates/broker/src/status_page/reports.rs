@@ -133,9 +133,9 @@ impl Reports {
             (shards.into_iter().flatten()).map(move |shard| (id, shard.index, shard.groups))
         });
         let mut groups = Groups::default();
-        for (shard, told) in shards.iter().zip(of_leaders(shards, claims)) {
-            match told {
-                Some(told) => groups.known.extend(told),
+        for (shard, reported) in shards.iter().zip(of_leaders(shards, claims)) {
+            match reported {
+                Some(reported) => groups.known.extend(reported),
                 None => groups.missing_shards.push(shard.index),
             }
         }
@@ -154,7 +154,10 @@ impl TopicFigures {
     /// The size of one replica of each partition.
     pub(super) fn size(&self) -> Figure {
         let sizes = self.partitions.iter();
-        Figure::sum(sizes.map(|told| Figure::of(told.as_ref().map_or(-1, |told| told.size))))
+        Figure::sum(
+            sizes
+                .map(|reported| Figure::of(reported.as_ref().map_or(-1, |reported| reported.size))),
+        )
     }
 }
 

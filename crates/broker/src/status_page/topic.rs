@@ -31,22 +31,22 @@ pub(super) struct TopicDetails {
 pub(super) struct PartitionRow {
     /// What the metadata says.
     pub(super) known: PartitionState,
-    /// What its leader has told. All numbers are unknown if it has not.
-    pub(super) told: PartitionStatus,
+    /// What its leader has reported. All numbers are unknown if it has not.
+    pub(super) reported: PartitionStatus,
 }
 
 const COLUMNS: &[Column<PartitionRow>] = &[
     Column::text("partition", "Partition").sorted(|a, b| a.known.index.cmp(&b.known.index)),
     Column::number("start", "First offset"),
     Column::number("end", "Next offset"),
-    Column::number("records", "Records").sorted(|a, b| b.told.records.cmp(&a.told.records)),
-    Column::number("size", "Size").sorted(|a, b| b.told.size.cmp(&a.told.size)),
+    Column::number("records", "Records").sorted(|a, b| b.reported.records.cmp(&a.reported.records)),
+    Column::number("size", "Size").sorted(|a, b| b.reported.size.cmp(&a.reported.size)),
     Column::text("replicas", "Replicas"),
 ];
 
 /// Whether a partition has no leader, or one that cannot serve it.
-pub(super) fn is_offline(known: &PartitionState, told: Option<&PartitionStatus>) -> bool {
-    known.leader < 0 || told.is_some_and(|told| told.is_offline)
+pub(super) fn is_offline(known: &PartitionState, reported: Option<&PartitionStatus>) -> bool {
+    known.leader < 0 || reported.is_some_and(|reported| reported.is_offline)
 }
 
 /// Write the page. On a single node every partition has the same replica, so only `is_cluster` shows them.
@@ -96,7 +96,7 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
     let columns = &COLUMNS[..COLUMNS.len() - usize::from(!is_cluster)];
     let selection = listing.select(topic.partitions, columns);
     table::open(columns, Some(listing), html);
-    for PartitionRow { known, told } in &selection.rows {
+    for PartitionRow { known, reported } in &selection.rows {
         Row::new(columns, html)
             .cell(|html| {
                 if row.is_internal {
@@ -106,14 +106,14 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
                     html.markup("?partition=").text(known.index);
                     html.markup("\">").text(known.index).markup("</a>");
                 }
-                if is_offline(known, Some(told)) {
+                if is_offline(known, Some(reported)) {
                     html.markup(" <span class=\"urgent\">offline</span>");
                 }
             })
-            .value(&number(told.start))
-            .value(&number(told.end))
-            .value(&number(told.records))
-            .value(&Figure::of(told.size).text(bytes))
+            .value(&number(reported.start))
+            .value(&number(reported.end))
+            .value(&number(reported.records))
+            .value(&Figure::of(reported.size).text(bytes))
             .cell(|html| replicas(known, html));
     }
     table::close(html);

@@ -129,7 +129,7 @@ pub(super) fn add_reports(cluster: &mut ClusterState, reports: &Reports) {
             }
             Some((_, Absence::Down)) | None => {}
         }
-        let Some((_, node)) = reports.nodes().find(|(told, _)| *told == id) else {
+        let Some((_, node)) = reports.nodes().find(|(sender, _)| *sender == id) else {
             continue;
         };
         let failed = node.directories.iter().filter(|dir| dir.is_failed);
@@ -309,7 +309,7 @@ mod tests {
     use super::*;
     use crate::cluster_health::{BrokerState, PartitionState, TopicState};
 
-    fn told(node: NodeStatus) -> Result<OttlaStatusResponse, Absence> {
+    fn report_of(node: NodeStatus) -> Result<OttlaStatusResponse, Absence> {
         Ok(OttlaStatusResponse {
             node: Some(node),
             ..OttlaStatusResponse::default()
@@ -331,7 +331,7 @@ mod tests {
             topics,
             ..ClusterState::default()
         };
-        let reports = Reports(vec![(1, told(NodeStatus::default())), (2, second)]);
+        let reports = Reports(vec![(1, report_of(NodeStatus::default())), (2, second)]);
         add_reports(&mut cluster, &reports);
         let lines = of_cluster(&cluster, &reports, groups, &Events::default(), None);
         let mut html = Html::default();
@@ -347,7 +347,7 @@ mod tests {
     fn everything_works_only_if_every_broker_says_so() {
         let of = |second| verdict(second, Vec::new(), &Groups::default());
         let only = |line: &str| (vec![line.to_owned()], false);
-        assert_eq!(of(told(NodeStatus::default())), (Vec::new(), true));
+        assert_eq!(of(report_of(NodeStatus::default())), (Vec::new(), true));
         assert_eq!(
             of(Err(Absence::Silent("it hangs".to_owned()))),
             only("Broker 2 does not answer: it hangs.")
@@ -369,7 +369,7 @@ mod tests {
             ..NodeStatus::default()
         };
         assert_eq!(
-            of(told(node)).0,
+            of(report_of(node)).0,
             [
                 "Directory /data of broker 2 is offline.",
                 "Node 2: The disk is almost full."
@@ -401,7 +401,7 @@ mod tests {
             missing_shards: vec![7],
         };
         assert_eq!(
-            verdict(told(NodeStatus::default()), Vec::new(), &groups).0,
+            verdict(report_of(NodeStatus::default()), Vec::new(), &groups).0,
             [
                 "1 group does not catch up: slow",
                 "2 groups have no consumers, but records to read: gone left",

@@ -110,8 +110,8 @@ pub struct DefaultReplicas([usize; 4]);
 
 impl ClusterState {
     /// Give the brokers that are fenced the problems that they have told the others.
-    pub fn explain_absences(&mut self, told: impl IntoIterator<Item = (i32, String)>) {
-        for (id, problem) in told {
+    pub fn explain_absences(&mut self, reported: impl IntoIterator<Item = (i32, String)>) {
+        for (id, problem) in reported {
             let is_absent = |it: &&mut BrokerState| it.id == id && it.standing == Standing::Down;
             if let Some(broker) = self.brokers.iter_mut().find(is_absent) {
                 broker.problems.push(problem);

@@ -183,7 +183,7 @@ async fn read_delete_retention(
         .map(|led| led.partition.id.topic.clone())
         .distinct();
     let described = describe_if_offered(connection, &topics, &[KEY]).await?;
-    let told: HashMap<_, i64> = described
+    let reported: HashMap<_, i64> = described
         .iter()
         .filter_map(|it| {
             Some((
@@ -193,7 +193,7 @@ async fn read_delete_retention(
         })
         .collect();
     for led in partitions {
-        led.progress().delete_retention_ms = told
+        led.progress().delete_retention_ms = reported
             .get(&*led.partition.id.topic)
             .copied()
             .filter(|ms| *ms >= 0);

@@ -142,7 +142,7 @@ pub async fn offsets(
     for (_, groups) in kinds.into_iter().grouped() {
         for groups in groups.chunks(GROUPS_PER_REQUEST) {
             match ask(cluster, groups, must_be_stable).await {
-                Ok(told) => answers.extend(told),
+                Ok(reported) => answers.extend(reported),
                 Err(error) => {
                     errors.push(error);
                     break;
@@ -164,7 +164,7 @@ async fn ask(
     for group in groups {
         ids.push(group.id.clone());
     }
-    let told = if groups[0].is_share_group {
+    let reported = if groups[0].is_share_group {
         ask_share_groups(&connection, &ids).await?
     } else if groups[0].is_read_alone {
         let mut asked = Vec::new();
@@ -180,12 +180,12 @@ async fn ask(
     };
     match ids
         .iter()
-        .find(|id| told.iter().all(|(told, _)| told != *id))
+        .find(|id| reported.iter().all(|(answered, _)| answered != *id))
     {
         Some(id) => Err(ClientError::NotAvailable(format!(
             "an answer lacks group {id}"
         ))),
-        None => Ok(told),
+        None => Ok(reported),
     }
 }
 
@@ -208,7 +208,7 @@ async fn ask_share_groups(
     let request = DescribeShareGroupOffsetsRequest {
         groups: groups.collect(),
     };
-    let told = connection
+    let reported = connection
         .call(&request, 0)
         .await?
         .groups
@@ -228,7 +228,7 @@ async fn ask_share_groups(
             }
             (group.group_id, answer(group.error_code, fetched))
         });
-    Ok(told.collect())
+    Ok(reported.collect())
 }
 
 async fn ask_many(
@@ -246,7 +246,7 @@ async fn ask_many(
         require_stable,
         ..Default::default()
     };
-    let told = connection
+    let reported = connection
         .call(&request, MANY_GROUPS)
         .await?
         .groups
@@ -266,7 +266,7 @@ async fn ask_many(
             }
             (group.group_id, answer(group.error_code, fetched))
         });
-    Ok(told.collect())
+    Ok(reported.collect())
 }
 
 async fn ask_one(

@@ -195,10 +195,10 @@ fn copied_configs(described: &DescribeConfigsResult, own: &str) -> Result<Config
         .ok_or_else(|| format!("the source does not tell its cleanup.policy. {UNTOLD}"))?;
     let mut copied = Configs::new();
     for (key, unlimited) in COPIED {
-        let told =
+        let reported =
             value(key).or_else(|| value(MAX_DIFFERENCE).filter(|_| key.ends_with(".max.ms")));
         // Brokers have several negative values for no limit.
-        if let Some(text) = told.filter(|text| !text.starts_with('-')).or(unlimited) {
+        if let Some(text) = reported.filter(|text| !text.starts_with('-')).or(unlimited) {
             validate_topic_value(key, text)?;
             copied.insert(key.to_owned(), text.to_owned());
         }
@@ -293,8 +293,8 @@ mod tests {
 
     use super::*;
 
-    fn copied(told: &[(&'static str, &'static str)]) -> Result<Configs, String> {
-        let configs = told.iter().map(|(key, text)| {
+    fn copied(reported: &[(&'static str, &'static str)]) -> Result<Configs, String> {
+        let configs = reported.iter().map(|(key, text)| {
             DescribeConfigsResourceResult::default()
                 .with_name((*key).into())
                 .with_value(Some((*text).into()))

@@ -107,12 +107,12 @@ impl Defaults {
     }
 
     pub fn of(response: &CreateTopicsResponse, brokers: usize) -> Self {
-        let told = response
+        let validated = response
             .topics
             .iter()
             .find(|it| it.error_code == 0 && it.replication_factor > 0);
         Self {
-            settings: told.map(Settings::of_new).unwrap_or_default(),
+            settings: validated.map(Settings::of_new).unwrap_or_default(),
             brokers,
         }
     }

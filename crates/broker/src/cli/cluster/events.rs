@@ -33,8 +33,9 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     let (mut events, mut errors) = (BTreeMap::new(), Vec::new());
     for answer in join_all(brokers.iter().map(|it| ask_broker(it.node_id))).await {
         match answer {
-            Ok(told) => events.extend(
-                told.into_iter()
+            Ok(reported) => events.extend(
+                reported
+                    .into_iter()
                     .map(|it| ((it.time_ms, it.process, it.number), it)),
             ),
             Err(ClientError::Unsupported { endpoint, .. }) => {

@@ -133,7 +133,7 @@ impl Reports {
 
     /// All mirrors by name, each with all its partitions. One of which no leader has told counts as waiting.
     pub(super) fn mirrors(&self) -> BTreeMap<String, MirrorTopic> {
-        let untold = |index| MirrorPartition {
+        let unreported = |index| MirrorPartition {
             index,
             leader_epoch: -1,
             state: WAITING,
@@ -141,16 +141,16 @@ impl Reports {
             ..Default::default()
         };
         let mut mirrors = BTreeMap::new();
-        for told in self.answers.values().flat_map(|it| &it.topics) {
+        for reported in self.answers.values().flat_map(|it| &it.topics) {
             let merged = mirrors
-                .entry(told.name.clone())
+                .entry(reported.name.clone())
                 .or_insert_with(|| MirrorTopic {
                     partitions: Vec::new(),
-                    ..told.clone()
+                    ..reported.clone()
                 });
             let partitions = &mut merged.partitions;
-            partitions.extend((partitions.len() as i32..told.partition_count).map(untold));
-            for partition in &told.partitions {
+            partitions.extend((partitions.len() as i32..reported.partition_count).map(unreported));
+            for partition in &reported.partitions {
                 if let Some(known) = partitions
                     .get_mut(partition.index as usize)
                     .filter(|it| it.leader_epoch < partition.leader_epoch)

@@ -115,10 +115,10 @@ async fn own_configs(
         Err(ClientError::Unsupported { .. }) => Vec::new(),
         described => described?,
     };
-    let told = described.iter().map(|it| {
+    let by_group = described.iter().map(|it| {
         let own = values(it.configs.iter().filter(|it| it.config_source == OF_GROUP));
         let is_hidden = it.error_code == ResponseError::GroupAuthorizationFailed.code();
         (it.resource_name.to_string(), (!is_hidden).then_some(own))
     });
-    Ok(told.collect())
+    Ok(by_group.collect())
 }

@@ -52,7 +52,7 @@ fn a_sum_is_complete_only_if_every_leader_has_answered() {
     for seed in seeds(200) {
         let mut random = Random(seed);
         let leaders: Vec<_> = (0..6).map(|_| [1, 2, 3][random.index(3)]).collect();
-        let (mut reports, mut told) = (Reports::default(), Vec::new());
+        let (mut reports, mut reported) = (Reports::default(), Vec::new());
         for id in 1..=3 {
             let led = (0..).zip(&leaders).filter(|(_, leader)| **leader == id);
             let led: Vec<_> = led.map(|(index, _)| index).collect();
@@ -61,22 +61,22 @@ fn a_sum_is_complete_only_if_every_leader_has_answered() {
                 1 => Err(Absence::Silent(String::new())),
                 _ => Ok(report(&led, 10)),
             };
-            told.extend(led.iter().filter(|_| answer.is_ok()));
+            reported.extend(led.iter().filter(|_| answer.is_ok()));
             reports.0.push((id, answer));
         }
         let topics = [topic(&leaders)];
         let figures = reports.topics(&topics).remove(0);
         let expected = |each: f64| Figure {
-            known: each * told.len() as f64,
-            is_complete: told.len() == leaders.len(),
+            known: each * reported.len() as f64,
+            is_complete: reported.len() == leaders.len(),
         };
         assert_eq!(figures.size(), expected(10.0));
         let traffic = figures.traffic.unwrap();
         assert_eq!(traffic.rate(|it| it.bytes_in), expected(1.0));
         let groups = reports.take_groups(&topics[0].partitions);
-        assert_eq!(groups.known.len(), told.len());
+        assert_eq!(groups.known.len(), reported.len());
         assert!(groups.known.is_sorted_by_key(|group| group.id.clone()));
-        let missing = (0..6).filter(|index: &i32| !told.contains(index));
+        let missing = (0..6).filter(|index: &i32| !reported.contains(index));
         assert!(missing.eq(groups.missing_shards));
     }
 }

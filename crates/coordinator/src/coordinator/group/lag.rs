@@ -94,8 +94,8 @@ pub struct PartitionLag {
 enum Age {
     /// It is read from this log when it is needed.
     InLog(Arc<Partition>),
-    /// The leader has told it, in milliseconds, or does not know it.
-    Told(Option<i64>),
+    /// The leader has reported it, in milliseconds, or does not know it.
+    Reported(Option<i64>),
 }
 
 impl<'a> GroupLags<'a> {
@@ -176,9 +176,9 @@ impl PartitionLag {
         })
     }
 
-    fn told(start: Offset, end: Offset, lag: Lag, age_ms: Option<i64>) -> Self {
+    fn reported(start: Offset, end: Offset, lag: Lag, age_ms: Option<i64>) -> Self {
         Self {
-            age: Age::Told(age_ms),
+            age: Age::Reported(age_ms),
             start,
             end,
             lag,
@@ -187,7 +187,7 @@ impl PartitionLag {
 
     /// The same with its age at `now`, so that the log is not needed any more.
     fn with_age_at(self, now: Timestamp) -> Self {
-        Self::told(self.start, self.end, self.lag, self.age_ms(now))
+        Self::reported(self.start, self.end, self.lag, self.age_ms(now))
     }
 
     /// How long the oldest record that is not consumed has waited, ms: its age, less the delay of the topic. May read the
@@ -198,7 +198,7 @@ impl PartitionLag {
         };
         let partition = match &self.age {
             Age::InLog(partition) => partition,
-            Age::Told(ms) => return *ms,
+            Age::Reported(ms) => return *ms,
         };
         match partition.timestamp_at(oldest) {
             Ok(Some(written)) if written.0 >= 0 => {

@@ -175,7 +175,7 @@ impl Leaders {
             };
             let (start, end) = (offset_in(&starts)?, offset_in(&ends)?);
             let lag = Lag::of(position.offset, start, end);
-            Ok(PartitionLag::told(start, end, lag, None))
+            Ok(PartitionLag::reported(start, end, lag, None))
         });
         Ok(answers.collect())
     }
@@ -211,7 +211,7 @@ fn from_result(position: &Position, result: &OttlaLagResult) -> Answer {
     let (start, end) = (result.start_offset, result.end_offset);
     let lag = Lag::of(position.offset, start, end).with_records(result.records);
     let age_ms = (result.age_ms >= 0).then_some(result.age_ms);
-    Ok(PartitionLag::told(start, end, lag, age_ms))
+    Ok(PartitionLag::reported(start, end, lag, age_ms))
 }
 
 type Listed = HashMap<(TopicId, PartitionIndex), Result<Offset, ResponseError>>;

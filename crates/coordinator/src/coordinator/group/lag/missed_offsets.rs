@@ -124,13 +124,13 @@ impl Leaders {
             for (_, index, committed) in of_topic {
                 let index = PartitionIndex(*index);
                 let own = topic.replica(index).ok().map(|it| it.leader_start_offset());
-                let told = || {
+                let reported = || {
                     self.remote
                         .get(&(Arc::clone(&group.id), topic.id, index), now)
                 };
                 let start = match topic.partition(index) {
                     Ok(_) => own,
-                    Err(_) => own.max(told().map(|lag| lag.start)),
+                    Err(_) => own.max(reported().map(|lag| lag.start)),
                 };
                 if let Some(start) = start.filter(|start| (Offset(0)..*start).contains(committed)) {
                     let mut all = lock(&self.missed.gaps);

@@ -55,7 +55,7 @@ mod tests {
         let (lags, now) = (RemoteLags::default(), Instant::now());
         let key: Key = ("g".into(), TopicId::ZERO, PartitionIndex(0));
         let lag = Lag::of(Offset(3), Offset(0), Offset(10));
-        let lag = PartitionLag::told(Offset(0), Offset(10), lag, None);
+        let lag = PartitionLag::reported(Offset(0), Offset(10), lag, None);
         lags.insert(&mut [(key.clone(), lag)].into_iter(), now + GRACE);
         lags.remove_expired(now);
         assert_eq!(lags.get(&key, now).map(|it| it.lag.records), Some(7));
