@@ -131,7 +131,7 @@ impl Service {
         {
             return Ok(answer.body);
         }
-        let mut obstacle = Code::Timeout.because(match may_wait_for_id {
+        let mut last_error = Code::Timeout.because(match may_wait_for_id {
             true => format!(
                 "The registry is too busy: after a restore from a backup, it gives out {} new ids a second. A change may still take effect",
                 restore::SCHEMA_IDS_PER_SECOND
@@ -140,17 +140,19 @@ impl Service {
         });
         let answered = timeout_at(
             deadline,
-            self.answer_in_full(&Arc::new(call), &mut obstacle),
+            self.answer_in_full(&Arc::new(call), &mut last_error),
         )
         .await;
-        answered.unwrap_or(Err(obstacle)).map(|answer| answer.body)
+        answered
+            .unwrap_or(Err(last_error))
+            .map(|answer| answer.body)
     }
 
-    /// Tries until it is dropped. `obstacle` gets the reason of the last failure.
+    /// Tries until it is dropped. `last_error` gets the reason of each failure.
     async fn answer_in_full(
         &self,
         call: &Arc<Call>,
-        obstacle: &mut Error,
+        last_error: &mut Error,
     ) -> Result<Answer, Error> {
         let mut snapshot = match timeout(PATIENCE, self.log.current()).await {
             Ok(Ok(snapshot)) => snapshot,
@@ -163,7 +165,7 @@ impl Service {
                 {
                     return Ok(answer);
                 }
-                self.current(obstacle).await
+                self.current(last_error).await
             }
         };
         let mut answer = self.decide(call, &snapshot).await?;
@@ -175,7 +177,7 @@ impl Service {
             sleep_until(*turn).await;
         }
         loop {
-            let (began, current) = (Instant::now(), self.current(obstacle).await);
+            let (began, current) = (Instant::now(), self.current(last_error).await);
             if !current.is_same_as(&snapshot) {
                 answer = self.decide(call, &current).await?;
                 snapshot = current;
@@ -195,7 +197,7 @@ impl Service {
                 }
                 Ok(false) => {}
                 Err(error) => match AfterFailure::of(&error, &call.request) {
-                    AfterFailure::Retry(error) => *obstacle = error,
+                    AfterFailure::Retry(error) => *last_error = error,
                     AfterFailure::Fail(error) => return Err(error),
                 },
             }
@@ -204,11 +206,11 @@ impl Service {
         }
     }
 
-    async fn current(&self, obstacle: &mut Error) -> Snapshot {
+    async fn current(&self, last_error: &mut Error) -> Snapshot {
         loop {
             match self.log.current().await {
                 Ok(snapshot) => return snapshot,
-                Err(reason) => *obstacle = Code::Store.because(reason),
+                Err(reason) => *last_error = Code::Store.because(reason),
             }
             sleep(MAX_PAUSE).await;
         }
