@@ -125,7 +125,7 @@ impl FetcherTask {
             .rate_limit
             .record(handled.bytes, self.id.is_live, self.asked_at);
         if handled.has_errors {
-            self.source.doubt_metadata();
+            self.source.request_metadata_refresh();
         }
         self.uncommitted = handled.commits;
     }

@@ -145,7 +145,9 @@ impl Router {
             .for_each(|name| drop(self.layout.topics.remove(&**name)));
         let age = self.broker.clock.monotonic().saturating_sub(self.asked_at);
         if !topics.is_empty()
-            && (!changed.is_empty() || age >= MAX_AGE || age >= MIN_AGE && self.source.take_doubt())
+            && (!changed.is_empty()
+                || age >= MAX_AGE
+                || age >= MIN_AGE && self.source.take_refresh_request())
         {
             self.look_up(&topics).await;
         }
@@ -184,7 +186,7 @@ impl Router {
         for topic in topics {
             let routed = self.layout.route(topic);
             if routed.len() < topic.len() {
-                self.source.doubt_metadata();
+                self.source.request_metadata_refresh();
             }
             for (leader, assigned) in routed {
                 let is_live = assigned.led.progress().is_live;

@@ -38,7 +38,7 @@ pub(super) struct Source {
     pub(super) sync_turn: tokio::sync::Semaphore,
     client: Mutex<Option<Arc<Client>>>,
     must_reconnect: AtomicBool,
-    is_metadata_doubted: AtomicBool,
+    needs_metadata_refresh: AtomicBool,
     failures: Repeats,
 }
 
@@ -54,7 +54,7 @@ impl Source {
             sync_turn: tokio::sync::Semaphore::new(1),
             client: Mutex::default(),
             must_reconnect: AtomicBool::new(false),
-            is_metadata_doubted: AtomicBool::new(false),
+            needs_metadata_refresh: AtomicBool::new(false),
             failures: Repeats::new(FAILURES_EVERY_MS),
         }
     }
@@ -132,7 +132,7 @@ impl Source {
         {
             self.must_reconnect.store(true, Ordering::Relaxed);
         }
-        self.doubt_metadata();
+        self.request_metadata_refresh();
         let reason = format!("the source cannot be read: {}", error.without_options());
         if let Some(suppressed) = self.failures.pass(now) {
             ottla_runtime::warn!(source = self.name, suppressed, "{reason}");
@@ -141,12 +141,12 @@ impl Source {
     }
 
     /// Has the leaders looked up again soon.
-    pub(super) fn doubt_metadata(&self) {
-        self.is_metadata_doubted.store(true, Ordering::Relaxed);
+    pub(super) fn request_metadata_refresh(&self) {
+        self.needs_metadata_refresh.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn take_doubt(&self) -> bool {
-        self.is_metadata_doubted.swap(false, Ordering::Relaxed)
+    pub(super) fn take_refresh_request(&self) -> bool {
+        self.needs_metadata_refresh.swap(false, Ordering::Relaxed)
     }
 
     pub(super) fn resume(&self, topics: &[String]) {
