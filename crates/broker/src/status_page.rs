@@ -141,7 +141,7 @@ impl Pages {
         scheduler::every("events", history::PERIOD, broker.shutdown(), move || {
             if let Some(broker) = copying.broker.upgrade() {
                 broker.telemetry().events.sum_up();
-                copying.exchange.take_turn(&broker);
+                copying.exchange.ask_next_nodes(&broker);
             }
         });
         let asked = Arc::clone(&pages);

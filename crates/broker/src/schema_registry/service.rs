@@ -44,7 +44,7 @@ pub(super) struct Service {
     log: Arc<SchemaLog>,
     decisions: Arc<Semaphore>,
     /// Held by the one request that writes. It has the time before which the next one must not begin.
-    turn: Mutex<Instant>,
+    write_lock: Mutex<Instant>,
 }
 
 /// A request with what it is decided by.
@@ -91,16 +91,12 @@ impl Service {
         others: Option<Arc<Brokers>>,
         log: Arc<SchemaLog>,
     ) -> Self {
-        let (decisions, turn) = (
-            Arc::new(Semaphore::new(MAX_DECISIONS)),
-            Mutex::new(Instant::now()),
-        );
         Self {
             broker: Arc::clone(broker),
             others,
             log,
-            decisions,
-            turn,
+            decisions: Arc::new(Semaphore::new(MAX_DECISIONS)),
+            write_lock: Mutex::new(Instant::now()),
         }
     }
 
@@ -172,9 +168,10 @@ impl Service {
         if answer.records.is_empty() {
             return Ok(answer);
         }
-        let (mut turn, mut pause) = (self.turn.lock().await, Duration::from_millis(1));
-        if *turn > Instant::now() {
-            sleep_until(*turn).await;
+        let mut not_before = self.write_lock.lock().await;
+        let mut pause = Duration::from_millis(1);
+        if *not_before > Instant::now() {
+            sleep_until(*not_before).await;
         }
         loop {
             let (began, current) = (Instant::now(), self.current(last_error).await);
@@ -190,7 +187,8 @@ impl Service {
                     call.record(&snapshot, &answer);
                     // The leader of the partition would win every race, so each broker leaves time to the others.
                     if self.others.is_some() {
-                        *turn = Instant::now() + at_random(MAX_PAUSE.min(2 * began.elapsed()));
+                        *not_before =
+                            Instant::now() + at_random(MAX_PAUSE.min(2 * began.elapsed()));
                     }
                     let _or_later = timeout(PATIENCE, self.log.current()).await;
                     return Ok(answer);

@@ -1,7 +1,7 @@
 //! Collects what one page shows: the metadata of this node, its own report, and those of the other brokers.
 //!
 //! Each page asks anew, and only for what it needs, so a cluster that nobody looks at does nothing for its pages. Lists take
-//! two rounds: the first for the figures of all rows, the second for the curves and ages of those that are shown.
+//! two requests: the first for the figures of all rows, the second for the curves and ages of those that are shown.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -195,7 +195,7 @@ impl Cluster<'_> {
         reports.take_groups(&self.shards())
     }
 
-    /// The second round: add the curves and ages of these rows. With `lag_in`, the ages are those in that topic.
+    /// The second request: add the curves and ages of these rows. With `lag_in`, the ages are those in that topic.
     pub(super) fn add_details(
         &self,
         topics: &mut [TopicRow],

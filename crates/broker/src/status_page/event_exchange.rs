@@ -25,7 +25,7 @@ pub(super) struct EventExchange {
     /// Not those of the pages, so that a late answer here does not make a node count as silent there.
     peers: Peers,
     controllers: Controllers,
-    turn: AtomicUsize,
+    next_node: AtomicUsize,
 }
 
 /// Answers that are on their way.
@@ -45,7 +45,7 @@ impl EventExchange {
         Self {
             peers: Peers::new(runtime, brokers),
             controllers: Arc::default(),
-            turn: AtomicUsize::new(0),
+            next_node: AtomicUsize::new(0),
         }
     }
 
@@ -55,7 +55,7 @@ impl EventExchange {
     }
 
     /// Ask the nodes whose turn it is, and keep their events. Blocks.
-    pub(super) fn take_turn(&self, broker: &Broker) {
+    pub(super) fn ask_next_nodes(&self, broker: &Broker) {
         self.ask(broker, ASKED).keep(broker);
     }
 
@@ -75,7 +75,7 @@ impl EventExchange {
         let nodes = running.map(|it| (it.id().0, None)).chain(controllers);
         let mut nodes: Vec<_> = nodes.filter(|(id, _)| *id != config.node_id().0).collect();
         if nodes.len() > most {
-            let first = self.turn.fetch_add(most, Ordering::Relaxed) % nodes.len();
+            let first = self.next_node.fetch_add(most, Ordering::Relaxed) % nodes.len();
             nodes.rotate_left(first);
             nodes.truncate(most);
         }

@@ -98,11 +98,11 @@ impl Reports {
         let figures = topics.iter().map(|topic| {
             let parts = parts.get(topic.name.as_str());
             let parts = parts.map_or(&[][..], Vec::as_slice);
-            let claims = parts.iter().flat_map(|(id, part)| {
+            let entries = parts.iter().flat_map(|(id, part)| {
                 let partitions = part.partitions.iter();
                 partitions.map(|partition| (*id, partition.index, partition.clone()))
             });
-            let partitions = of_leaders(&topic.partitions, claims);
+            let partitions = of_leaders(&topic.partitions, entries);
             // Consumers may read from followers.
             let mut replicas = topic.partitions.iter().flat_map(|one| &one.replicas);
             let mut traffic = Traffic {
@@ -127,13 +127,13 @@ impl Reports {
 
     /// Take the groups out of the reports. `shards` are the partitions of `__consumer_offsets`.
     pub(super) fn take_groups(&mut self, shards: &[PartitionState]) -> Groups {
-        let claims = self.0.iter_mut().flat_map(|(id, report)| {
+        let entries = self.0.iter_mut().flat_map(|(id, report)| {
             let (id, report) = (*id, report.as_mut().ok());
             let shards = report.map(|report| std::mem::take(&mut report.shards));
             (shards.into_iter().flatten()).map(move |shard| (id, shard.index, shard.groups))
         });
         let mut groups = Groups::default();
-        for (shard, reported) in shards.iter().zip(of_leaders(shards, claims)) {
+        for (shard, reported) in shards.iter().zip(of_leaders(shards, entries)) {
             match reported {
                 Some(reported) => groups.known.extend(reported),
                 None => groups.missing_shards.push(shard.index),
@@ -161,14 +161,14 @@ impl TopicFigures {
     }
 }
 
-/// A value for each partition, from claims with broker, partition number and value. While a leader changes, two brokers may
-/// claim a partition, or only one that this node does not know as its leader yet.
+/// A value for each partition, from entries with broker, partition number and value. While a leader changes, two brokers
+/// may report a partition, or only one that this node does not know as its leader yet.
 fn of_leaders<T>(
     partitions: &[PartitionState],
-    claims: impl Iterator<Item = (i32, i32, T)>,
+    entries: impl Iterator<Item = (i32, i32, T)>,
 ) -> Vec<Option<T>> {
     let mut values: Vec<_> = partitions.iter().map(|_| None).collect();
-    for (broker, index, value) in claims {
+    for (broker, index, value) in entries {
         if let Ok(at) = partitions.binary_search_by_key(&index, |partition| partition.index)
             && (values[at].is_none() || partitions[at].leader == broker)
         {

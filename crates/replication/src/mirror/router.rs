@@ -24,7 +24,7 @@ use crate::computation::spawn;
 const MAX_AGE: Duration = Duration::from_secs(5);
 /// After errors it is asked for this often.
 const MIN_AGE: Duration = Duration::from_millis(500);
-/// How long a round waits for the controller.
+/// How long an update of the routes waits for the controller.
 const CONTROLLER_LIMIT: Duration = Duration::from_secs(2);
 
 /// The led partitions of one topic; never empty.
@@ -118,13 +118,13 @@ pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
         fetchers: HashMap::new(),
     };
     loop {
-        router.round().await;
+        router.update_routes().await;
         tokio::time::sleep(PERIOD).await;
     }
 }
 
 impl Router {
-    async fn round(&mut self) {
+    async fn update_routes(&mut self) {
         let (broker, source, busy) = (
             Arc::clone(&self.broker),
             Arc::clone(&self.source),
@@ -152,7 +152,7 @@ impl Router {
             self.look_up(&topics).await;
         }
         self.assign(&topics);
-        let _or_next_round = tokio::time::timeout(
+        let _or_next_time = tokio::time::timeout(
             CONTROLLER_LIMIT,
             store_partition_lists(&self.broker, &self.source.name, &topics),
         )

@@ -35,7 +35,7 @@ pub(super) struct Source {
     /// What the copies of offsets have found.
     pub(super) groups: Mutex<GroupWatch>,
     /// Held during such a copy, so that older offsets never overwrite newer ones.
-    pub(super) sync_turn: tokio::sync::Semaphore,
+    pub(super) sync_lock: tokio::sync::Semaphore,
     client: Mutex<Option<Arc<Client>>>,
     must_reconnect: AtomicBool,
     needs_metadata_refresh: AtomicBool,
@@ -51,7 +51,7 @@ impl Source {
             led: ArcSwap::default(),
             problems: Mutex::default(),
             groups: Mutex::default(),
-            sync_turn: tokio::sync::Semaphore::new(1),
+            sync_lock: tokio::sync::Semaphore::new(1),
             client: Mutex::default(),
             must_reconnect: AtomicBool::new(false),
             needs_metadata_refresh: AtomicBool::new(false),

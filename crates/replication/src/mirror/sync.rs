@@ -66,7 +66,7 @@ async fn once(
     promoted: Option<&[String]>,
     last: &mut LastPass,
 ) -> MirrorSync {
-    let _turn = source.sync_turn.acquire().await;
+    let _permit = source.sync_lock.acquire().await;
     let mut outcome = MirrorSync::default();
     if let Err(error) = Box::pin(copy(broker, source, promoted, last, &mut outcome)).await {
         outcome

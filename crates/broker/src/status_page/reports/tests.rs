@@ -82,7 +82,7 @@ fn a_sum_is_complete_only_if_every_leader_has_answered() {
 }
 
 #[test]
-fn a_partition_that_two_brokers_claim_counts_once() {
+fn a_partition_that_two_brokers_report_counts_once() {
     let topics = [topic(&[2, 1, 3])];
     let mut reports = Reports(vec![
         (1, Ok(report(&[0, 1], 1))),
