@@ -174,7 +174,8 @@ impl Service {
             sleep_until(*not_before).await;
         }
         loop {
-            let (began, current) = (Instant::now(), self.current(last_error).await);
+            let began = Instant::now();
+            let current = self.current(last_error).await;
             if !current.is_same_as(&snapshot) {
                 answer = self.decide(call, &current).await?;
                 snapshot = current;
@@ -216,7 +217,8 @@ impl Service {
 
     async fn decide(&self, call: &Arc<Call>, snapshot: &Snapshot) -> Result<Answer, Error> {
         let permit = Arc::clone(&self.decisions).acquire_owned().await;
-        let (call, state) = (Arc::clone(call), snapshot.state.clone());
+        let call = Arc::clone(call);
+        let state = snapshot.state.clone();
         let decided = spawn::blocking(move || {
             let _held_to_the_end = permit;
             call.decide(&state)
@@ -257,10 +259,8 @@ impl Service {
                 "it is a mirror, which takes no records before `ottla mirror promote`",
             ));
         }
-        let (now, mut builder) = (
-            self.broker.now(),
-            BatchBuilder::new().base_offset(snapshot.next),
-        );
+        let now = self.broker.now();
+        let mut builder = BatchBuilder::new().base_offset(snapshot.next);
         for Record { key, value } in records {
             builder.append(
                 now,
@@ -268,10 +268,8 @@ impl Service {
                 value.as_deref().map(str::as_bytes),
             );
         }
-        let (batch, client) = (
-            builder.build().map_err(io::Error::other)?,
-            topic_client(&self.broker, self.others.as_deref()),
-        );
+        let batch = builder.build().map_err(io::Error::other)?;
+        let client = topic_client(&self.broker, self.others.as_deref());
         let Some(own) = client.own(0) else {
             return client.produce(0, &batch).await;
         };

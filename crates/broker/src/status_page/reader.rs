@@ -120,7 +120,8 @@ impl Reader<'_> {
 
     /// The partitions of a topic that this broker leads.
     fn led(&self, topic: &Topic, with_offsets: bool) -> Vec<PartitionStatus> {
-        let (now, mut search) = (self.broker.now(), MarkerSearch::new(&**self.broker.clock()));
+        let now = self.broker.now();
+        let mut search = MarkerSearch::new(&**self.broker.clock());
         let indexes = (0..).take(topic.partition_count()).map(PartitionIndex);
         let led = indexes.filter(|index| topic.assignment(*index).is_some_and(|it| it.is_leader()));
         let led = led.map(|index| {

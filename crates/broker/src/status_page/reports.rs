@@ -94,7 +94,8 @@ impl Reports {
 
     /// The figures of each of `topics`.
     pub(super) fn topics(&self, topics: &[TopicState]) -> Vec<TopicFigures> {
-        let (parts, unknown) = (self.by_topic(), self.unknown().collect::<Vec<_>>());
+        let parts = self.by_topic();
+        let unknown: Vec<_> = self.unknown().collect();
         let figures = topics.iter().map(|topic| {
             let parts = parts.get(topic.name.as_str());
             let parts = parts.map_or(&[][..], Vec::as_slice);

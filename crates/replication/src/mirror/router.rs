@@ -125,11 +125,9 @@ pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
 
 impl Router {
     async fn update_routes(&mut self) {
-        let (broker, source, busy) = (
-            Arc::clone(&self.broker),
-            Arc::clone(&self.source),
-            self.broker.shutdown.busy(),
-        );
+        let broker = Arc::clone(&self.broker);
+        let source = Arc::clone(&self.source);
+        let busy = self.broker.shutdown.busy();
         let found = spawn::blocking(move || {
             let _busy = busy;
             let (topics, changed) = find_led(&broker, &source);
@@ -215,7 +213,9 @@ impl Router {
 
 /// The partitions that this broker leads now, and the names of the topics in which some of them are new.
 fn find_led(broker: &Dependencies, source: &Source) -> (Vec<LedTopic>, Vec<Arc<str>>) {
-    let (known, mut topics, mut changed) = (source.led.load_full(), Vec::new(), Vec::new());
+    let known = source.led.load_full();
+    let mut topics = Vec::new();
+    let mut changed = Vec::new();
     for (topic, mirror) in broker
         .mirrors()
         .filter(|(_, mirror)| mirror.source == source.name)

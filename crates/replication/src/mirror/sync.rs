@@ -33,7 +33,8 @@ struct LastPass {
 }
 
 pub(super) async fn run(broker: Arc<Dependencies>, source: Arc<Source>) {
-    let (mut last, mut has_failed) = (LastPass::default(), false);
+    let mut last = LastPass::default();
+    let mut has_failed = false;
     loop {
         let mut problems = once(&broker, &source, None, &mut last).await.problems;
         // A single pass can fail because of an election.

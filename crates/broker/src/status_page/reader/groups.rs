@@ -38,7 +38,8 @@ impl Reader<'_> {
         let detailed: HashSet<_> = detailed.map(String::as_str).collect();
         let samples = spawn::block_on(self.runtime, sample_shards(self.broker.groups()));
         let mut lags = GroupLags::new(self.broker.leaders());
-        let (mut shards, mut stuck, mut stalled) = (Vec::new(), 0, 0);
+        let mut shards = Vec::new();
+        let (mut stuck, mut stalled) = (0, 0);
         for (index, sample) in (0..).zip(samples) {
             let Some(sample) = sample else { continue };
             let mut groups = Vec::new();
@@ -96,7 +97,8 @@ impl Reader<'_> {
     }
 
     fn is_stalled(&self, view: &GroupView, positions: &[Position]) -> bool {
-        let (samples, now) = (self.history.lock(), self.broker.clock().monotonic());
+        let samples = self.history.lock();
+        let now = self.broker.clock().monotonic();
         view.members > 0
             && positions
                 .iter()
@@ -113,7 +115,8 @@ impl Reader<'_> {
     ) {
         self.add_members(view, lags, group, budget);
         group.members.clear();
-        let (samples, now) = (self.history.lock(), self.broker.clock().monotonic());
+        let samples = self.history.lock();
+        let now = self.broker.clock().monotonic();
         group.offsets.retain(|it| {
             let position = Position {
                 group: Arc::clone(&view.id),
@@ -127,7 +130,8 @@ impl Reader<'_> {
 
     /// Add how long the oldest unread record of a group has waited.
     fn add_behind(&self, view: &GroupView, lags: &mut GroupLags<'_>, group: &mut GroupStatus) {
-        let (offsets, now) = (view.offsets.iter(), self.broker.now());
+        let now = self.broker.now();
+        let offsets = view.offsets.iter();
         let lags = offsets.filter_map(|(topic, index, at)| lags.of(&view.id, topic, *index, *at));
         for behind in lags.filter(|known| known.lag.records > 0) {
             match behind.age_ms(now) {
@@ -210,7 +214,8 @@ impl Reader<'_> {
             groups: true,
             ..OttlaStatusRequest::default()
         };
-        let (budget, mut waiting) = (&mut ByteBudget::of(usize::MAX), Vec::new());
+        let budget = &mut ByteBudget::of(usize::MAX);
+        let mut waiting = Vec::new();
         let shards = self.shards(&request, budget, &mut Vec::new(), &mut waiting);
         (self.history.lock().stalls).sample(self.broker.clock().monotonic(), waiting);
         let mut is_complete = shards.len() >= self.broker.groups().led_shards().len();
