@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 
 from documentation import programs
-from documentation.page import COMMANDS, INDENTED, WIDTH, Block, blocks, broken_links, is_shown, long_lines, without_notices
+from documentation.page import COMMANDS, INDENTED, WIDTH, Block, anchor, blocks, broken_links, is_shown, long_lines, without_notices
 from documentation.shell import Shell
 from harness import catalogue, readme
 from harness.context import Context
@@ -20,7 +20,7 @@ SUITE = Suite("documentation", "README.md and docs")
 SUITES = [SUITE]
 HERE = Path(__file__).resolve().parent
 REPOSITORY = ROOT.parent
-PAGES = [page for pattern in ("*.md", "docs/**/*.md", "grafana/*.md", "compat-tests/*.md", "deploy/**/*.md")
+PAGES = [page for pattern in ("*.md", "docs/**/*.md", "grafana/*.md", "compat-tests/*.md", "deploy/**/*.md", "crates/*/*.md")
          for page in sorted(REPOSITORY.glob(pattern))]
 # Languages of blocks with nothing to run: settings, output and manifests.
 DATA = {"properties", "", "yaml", "json"}
@@ -131,6 +131,16 @@ def links_exist(context: Context) -> None:
     assert broken_links(sample) == ["#c", "none.md"]
     wrong = [f"{page.relative_to(REPOSITORY)}: {link}" for page in PAGES for link in broken_links(page)]
     assert not wrong, wrong
+
+
+@SUITE.case
+def alerts_name_their_sections(_context: Context) -> None:
+    """Each alert names a section of the page for trouble."""
+    headings = re.findall(r"^## (.*)", (REPOSITORY / "docs/troubleshooting.md").read_text(), re.MULTILINE)
+    links = {f"runbook: docs/troubleshooting.md#{anchor(heading)}" for heading in headings}
+    alerts = (REPOSITORY / "grafana/alerts/broker.rules.yml").read_text().split("- alert: ")[1:]
+    wrong = [alert.split()[0] for alert in alerts if links.isdisjoint(line.strip() for line in alert.splitlines())]
+    assert alerts and not wrong, f"no runbook, or no such section: {wrong}"
 
 
 @SUITE.case

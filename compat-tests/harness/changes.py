@@ -21,7 +21,7 @@ RULES = {
     "*.md docs/*": "documentation",
     ".github/* tests/ktls/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
     "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus*",
-    "grafana/*": "scripts tests prometheus*",
+    "grafana/*": "scripts tests documentation prometheus*",
     "crates/broker/tests/*": f"{RUST} jar-tests prometheus",
     "tests/* crates/bench/* crates/*/tests/* crates/*/tests.rs crates/*/benches/* crates/*/fuzz/*": RUST,
     "crates/schema/src/* crates/broker/src/schema_registry*": f"{RUST} documentation avro-oracle schema-registry schema-values",

@@ -44,6 +44,7 @@ tests:
             exp_annotations:
               summary: Cluster A has no active controller
               description: Topics cannot be created and partition leaders cannot be elected.
+              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
   - name: a cluster has a short trouble, and after half an hour lasting ones, each reported once
     interval: 1m
     input_series:
@@ -72,6 +73,7 @@ tests:
             exp_annotations:
               summary: 2 partitions of cluster A have no leader
               description: Clients can neither produce to them nor consume from them.
+              runbook: docs/troubleshooting.md#a-partition-has-no-leader
       - {eval_time: 20m, alertname: OttlaIsrKeepsShrinking, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaIsrKeepsShrinking
@@ -80,6 +82,7 @@ tests:
             exp_annotations:
               summary: Followers of a keep falling out of sync
               description: Each time, produce requests with acks=all wait for replica.lag.time.max.ms. Check the followers' disks and network.
+              runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - {eval_time: 25m, alertname: OttlaReplicaLagGrows, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaReplicaLagGrows
@@ -88,6 +91,7 @@ tests:
             exp_annotations:
               summary: A replica on b falls further behind its leader
               description: Its disk is full or slow, or a replication throttle is below the rate of the producers.
+              runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - {eval_time: 20m, alertname: OttlaControllerKeepsChanging, exp_alerts: []}
       - eval_time: 55m
         alertname: OttlaControllerKeepsChanging
@@ -96,6 +100,7 @@ tests:
             exp_annotations:
               summary: The controllers of cluster A keep electing a new leader
               description: Check their disks, their memory and the network between them.
+              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
   - name: a voter is without a leader, first for an election and then for long
     interval: 1m
     input_series:
@@ -110,6 +115,7 @@ tests:
             exp_annotations:
               summary: Voter a takes no part in its quorum
               description: It hears no leader, or its disk is full. Its /readyz and its log show the reason.
+              runbook: docs/troubleshooting.md#the-quorum-has-no-leader
   - name: two clusters were formatted with one id
     interval: 1m
     input_series:
@@ -130,6 +136,7 @@ tests:
             exp_annotations:
               summary: 2 clusters use the cluster id A
               description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. A new cluster id needs empty data directories, so copy the topics of that cluster first."
+              runbook: docs/troubleshooting.md#clients-reach-the-wrong-cluster
   - name: a broker is down, whatever its job is called
     interval: 1m
     input_series:
@@ -149,10 +156,12 @@ tests:
             exp_annotations:
               summary: Broker a cannot be scraped
               description: "No metrics for a minute: the process is down, or its HTTP listener is unreachable."
+              runbook: docs/troubleshooting.md#a-node-is-down-or-keeps-restarting
           - exp_labels: {job: ottla, instance: never-up, severity: critical}
             exp_annotations:
               summary: Broker never-up cannot be scraped
               description: "No metrics for a minute: the process is down, or its HTTP listener is unreachable."
+              runbook: docs/troubleshooting.md#a-node-is-down-or-keeps-restarting
   - name: numbers are rounded
     interval: 1m
     input_series:
@@ -170,6 +179,7 @@ tests:
             exp_annotations:
               summary: The 99th percentile of Produce latency on a is 1235 ms
               description: 1 in 100 Produce requests of the last minutes took at least this long.
+              runbook: docs/troubleshooting.md#requests-are-slow
       - eval_time: 20m
         alertname: OttlaDiskSpaceLow
         exp_alerts:
@@ -177,6 +187,7 @@ tests:
             exp_annotations:
               summary: /data on a has 3.333% free space
               description: Reduce retention or add disk space before produce requests are rejected.
+              runbook: docs/troubleshooting.md#a-disk-is-full
   - name: one limit fills up, one is full for a moment, and one is turned off
     interval: 1m
     input_series:
@@ -200,7 +211,8 @@ tests:
           - exp_labels: {job: ottla, instance: a, limit: metadata_bytes, severity: warning}
             exp_annotations:
               summary: Clients use 90% of the limit metadata_bytes on a
-              description: At the limit, clients are refused or have to wait. docs/limits.md says how to make room in each one.
+              description: At the limit, clients are refused or have to wait.
+              runbook: docs/troubleshooting.md#a-limit-is-reached
   - name: a full disk is told of once
     interval: 1m
     input_series:
@@ -219,6 +231,7 @@ tests:
             exp_annotations:
               summary: "/data on a is full, produce requests are rejected"
               description: Free space is below ottla.disk.reserve.bytes. Consumers are not affected. Producers can continue once there is enough space.
+              runbook: docs/troubleshooting.md#a-disk-is-full
   - name: a group without members has no slow members
     interval: 1m
     input_series:
@@ -238,6 +251,7 @@ tests:
             exp_annotations:
               summary: The lag of group slow on topic t grows by 1.667 records per second
               description: Its members consume more slowly than producers write. Add members, or look for one that is stuck.
+              runbook: docs/troubleshooting.md#a-group-falls-behind
       - eval_time: 60m
         alertname: OttlaConsumerGroupEmptyWithLag
         exp_alerts:
@@ -245,6 +259,7 @@ tests:
             exp_annotations:
               summary: Group empty has a lag of 8k records and no members
               description: "Its consumers are down, or the group is no longer needed and can be deleted."
+              runbook: docs/troubleshooting.md#a-group-falls-behind
   - name: one broker is behind with its copies, and another has lost its store
     interval: 1m
     input_series:
@@ -270,6 +285,7 @@ tests:
             exp_annotations:
               summary: Tiered storage keeps failing for 2 partitions of lost
               description: Their segments or objects are not removed. Its status page has the reason.
+              runbook: docs/troubleshooting.md#the-remote-tier-fails
       - eval_time: 30m
         alertname: OttlaRemoteCopyStalls
         exp_alerts:
@@ -277,6 +293,7 @@ tests:
             exp_annotations:
               summary: lost copies no segments to the remote tier
               description: They stay on its disk, which can fill. Its status page has the reason.
+              runbook: docs/troubleshooting.md#the-remote-tier-fails
       - eval_time: 30m
         alertname: OttlaRemoteReadsFail
         exp_alerts:
@@ -284,6 +301,7 @@ tests:
             exp_annotations:
               summary: lost cannot read from the remote tier
               description: Consumers of old records wait. Its status page has the reason.
+              runbook: docs/troubleshooting.md#the-remote-tier-fails
   - name: the lag of one group is unknown for a moment, and that of another for good
     interval: 1m
     input_series:
@@ -303,6 +321,7 @@ tests:
             exp_annotations:
               summary: b does not know the lag of 1 groups
               description: Their partitions have no leader, or it does not answer this broker. The other alerts for lag miss these topics.
+              runbook: docs/troubleshooting.md#a-group-falls-behind
       - eval_time: 35m
         alertname: OttlaConsumerGroupEmptyWithLag
         exp_alerts:
@@ -310,6 +329,7 @@ tests:
             exp_annotations:
               summary: Group brief has a lag of 7 records and no members
               description: Its consumers are down, or the group is no longer needed and can be deleted.
+              runbook: docs/troubleshooting.md#a-group-falls-behind
   - name: the disk of one broker fills and its threads are busy, and another broker is well
     interval: 1m
     input_series:
@@ -333,6 +353,7 @@ tests:
             exp_annotations:
               summary: /data on busy will be full within a day
               description: Based on its growth in the last six hours.
+              runbook: docs/troubleshooting.md#a-disk-is-full
       - eval_time: 60m
         alertname: OttlaWorkersSaturated
         exp_alerts:
@@ -340,6 +361,7 @@ tests:
             exp_annotations:
               summary: Request threads on busy are idle only 10% of the time
               description: Latency will increase with more load. Add CPUs or move partitions.
+              runbook: docs/troubleshooting.md#requests-are-slow
   - name: the mirrors of one source fall behind and stop, and another source is away for three minutes
     interval: 1m
     input_series:
@@ -370,6 +392,7 @@ tests:
             exp_annotations:
               summary: 2 partitions on a have stopped mirroring old
               description: They could no longer be exact copies, and keep their records. `ottla mirror status` has the reason.
+              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
       - eval_time: 5m
         alertname: OttlaMirrorBehind
         exp_alerts: []
@@ -380,6 +403,7 @@ tests:
             exp_annotations:
               summary: A mirror of old on a is 10m 0s behind
               description: The mirror waits, has stopped, or copies too slowly. `ottla mirror status` says which.
+              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
       - eval_time: 5m
         alertname: OttlaMirrorSyncFailing
         exp_alerts: []
@@ -390,6 +414,7 @@ tests:
             exp_annotations:
               summary: a cannot copy topics, configs or group offsets from old
               description: New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason.
+              runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
   - name: slow and hung disks
     interval: 1m
     input_series:
@@ -408,6 +433,7 @@ tests:
             exp_annotations:
               summary: The disk of /data on a is far slower than the others
               description: The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk.
+              runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
       - eval_time: 1m
         alertname: OttlaDiskHung
         exp_alerts:
@@ -415,6 +441,7 @@ tests:
             exp_annotations:
               summary: The disk of /data on b hangs
               description: The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk.
+              runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
   - name: a wrong clock
     interval: 1m
     input_series:
@@ -433,3 +460,4 @@ tests:
             exp_annotations:
               summary: The clock of a is wrong by 2m 0s
               description: Most other brokers disagree with it. Check its time synchronisation.
+              runbook: docs/troubleshooting.md#a-clock-is-wrong

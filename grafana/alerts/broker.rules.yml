@@ -9,12 +9,14 @@ groups:
         annotations:
           summary: "Broker {{ $labels.instance }} cannot be scraped"
           description: "No metrics for a minute: the process is down, or its HTTP listener is unreachable."
+          runbook: docs/troubleshooting.md#a-node-is-down-or-keeps-restarting
       - alert: OttlaRestartLoop
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) max_over_time(ottla_build_info[15m])
         labels: {severity: warning}
         annotations:
           summary: "Broker {{ $labels.instance }} keeps restarting"
           description: "It restarted {{ $value }} times in 15 minutes. Its log and exit code show the reason."
+          runbook: docs/troubleshooting.md#a-node-is-down-or-keeps-restarting
       - alert: OttlaNoActiveController
         expr: max by (job, cluster_id) (ottla_cluster_has_controller * on (job, instance) group_left (cluster_id) ottla_cluster_info) < 1
         for: 1m
@@ -22,6 +24,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster_id }} has no active controller"
           description: "Topics cannot be created and partition leaders cannot be elected."
+          runbook: docs/troubleshooting.md#the-quorum-has-no-leader
       - alert: OttlaClusterIdTakenTwice
         expr: sum by (job, cluster_id) (kafka_controller_kafkacontroller_activecontrollercount * on (job, instance) group_left (cluster_id) ottla_cluster_info) > 1
         for: 10m
@@ -29,6 +32,7 @@ groups:
         annotations:
           summary: "{{ $value }} clusters use the cluster id {{ $labels.cluster_id }}"
           description: "Each has its own controller, so they are separate clusters. Clients that know addresses of both can confuse them. A new cluster id needs empty data directories, so copy the topics of that cluster first."
+          runbook: docs/troubleshooting.md#clients-reach-the-wrong-cluster
       - alert: OttlaOfflinePartitions
         expr: max by (job, cluster_id) (ottla_cluster_offline_partitions * on (job, instance) group_left (cluster_id) ottla_cluster_info) > 0
         for: 1m
@@ -36,6 +40,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of cluster {{ $labels.cluster_id }} have no leader"
           description: "Clients can neither produce to them nor consume from them."
+          runbook: docs/troubleshooting.md#a-partition-has-no-leader
       - alert: OttlaUnderMinIsr
         expr: kafka_server_replicamanager_underminisrpartitioncount > 0
         for: 1m
@@ -43,6 +48,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions led by {{ $labels.instance }} are below min.insync.replicas"
           description: "Produce requests with acks=all to these partitions fail."
+          runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - alert: OttlaUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 5m
@@ -50,6 +56,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions led by {{ $labels.instance }} are under-replicated"
           description: "A replica is down or cannot keep up."
+          runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - alert: OttlaIsrKeepsShrinking
         expr: rate(kafka_server_replicamanager_isrshrinks_total[5m]) > 0
         for: 15m
@@ -57,6 +64,7 @@ groups:
         annotations:
           summary: "Followers of {{ $labels.instance }} keep falling out of sync"
           description: "Each time, produce requests with acks=all wait for replica.lag.time.max.ms. Check the followers' disks and network."
+          runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - alert: OttlaReplicaLagGrows
         expr: kafka_server_replicafetchermanager_maxlag > kafka_server_replicafetchermanager_maxlag offset 5m
         for: 15m
@@ -64,12 +72,14 @@ groups:
         annotations:
           summary: "A replica on {{ $labels.instance }} falls further behind its leader"
           description: "Its disk is full or slow, or a replication throttle is below the rate of the producers."
+          runbook: docs/troubleshooting.md#replicas-are-out-of-sync
       - alert: OttlaControllerKeepsChanging
         expr: max by (job, cluster_id) (changes(kafka_server_raftmetrics_current_epoch[15m]) * on (job, instance) group_left (cluster_id) ottla_cluster_info) > 6
         labels: {severity: warning}
         annotations:
           summary: "The controllers of cluster {{ $labels.cluster_id }} keep electing a new leader"
           description: "Check their disks, their memory and the network between them."
+          runbook: docs/troubleshooting.md#the-quorum-has-no-leader
       - alert: OttlaVoterWithoutLeader
         expr: kafka_server_raftmetrics_current_state{current_state="unattached"} == 1
         for: 2m
@@ -77,18 +87,21 @@ groups:
         annotations:
           summary: "Voter {{ $labels.instance }} takes no part in its quorum"
           description: "It hears no leader, or its disk is full. Its /readyz and its log show the reason."
+          runbook: docs/troubleshooting.md#the-quorum-has-no-leader
       - alert: OttlaOfflineLogDirectory
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} data directories of {{ $labels.instance }} have failed"
           description: "Their disk returned an error; the partitions on them are offline on this broker."
+          runbook: docs/troubleshooting.md#a-disk-has-failed
       - alert: OttlaRecordsLost
         expr: ottla_log_dir_records_lost == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} may lack acknowledged records"
           description: "The broker has found damage at its start. Its log says what was found and which files were kept. Check the disk."
+          runbook: docs/troubleshooting.md#records-are-lost
       - alert: OttlaReplicaDamaged
         expr: ottla_replicas_damaged > 0
         for: 1m
@@ -96,12 +109,14 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged"
           description: "The broker has not been able to mend them. `ottla cluster status` names the partitions and the offsets."
+          runbook: docs/troubleshooting.md#a-replica-is-damaged
       - alert: OttlaDiskHung
         expr: ottla_log_dir_hung == 1
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} hangs"
           description: "The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk."
+          runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
       - alert: OttlaDiskSlow
         expr: ottla_log_dir_slow == 1
         for: 1m
@@ -109,6 +124,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} is far slower than the others"
           description: "The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk."
+          runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
       - alert: OttlaClockWrong
         expr: abs(ottla_clock_error_seconds) > 0
         for: 1m
@@ -116,12 +132,14 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
           description: "Most other brokers disagree with it. Check its time synchronisation."
+          runbook: docs/troubleshooting.md#a-clock-is-wrong
       - alert: OttlaDiskFull
         expr: ottla_log_dir_full == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} is full, produce requests are rejected"
           description: "Free space is below ottla.disk.reserve.bytes. Consumers are not affected. Producers can continue once there is enough space."
+          runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaDiskSpaceLow
         expr: ottla_log_dir_free_bytes / ottla_log_dir_total_bytes < 0.1 unless ottla_log_dir_full == 1
         for: 5m
@@ -129,6 +147,7 @@ groups:
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space"
           description: "Reduce retention or add disk space before produce requests are rejected."
+          runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaDiskFillsInADay
         expr: predict_linear(ottla_log_dir_free_bytes[6h], 24 * 3600) < 0 unless ottla_log_dir_full == 1
         for: 30m
@@ -136,6 +155,7 @@ groups:
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} will be full within a day"
           description: "Based on its growth in the last six hours."
+          runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaRemoteCopyStalls
         expr: kafka_server_brokertopicmetrics_remotecopylagbytes{topic=""} > 0 and rate(kafka_server_brokertopicmetrics_remotecopybytes_total{topic=""}[10m]) == 0
         for: 15m
@@ -143,6 +163,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} copies no segments to the remote tier"
           description: "They stay on its disk, which can fill. Its status page has the reason."
+          runbook: docs/troubleshooting.md#the-remote-tier-fails
       - alert: OttlaRemoteTierFails
         expr: ottla_remote_failing_partitions > 0
         for: 15m
@@ -150,6 +171,7 @@ groups:
         annotations:
           summary: "Tiered storage keeps failing for {{ $value }} partitions of {{ $labels.instance }}"
           description: "Their segments or objects are not removed. Its status page has the reason."
+          runbook: docs/troubleshooting.md#the-remote-tier-fails
       - alert: OttlaRemoteReadsFail
         expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{topic=""}[5m]) > 0
         for: 10m
@@ -157,6 +179,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot read from the remote tier"
           description: "Consumers of old records wait. Its status page has the reason."
+          runbook: docs/troubleshooting.md#the-remote-tier-fails
       - alert: OttlaProduceSlow
         expr: kafka_network_requestmetrics_totaltimems{request="Produce", quantile="0.99"} > 500
         for: 10m
@@ -164,6 +187,7 @@ groups:
         annotations:
           summary: "The 99th percentile of Produce latency on {{ $labels.instance }} is {{ $value | printf \"%.0f\" }} ms"
           description: "1 in 100 Produce requests of the last minutes took at least this long."
+          runbook: docs/troubleshooting.md#requests-are-slow
       - alert: OttlaWorkersSaturated
         expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.2 and on (job, instance) ottla_build_info
         for: 10m
@@ -171,6 +195,7 @@ groups:
         annotations:
           summary: "Request threads on {{ $labels.instance }} are idle only {{ $value | humanizePercentage }} of the time"
           description: "Latency will increase with more load. Add CPUs or move partitions."
+          runbook: docs/troubleshooting.md#requests-are-slow
       - alert: OttlaFileDescriptorsNearLimit
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) ottla_build_info
         for: 5m
@@ -178,13 +203,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
           description: "Raise the limit (LimitNOFILE), or look for clients that do not close their connections."
+          runbook: docs/troubleshooting.md#a-limit-is-reached
       - alert: OttlaLimitNearlyReached
         expr: ottla_limit_used / (ottla_limit_capacity > 0) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Clients use {{ $value | humanizePercentage }} of the limit {{ $labels.limit }} on {{ $labels.instance }}"
-          description: "At the limit, clients are refused or have to wait. docs/limits.md says how to make room in each one."
+          description: "At the limit, clients are refused or have to wait."
+          runbook: docs/troubleshooting.md#a-limit-is-reached
       - alert: OttlaSchemaRegistryBehind
         expr: ottla_schema_registry_current == 0
         for: 2m
@@ -192,6 +219,7 @@ groups:
         annotations:
           summary: "The schema registry on {{ $labels.instance }} cannot read the topic _schemas"
           description: "It serves only the schemas that it knows, and takes no new ones. /readyz?verbose has the reason."
+          runbook: docs/troubleshooting.md#the-schema-registry-answers-50001
       - alert: OttlaMirrorStopped
         expr: ottla_mirror_partitions{state="stopped"} > 0
         for: 1m
@@ -199,6 +227,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions on {{ $labels.instance }} have stopped mirroring {{ $labels.source }}"
           description: "They could no longer be exact copies, and keep their records. `ottla mirror status` has the reason."
+          runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
       - alert: OttlaMirrorBehind
         # A source that is down raises one alert on each broker, and not one for each topic.
         expr: max without (topic) (ottla_mirror_lag_seconds) > 300
@@ -207,6 +236,7 @@ groups:
         annotations:
           summary: "A mirror of {{ $labels.source }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: "The mirror waits, has stopped, or copies too slowly. `ottla mirror status` says which."
+          runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
       - alert: OttlaMirrorSyncFailing
         expr: ottla_mirror_sync_failing > 0
         for: 5m
@@ -214,6 +244,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot copy topics, configs or group offsets from {{ $labels.source }}"
           description: "New partitions are missing here, and groups would read records again after a forced promotion. The broker's log has the reason."
+          runbook: docs/troubleshooting.md#a-mirror-waits-or-has-stopped
       - alert: OttlaConsumerLagGrows
         expr: |
           deriv(kafka_consumergroup_lag_sum[15m]) > 0
@@ -224,6 +255,7 @@ groups:
         annotations:
           summary: "The lag of group {{ $labels.consumergroup }} on topic {{ $labels.topic }} grows by {{ $value | humanize }} records per second"
           description: "Its members consume more slowly than producers write. Add members, or look for one that is stuck."
+          runbook: docs/troubleshooting.md#a-group-falls-behind
       - alert: OttlaConsumerLagUnknown
         expr: count by (job, instance) (sum by (job, instance, consumergroup) (ottla_consumergroup_lag_unknown_partitions) > 0)
         for: 5m
@@ -231,6 +263,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not know the lag of {{ $value }} groups"
           description: "Their partitions have no leader, or it does not answer this broker. The other alerts for lag miss these topics."
+          runbook: docs/troubleshooting.md#a-group-falls-behind
       - alert: OttlaConsumerGroupEmptyWithLag
         # The last known lag bridges a change of leaders, which would start the 30 minutes again.
         expr: |
@@ -241,3 +274,4 @@ groups:
         annotations:
           summary: "Group {{ $labels.consumergroup }} has a lag of {{ $value | humanize }} records and no members"
           description: "Its consumers are down, or the group is no longer needed and can be deleted."
+          runbook: docs/troubleshooting.md#a-group-falls-behind
