@@ -56,7 +56,7 @@ class History:
 
     def topic(self) -> str:
         """Only `brief` topics are deleted, and only `lasting` ones get another min.insync.replicas: after both, a controller of 4.4.0
-        can fail at each registration of a broker. `docs/cluster.md` has the details."""
+        can fail at each registration of a broker. `docs/apache-kafka.md` has the details."""
         return self.name(self.rng.choice(["brief", "lasting"]))
 
     def create_topic(self) -> None:

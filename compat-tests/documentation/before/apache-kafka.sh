@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What a reader of docs/cluster.md has done before the commands of a section.
+# What a reader of docs/apache-kafka.md has done before the commands of a section.
 
 before_grow_from_a_single_node() {
     [ "$1" = 1 ] || return 0
