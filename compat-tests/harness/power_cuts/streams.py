@@ -210,7 +210,7 @@ class Trimmed(Stream):
         leader = self.client.leader(self.topic, 0)
         before = self.client.partitions(leader, self.topic)[0]
         self.client.to_leader(self.topic, 0, schema.DELETE_RECORDS, 1, {"timeout_ms": TIMEOUT_MS}, {"offset": self.requested})
-        # A replica that is away misses the deletion, and may bring the records back: see Retention in docs/durability.md.
+        # A replica that is away misses the deletion, and may bring the records back: see docs/retention.md.
         if len(before["isr_nodes"]) == len(before["replica_nodes"]) and self.client.partitions(leader, self.topic)[0] == before:
             self.confirmed = self.requested
 
