@@ -265,8 +265,9 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
         wrapped(&versus::conditions()),
         versus_table(versus::KAFKA, outcomes),
         wrapped(
-            "With [`ottla.produce.validation=header`](#checking-only-headers), a compressed batch is compared with an \
-             uncompressed one of the same stored size. Each request has one batch with 64 KiB of records.",
+            "With [`ottla.produce.validation=header`](configuration.md#checking-only-headers), a compressed batch is \
+             compared with an uncompressed one of the same stored size. Each request has one batch with 64 KiB of \
+             records.",
         ),
         validation_table(outcomes)?,
         measured_on(&[Path::Versus, Path::Validation]),

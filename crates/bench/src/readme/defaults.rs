@@ -28,7 +28,7 @@ const WITH_KAFKA: [Comparison; 3] = [
         conditions: "Neither broker waits for the disk. That is Apache Kafka's default. For acks=all, Ottla has \
                      `ottla.flush.on.acks.all=false`.",
         sides: |load| Some([load.cached_side(), KAFKA]),
-        main: &[tools::SEVERAL, tools::REPLICATED, tools::CONSUMER],
+        main: &[tools::SEVERAL, tools::CONSUMER],
     },
     Comparison {
         title: "Both on disk",
@@ -161,35 +161,39 @@ pub(super) fn floor(outcomes: &[Outcome]) -> Result<String> {
     ].join("\n\n"))
 }
 
-/// The main loads of each comparison, and those in which Ottla does worst.
+/// The main loads of each comparison, and the rows of all comparisons with Ottla's worst rate and worst CPU time.
 pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
     let head = [CORNER, "records a second", "ratio", "CPU s/GiB", "ratio"];
-    let mut lines = Vec::new();
+    let mut tables = Vec::new();
     for comparison in &WITH_KAFKA {
+        let mut rows = comparison.rows(outcomes)?;
+        rows.retain(Row::is_measured);
+        tables.push(rows);
+    }
+    let by = |metric| {
+        move |one: &&Row<'_>, other: &&Row<'_>| one.times(metric).total_cmp(&other.times(metric))
+    };
+    let slowest = tables
+        .iter()
+        .flatten()
+        .filter(|row| !row.load.has_fixed_rate)
+        .min_by(by(Metric::RequestRate));
+    let dearest = tables.iter().flatten().max_by(by(Metric::CpuPerGib));
+    let mut lines = Vec::new();
+    for (comparison, rows) in WITH_KAFKA.iter().zip(&tables) {
         let mut title = vec![format!("**{}**", comparison.title)];
         title.resize(head.len(), String::new());
         lines.push(title);
-        let mut rows = comparison.rows(outcomes)?;
-        rows.retain(Row::is_measured);
-        let by = |metric| {
-            move |one: &&Row<'_>, other: &&Row<'_>| {
-                one.times(metric).total_cmp(&other.times(metric))
-            }
-        };
-        let slowest = rows
-            .iter()
-            .filter(|row| !row.load.has_fixed_rate)
-            .min_by(by(Metric::RequestRate));
-        let dearest = rows.iter().max_by(by(Metric::CpuPerGib));
-        for row in &rows {
-            let note =
-                match [slowest, dearest].map(|worst| worst.is_some_and(|it| it.load == row.load)) {
-                    [true, true] => " (worst rate and CPU)",
-                    [true, false] => " (worst rate)",
-                    [false, true] => " (worst CPU)",
-                    _ if comparison.main.contains(&row.load) => "",
-                    _ => continue,
-                };
+        for row in rows {
+            let is_worst =
+                [slowest, dearest].map(|worst| worst.is_some_and(|it| std::ptr::eq(it, row)));
+            let note = match is_worst {
+                [true, true] => " (worst rate and CPU)",
+                [true, false] => " (worst rate)",
+                [false, true] => " (worst CPU)",
+                _ if comparison.main.contains(&row.load) => "",
+                _ => continue,
+            };
             let mut cells = vec![row.load.label() + note];
             for metric in [Metric::RequestRate, Metric::CpuPerGib] {
                 cells.extend([row.figures(metric).join(" / "), short(row.times(metric))]);
@@ -247,5 +251,6 @@ mod tests {
             "| producer, 1 partition (worst rate) | 61,700 / 123,000 | 0.50 | 0.30 / 1.00 | 0.30 |";
         assert!(text.contains(slowest), "{text}");
         assert!(text.contains("1,000 partitions (worst CPU)"), "{text}");
+        assert_eq!(text.matches("(worst").count(), 2, "{text}");
     }
 }
