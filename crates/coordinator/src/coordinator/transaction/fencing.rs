@@ -1,6 +1,17 @@
 //! Fencing of zombie producers: a new producer with the same transactional id gets a higher epoch, and the open
 //! transaction of the previous one is aborted. The coordinator then refuses requests with the lower epoch, and logs
 //! reject its batches (`ottla_storage::log::producer_append`).
+//!
+//! The protocol cannot handle these cases correctly, and Apache Kafka has the same limits. With version 1:
+//!
+//! - A delayed duplicate of a marker or a request is applied to the producer's next transaction.
+//! - A producer is fenced if the response to its epoch bump is lost, and the coordinator moves before it retries.
+//! - A replaced producer that asks for an epoch bump while its successor has an open transaction fences both.
+//! - A producer may have to abort if the leader of a partition changes between its first two batches for it.
+//!
+//! With either version, a producer may be fenced if a broker asks a coordinator that has been replaced, and neither
+//! knows that yet. It is also fenced if a duplicate of its first `InitProducerId` arrives after it has begun to work.
+//! A producer with version 2 that repeats a request can take over the epoch of a successor with version 1.
 
 use std::sync::Arc;
 
