@@ -124,7 +124,8 @@ def brokers_of_zookeeper_become_one_cluster(context: Context) -> None:
 
 @SUITE.case
 def a_second_broker_finds_the_first(context: Context) -> None:
-    """No setting asks for it, so the first one starts alone. With the line of the second it keeps its data."""
+    """No setting asks for it, so the first one starts alone. With the line of the second it keeps its data.
+    Groups work, although the file sets no number of replicas for their offsets."""
     services: Services = {f"kafka{node}": {"depends_on": ["kafka1"][:node - 1], "environment": {
         "KAFKA_BROKER_ID": node, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_CONTROLLER_QUORUM_VOTERS": "${VOTERS:-}",
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka{node}:9092"}} for node in (1, 2)}
@@ -135,6 +136,23 @@ def a_second_broker_finds_the_first(context: Context) -> None:
         compose.docker.machine.run("sh", "-c", f'VOTERS={voters} exec "$@"', "sh", *compose.command, "up", "--detach")
         compose.wait_until_healthy("kafka2", 2)
         assert "orders" in compose.run("exec", "-T", "kafka2", "ottla", "topic", "list")
+        topic = ("--bootstrap-server=kafka1:9092", "--topic=orders")
+        compose.run("exec", "-T", "kafka2", "kafka-console-producer", *topic, text="hello\n")
+        assert compose.run("exec", "-T", "kafka2", "kafka-console-consumer", *topic, "--group=readers", "--from-beginning", "--max-messages=1",
+                           f"--timeout-ms={PATIENCE_S * 1000}") == "hello\n"
+
+
+@SUITE.case
+def the_published_port_is_advertised(context: Context) -> None:
+    """Docker chooses it, and tells a user who may use its socket. Any other user gets a warning."""
+    service = {"ports": ["127.0.0.1::9092"], "volumes": ["/var/run/docker.sock:/var/run/docker.sock"],
+               "environment": {"KAFKA_ADVERTISED_HOST_NAME": "127.0.0.1", "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}}
+    with with_services(context, {"root": {**service, "user": "0:0"}, "other": service}) as compose:
+        compose.run("up", "--detach")
+        for name in ("root", "other"):
+            compose.wait_for_line(name, "Kafka Server started")
+        assert compose.exchange(compose.run("port", "root", "9092").strip()) == ["hello"]
+        assert "set KAFKA_ADVERTISED_PORT" in compose.run("logs", "other")
 
 
 @SUITE.case

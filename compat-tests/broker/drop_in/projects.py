@@ -229,6 +229,9 @@ WURSTMEISTER = {
     "host-name-of-the-service": Project(
         variables(advertised_host_name="kafka", advertised_port=9092, zookeeper_connect="zookeeper:2181", create_topics="test:1:1"),
         check="kafka-broker-api-versions.sh --bootstrap-server localhost:9092 | grep '^kafka:9092 '", topics={"test": 1}),
+    "numbers-after-the-policy": Project(
+        variables(advertised_host_name="localhost", zookeeper_connect="zookeeper:2181", create_topics="in:3:1:delete:5000,out:2:1:delete:-1:7d"),
+        topics={"in": 3, "out": 2}),
     "listeners-without-hosts": Project(
         {**listeners("INSIDE://:9092,OUTSIDE://:9094", "INSIDE://:9092,OUTSIDE://:9094"),
          **variables(create_topics="input:2:1, output:2:1", zookeeper_connect="zookeeper:2181")},
