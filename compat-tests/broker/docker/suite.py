@@ -113,7 +113,7 @@ def brokers_of_zookeeper_become_one_cluster(context: Context) -> None:
         "KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka{node}:{9091 + node}"}} for node in (1, 2, 3)}
     with with_services(context, services) as compose:
         compose.run("up", "--detach")
-        [line] = {compose.wait_for_line(name, r"KAFKA_\w+: [\w@:,]+") for name in services}
+        [line] = {compose.wait_for_line(name, r"(?<=ERROR cli: )KAFKA_\w+: [\w@:,]+") for name in services}
     name, value = line.split(": ")
     for service in services.values():
         service["environment"][name] = value
