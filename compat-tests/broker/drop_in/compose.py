@@ -42,6 +42,7 @@ def works(project: Project, context: Context) -> None:
             assert broker.process.wait(PATIENCE_S) != 0 and project.refusal in broker.output()
             return
         wait_until_healthy(broker, project)
+        wait_for_line(broker, project.warning)
         if second:
             status = (second if second.process else second.start(project.second)).process.wait(PATIENCE_S)
             if project.refusal:

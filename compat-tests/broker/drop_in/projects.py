@@ -26,6 +26,8 @@ class Project:
     topics: dict[str, int] = field(default_factory=dict)
     # Words of the message, if the project does not work.
     refusal: str = ""
+    # Words that the broker prints, although it starts.
+    warning: str = ""
 
 
 def variables(prefix: str = "KAFKA_", **values: object) -> dict[str, str]:
@@ -231,7 +233,7 @@ WURSTMEISTER = {
         check="kafka-broker-api-versions.sh --bootstrap-server localhost:9092 | grep '^kafka:9092 '", topics={"test": 1}),
     "numbers-after-the-policy": Project(
         variables(advertised_host_name="localhost", zookeeper_connect="zookeeper:2181", create_topics="in:3:1:delete:5000,out:2:1:delete:-1:7d"),
-        topics={"in": 3, "out": 2}),
+        topics={"in": 3, "out": 2}, warning="a number after the cleanup policy"),
     "listeners-without-hosts": Project(
         {**listeners("INSIDE://:9092,OUTSIDE://:9094", "INSIDE://:9092,OUTSIDE://:9094"),
          **variables(create_topics="input:2:1, output:2:1", zookeeper_connect="zookeeper:2181")},
@@ -262,4 +264,12 @@ REDPANDA = {
     "redpanda-with-seeds": Project({}, command=("redpanda", "start", "--seeds=redpanda-0:33145"), refusal="KAFKA_CONTROLLER_QUORUM_VOTERS"),
 }
 
-PROJECTS = CONFLUENT | APACHE | BITNAMI | WURSTMEISTER | REDPANDA
+OTHERS = {
+    "kraft-variables": Project(
+        variables("KRAFT_", container_host_name="kafka", create_topics="red,green", partitions_per_topic=3, auto_create_topics="false"),
+        check="kafka-broker-api-versions --bootstrap-server kafka:9092 | grep '^kafka:9092 '", bootstrap="localhost:9093",
+        topics={"red": 3, "green": 3}),
+    "variables-without-a-prefix": Project({"ADVERTISED_HOST": "kafka"}, warning="call it KAFKA_ADVERTISED_HOST_NAME"),
+}
+
+PROJECTS = CONFLUENT | APACHE | BITNAMI | WURSTMEISTER | REDPANDA | OTHERS
