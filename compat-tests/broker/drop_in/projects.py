@@ -262,6 +262,9 @@ REDPANDA = {
     "redpanda-with-only-variables": Project({"REDPANDA_SEEDS": "redpanda-0:33145"}, refusal="--seeds"),
     "redpanda-with-logins": Project({}, command=("redpanda", "start", "--set", "redpanda.enable_sasl=true"), refusal="--set enable_sasl"),
     "redpanda-with-seeds": Project({}, command=("redpanda", "start", "--seeds=redpanda-0:33145"), refusal="KAFKA_CONTROLLER_QUORUM_VOTERS"),
+    "redpanda-with-numbered-nodes": Project(
+        {}, command=("redpanda", "start", "--node-id=1", '--seeds "rp-1:33145"', "--advertise-rpc-addr=rp-2:33146"),
+        refusal="KAFKA_NODE_ID: 1\nKAFKA_CONTROLLER_QUORUM_VOTERS: 0@rp-1:9491,1@rp-2:9492,2@rp-3:9493"),
 }
 
 OTHERS = {
