@@ -123,6 +123,17 @@ def brokers_of_zookeeper_become_one_cluster(context: Context) -> None:
 
 
 @SUITE.case
+def the_printed_list_has_the_brokers_that_dns_knows(context: Context) -> None:
+    """No setting says how many there are. The others are only names here, so the order of their starts does not matter."""
+    service = {"extra_hosts": [f"kafka{node}:192.0.2.{node + 1}" for node in range(4)], "environment": {
+        "KAFKA_BROKER_ID": 2, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka2:9092"}}
+    with with_services(context, {"second": service}) as compose:
+        compose.run("up", "--detach")
+        voters = compose.wait_for_line("second", r"(?<=ERROR cli: KAFKA_CONTROLLER_QUORUM_VOTERS: )\S+")
+        assert voters == "0@kafka0:9491,1@kafka1:9492,2@kafka2:9493,3@kafka3:9494"
+
+
+@SUITE.case
 def a_second_broker_finds_the_first(context: Context) -> None:
     """No setting asks for it, so the first one starts alone. With the line of the second it keeps its data.
     Groups work, although the file sets no number of replicas for their offsets."""

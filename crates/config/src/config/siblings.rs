@@ -47,9 +47,10 @@ impl SiblingSigns {
 }
 
 impl BrokerConfig {
-    /// Why this node must not begin a new cluster, in several lines. A node that has data is not asked.
+    /// Why this node must not begin a new cluster, in several lines. A node that has data is not asked. `found` has those of
+    /// [`Self::similar_hosts`] that exist.
     #[doc(hidden)]
-    pub fn refusal_to_begin_alone(&self) -> Option<String> {
+    pub fn refusal_to_begin_alone(&self, found: &[String]) -> Option<String> {
         if self.is_further_pod() {
             return Some(
                 "this is a further pod of a single node, and would be a second cluster behind the same Service. Scale the \
@@ -57,34 +58,47 @@ impl BrokerConfig {
                     .to_owned(),
             );
         }
-        let (key, count) = self.need_for_siblings()?;
-        let remedy = "lower that setting to 1";
-        self.refusal(&format!("{key} asks for {count} brokers"), remedy, count)
+        if let Some((key, count)) = self.need_for_siblings() {
+            let sign = format!("{key} asks for {count} brokers");
+            return self.refusal(&sign, "lower that setting to 1", count, found);
+        }
+        let first = self.first_host().filter(|it| found.contains(it))?;
+        let sign = format!("{first} seems to be another broker of this cluster");
+        self.refusal(&sign, &format!("remove {ZOOKEEPER}"), 2, found)
     }
 
-    /// The host of a broker with a name like `kafka-2`, and that of `kafka-1`. If that exists, it is a sibling, unless this
-    /// broker seems to have a ZooKeeper of its own, like `zookeeper-2` or `zookeeper:2181/second`.
+    /// The hosts that the siblings of a broker with ZooKeeper and a name like `kafka-2` would have.
     #[doc(hidden)]
-    pub fn own_and_first_host(&self) -> Option<(&str, String)> {
-        self.zookeeper_origin()?;
+    pub fn similar_hosts(&self) -> Vec<String> {
+        let host = self.zookeeper_origin().and(numbered(self.own_host()));
+        let Some((before, number, after)) = host else {
+            return Vec::new();
+        };
+        let (own, width) = (number.parse::<i64>().unwrap_or(0), number.len());
+        let below = self.own_id().unwrap_or(own).min(own).min(MAX_PROPOSED - 1);
+        let others = (own - below..own + MAX_PROPOSED).filter(|at| *at != own);
+        Vec::from_iter(others.map(|at| format!("{before}{at:0width$}{after}")))
+    }
+
+    /// For a broker with a name like `kafka-2`, the host `kafka-1`. If that exists, it is a sibling, unless this broker seems
+    /// to have a ZooKeeper of its own, like `zookeeper-2` or `zookeeper:2181/second`.
+    fn first_host(&self) -> Option<String> {
         let (host, ensemble) = (self.own_host(), &self.supplements.sibling_signs.ensemble);
         let (_, number, _) = numbered(host)?;
         let server = ensemble.split(':').next().and_then(numbered);
         let has_own = ensemble.contains('/')
             || !ensemble.contains(',') && server.is_some_and(|(_, other, _)| other == number);
-        let (_, first) = guess_voters(host, self.own_id(), 2).1.swap_remove(0);
-        (first != host && !has_own && self.own_id().is_none_or(|id| id > 1))
-            .then_some((host, first))
+        let (_, first) = guess_voters(host, self.own_id(), 2, &[]).1.swap_remove(0);
+        (first != host && !has_own && self.own_id().is_none_or(|id| id > 1)).then_some(first)
     }
 
-    /// As [`Self::refusal_to_begin_alone`], if the host `sibling` exists.
-    #[doc(hidden)]
-    pub fn refusal_beside(&self, sibling: &str) -> Option<String> {
-        let sign = format!("{sibling} seems to be another broker of this cluster");
-        self.refusal(&sign, &format!("remove {ZOOKEEPER}"), 2)
-    }
-
-    fn refusal(&self, sign: &str, remedy: &str, count: i64) -> Option<String> {
+    fn refusal(&self, sign: &str, remedy: &str, count: i64, found: &[String]) -> Option<String> {
+        let host = self.own_host();
+        let voters = guess_voters(host, self.own_id(), count.min(MAX_PROPOSED), found);
+        let placeholders = match numbered(host) {
+            Some(_) => "",
+            None => ", with the name of its container or machine for each HOST",
+        };
         let caveat = match self.security.authorizer_class_name.is_empty() {
             true => "",
             false => {
@@ -95,14 +109,15 @@ impl BrokerConfig {
         Some(format!(
             "{sign}, but Ottla does not use ZooKeeper, so each broker would be a cluster of its own\n\
              for a single broker, {remedy}\n\
-             {caveat}for a cluster, add these lines to each broker. All need the same list, which should have every broker. Only one broker may have data:\n{}",
-            self.lines_of_a_cluster(self.zookeeper_origin()?, count)
+             {caveat}for a cluster, add these lines to each broker. All need the same list, which should have every broker{placeholders}. Only one broker may have data:\n{}",
+            self.lines_of_a_cluster(self.zookeeper_origin()?, voters)
                 .join("\n")
         ))
     }
 
     /// The host at which other brokers reach this one, or nothing.
-    fn own_host(&self) -> &str {
+    #[doc(hidden)]
+    pub fn own_host(&self) -> &str {
         let name = self.inter_broker_listener().map(|it| it.name);
         let mut listeners = self.listeners.all.iter();
         let own = listeners.find(|it| name.as_ref() == Ok(&it.name));
@@ -142,10 +157,12 @@ impl BrokerConfig {
     /// The lines for the log of a node that may be meant to have siblings.
     pub(super) fn findings_of_siblings(&self) -> Option<Finding> {
         let text = if let Some(origin) = self.zookeeper_origin() {
+            // Only an example, because the other brokers have not been looked for.
+            let voters = guess_voters("", self.own_id(), 3, &[]);
             format!(
                 "this broker runs alone, because Ottla does not use ZooKeeper. If there are other brokers, each is a separate \
                  cluster. To make them one, give them empty data directories and one list of all, as in {}",
-                self.lines_of_a_cluster(origin, 2).join(" and ")
+                self.lines_of_a_cluster(origin, voters).join(" and ")
             )
         } else if self.is_single_node()
             && !self.static_voters().is_empty()
@@ -191,15 +208,14 @@ impl BrokerConfig {
             .max_by_key(|(_, count)| *count)
     }
 
-    /// The settings that make a cluster of `count` brokers, written for the place that has `zookeeper.connect`.
-    fn lines_of_a_cluster(&self, origin: &Origin, count: i64) -> Vec<String> {
+    /// The settings that make a cluster of the voters, written for the place that has `zookeeper.connect`.
+    fn lines_of_a_cluster(&self, origin: &Origin, (id, voters): Guess) -> Vec<String> {
         let line = |key: &str, value: String| match origin {
             Origin::Environment(_) => {
                 format!("KAFKA_{}: {value}", key.to_uppercase().replace('.', "_"))
             }
             _ => format!("{key}={value}"),
         };
-        let (id, voters) = guess_voters(self.own_host(), self.own_id(), count.min(MAX_PROPOSED));
         let voters = voters.iter().enumerate();
         let voters = voters.map(|(at, (id, host))| format!("{id}@{host}:{}", PORTS_ABOVE + 1 + at));
         let mut lines = Vec::from_iter(
@@ -227,9 +243,12 @@ impl BrokerConfig {
     }
 }
 
-/// The id of this broker, and the ids and hosts of at least `count` brokers with it among them. Brokers are usually
-/// numbered in their names, like `kafka-2`. Otherwise the hosts are placeholders.
-fn guess_voters(host: &str, id: Option<i64>, count: i64) -> (i64, Vec<(i64, String)>) {
+/// The id of this broker, and the ids and hosts of all brokers.
+type Guess = (i64, Vec<(i64, String)>);
+
+/// At least `count` brokers, among them this one and those on the hosts `found`. Brokers are usually numbered in their names,
+/// like `kafka-2`. Otherwise the hosts are placeholders.
+fn guess_voters(host: &str, id: Option<i64>, count: i64, found: &[String]) -> Guess {
     let (before, number, after) = numbered(host).unwrap_or(("HOST", "", ""));
     let own = number.parse().ok().or(id).unwrap_or(1);
     let id = id.unwrap_or(own);
@@ -240,14 +259,16 @@ fn guess_voters(host: &str, id: Option<i64>, count: i64) -> (i64, Vec<(i64, Stri
         1..=MAX_PROPOSED => (hundreds + 1).max(own - id),
         _ => own,
     };
+    let found = found
+        .iter()
+        .filter_map(|it| numbered(it)?.1.parse::<i64>().ok());
+    let first = found.clone().fold(first, i64::min);
+    let last = found.fold(own.max(first + count - 1), i64::max);
     let voter = |at: i64| {
         let width = number.len();
         (id + at - own, format!("{before}{at:0width$}{after}"))
     };
-    (
-        id,
-        (first..=own.max(first + count - 1)).map(voter).collect(),
-    )
+    (id, (first..=last).map(voter).collect())
 }
 
 /// A host name before, of and after the last number in its first label.
@@ -282,7 +303,7 @@ mod tests {
             "KAFKA_MIN_INSYNC_REPLICAS=2",
             "KAFKA_CREATE_TOPICS=orders:1:3",
         ] {
-            let refusal = config(&format!("{SECOND}\n{more}")).refusal_to_begin_alone();
+            let refusal = config(&format!("{SECOND}\n{more}")).refusal_to_begin_alone(&[]);
             let voters = "\nKAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka-1:9491,2@kafka-2:9492";
             assert!(refusal.unwrap().contains(voters), "{more}");
         }
@@ -294,13 +315,13 @@ mod tests {
             listeners=PLAINTEXT://:9092
             advertised.listeners=PLAINTEXT://broker03.local:9092
             default.replication.factor=3";
-        let refusal = config(before).refusal_to_begin_alone().unwrap();
+        let refusal = config(before).refusal_to_begin_alone(&[]).unwrap();
         let lines: Vec<_> = refusal.lines().skip(3).collect();
         let voters = "1@broker01.local:9491,2@broker02.local:9492,3@broker03.local:9493";
         assert_eq!(lines, ["node.id=3", &format!("{VOTERS}={voters}")]);
         let after = loaded(&format!("{before}\n{}", lines.join("\n")), &[]).unwrap();
         assert!(after.config.controls_cluster() && !after.notable.contains("alone"));
-        assert_eq!(after.config.refusal_to_begin_alone(), None);
+        assert_eq!(after.config.refusal_to_begin_alone(&[]), None);
     }
 
     #[test]
@@ -311,7 +332,7 @@ mod tests {
             sasl.enabled.mechanisms=PLAIN
             listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";
             default.replication.factor=3";
-        let refusal = config(before).refusal_to_begin_alone().unwrap();
+        let refusal = config(before).refusal_to_begin_alone(&[]).unwrap();
         let lines = ",CONTROLLER:SASL_PLAINTEXT\nsasl.mechanism.controller.protocol=PLAIN\n";
         assert!(refusal.contains(lines), "{refusal}");
     }
@@ -334,7 +355,7 @@ mod tests {
             ),
         ] {
             let loaded = loaded(&format!("{SECOND}\n{more}"), &[]).unwrap();
-            assert_eq!(loaded.config.refusal_to_begin_alone(), None, "{more}");
+            assert_eq!(loaded.config.refusal_to_begin_alone(&[]), None, "{more}");
             assert_eq!(loaded.config.warning_of_siblings().is_some(), is_shown);
             assert!(loaded.notable.contains("runs alone"), "{more}");
         }
@@ -352,8 +373,34 @@ mod tests {
             ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka-1:9092", false),
         ] {
             let config = config(&format!("{SECOND}\n{more}"));
-            let expected = is_sought.then(|| ("kafka-2", "kafka-1".to_owned()));
-            assert_eq!(config.own_and_first_host(), expected, "{more}");
+            let refusal = config.refusal_to_begin_alone(&config.similar_hosts());
+            assert_eq!(refusal.is_some(), is_sought, "{more}");
+            assert_eq!(config.refusal_to_begin_alone(&["kafka-3".to_owned()]), None);
+        }
+    }
+
+    #[test]
+    fn brokers_that_find_each_other_print_the_same_list() {
+        for seed in seeds(30) {
+            let mut random = Random(seed);
+            let mut number = |below| random.below_i64(below);
+            let (first, first_id, count) = (100 * number(2) + number(2), number(3), 2 + number(6));
+            let hosts = Vec::from_iter((0..count).map(|at| format!("b{}", first + at)));
+            let voters = (0..).zip(&hosts);
+            let voters = voters.map(|(at, host)| format!("{}@{host}:{}", first_id + at, 9491 + at));
+            let expected = format!("VOTERS: {}", Vec::from_iter(voters).join(","));
+            for (id, host) in (first_id..).zip(&hosts) {
+                let config = config(&format!(
+                    "{SECOND}
+                    KAFKA_BROKER_ID={id}
+                    KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{host}:9092
+                    KAFKA_DEFAULT_REPLICATION_FACTOR=2"
+                ));
+                let mut found = config.similar_hosts();
+                found.retain(|it| hosts.contains(it));
+                let refusal = config.refusal_to_begin_alone(&found).unwrap();
+                assert!(refusal.ends_with(&expected), "seed {seed}: {refusal}");
+            }
         }
     }
 
@@ -362,13 +409,13 @@ mod tests {
         let more = "KAFKA_CONTROLLER_QUORUM_VOTERS=2@kafka-2:9094
             KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3";
         let loaded = loaded(&format!("{SECOND}\n{more}"), &[]).unwrap();
-        assert_eq!(loaded.config.refusal_to_begin_alone(), None);
+        assert_eq!(loaded.config.refusal_to_begin_alone(&[]), None);
         assert!(loaded.notable.contains("ottla.controller.listener.enable"));
     }
 
     #[test]
     fn only_the_first_pod_of_a_single_node_begins_a_cluster() {
-        let refuses = |lines| config(lines).refusal_to_begin_alone().is_some();
+        let refuses = |lines| config(lines).refusal_to_begin_alone(&[]).is_some();
         assert!(refuses("OTTLA_POD_INDEX=1"));
         assert!(!refuses("OTTLA_POD_INDEX=0") && !refuses("OTTLA_POD_INDEX="));
         assert!(!refuses(
@@ -383,12 +430,12 @@ mod tests {
             let mut number = |below| random.below_i64(below);
             let (id, count) = (number(120), 2 + number(6));
             let host = format!("é-{}x.example7", number(120));
-            let (own, voters) = guess_voters(&host, Some(id), count);
+            let (own, voters) = guess_voters(&host, Some(id), count, &[]);
             assert!(own == id && voters.contains(&(id, host)), "seed {seed}");
             assert!(voters.iter().all(|(id, _)| *id >= 0), "seed {seed}");
             assert!((2..=7).contains(&voters.len()), "seed {seed}");
         }
         let placeholders = [(1, "HOST1".to_owned()), (2, "HOST2".to_owned())];
-        assert_eq!(guess_voters("10.0.0.2", Some(2), 2).1, placeholders);
+        assert_eq!(guess_voters("10.0.0.2", Some(2), 2, &[]).1, placeholders);
     }
 }
