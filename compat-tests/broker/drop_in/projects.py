@@ -234,6 +234,9 @@ WURSTMEISTER = {
     "numbers-after-the-policy": Project(
         variables(advertised_host_name="localhost", zookeeper_connect="zookeeper:2181", create_topics="in:3:1:delete:5000,out:2:1:delete:-1:7d"),
         topics={"in": 3, "out": 2}, warning="a number after the cleanup policy"),
+    "a-topic-with-three-replicas": Project(
+        variables(advertised_host_name="localhost", zookeeper_connect="zookeeper:2181", create_topics="copied:1:3,kept:2:1"),
+        topics={"kept": 2}, warning="does not create the topic copied"),
     "listeners-without-hosts": Project(
         {**listeners("INSIDE://:9092,OUTSIDE://:9094", "INSIDE://:9092,OUTSIDE://:9094"),
          **variables(create_topics="input:2:1, output:2:1", zookeeper_connect="zookeeper:2181")},

@@ -33,7 +33,15 @@ pub(super) struct StartupTopics {
 impl StartupTopics {
     /// Add the readiness check, if there are such topics.
     pub(super) fn register(broker: &Arc<Broker>) -> Self {
-        let topics = broker.config.startup_topics();
+        let topics = broker.config.startup_topics().into_iter();
+        let (left_out, topics): (Vec<_>, Vec<_>) =
+            topics.partition(|it| broker.config.leaves_out(it));
+        for StartupTopic { name, .. } in left_out {
+            tracing::warn!(
+                "{KEY} does not create the topic {name}, because it has several replicas and this broker runs alone. Ask for \
+                 one replica, or set ottla.replication.factor.clamp=true"
+            );
+        }
         let reason = format!("the topics of {KEY} have not been created yet");
         let verdict = Arc::new(Mutex::new(Err(reason)));
         if !topics.is_empty() {

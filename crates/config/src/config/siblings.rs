@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use super::input::Input;
 use super::report::{Finding, Report, Verdict};
+use super::startup_topics::{self, StartupTopic};
 use super::{BrokerConfig, NodeListener, Origin, SecurityProtocol};
 
 const ZOOKEEPER: &str = "zookeeper.connect";
@@ -58,7 +59,14 @@ impl BrokerConfig {
                     .to_owned(),
             );
         }
-        if let Some((key, count)) = self.need_for_siblings() {
+        // Files for one broker often list topics with several replicas, after the example of `wurstmeister/kafka`. Those
+        // for several brokers give each its id.
+        let may_be_single = self.own_id().is_none() || self.number(OFFSETS_REPLICAS) == Some(1);
+        let need = match may_be_single {
+            true => self.need_of_keys(),
+            false => self.need_for_siblings(),
+        };
+        if let Some((key, count)) = need {
             let sign = format!("{key} asks for {count} brokers");
             return self.refusal(&sign, "lower that setting to 1", count, found);
         }
@@ -142,7 +150,7 @@ impl BrokerConfig {
         }
         self.zookeeper_origin()?;
         let id = self.node.node_id;
-        let is_above_one = |key: &str| self.setting(key).and_then(|it| it.value.as_i64()) > Some(1);
+        let is_above_one = |key: &str| self.number(key) > Some(1);
         let has_hint = self.need_for_siblings().is_some()
             || is_above_one(MIN_IN_SYNC)
             || is_above_one("transaction.state.log.replication.factor");
@@ -188,23 +196,44 @@ impl BrokerConfig {
         origin.filter(|_| is_alone)
     }
 
+    /// Whether the broker starts without this topic. Apache Kafka with ZooKeeper runs on if it has too few brokers for one.
+    #[doc(hidden)]
+    pub fn leaves_out(&self, topic: &StartupTopic) -> bool {
+        self.zookeeper_origin().is_some() && self.is_several(topic.replicas.unwrap_or(1).into())
+    }
+
+    /// The value of a key, unless it is the default.
+    fn number(&self, key: &str) -> Option<i64> {
+        self.setting(key)?.value.as_i64()
+    }
+
+    /// Whether this number of replicas needs more than one broker.
+    fn is_several(&self, replicas: i64) -> bool {
+        replicas > 1 && !self.ottla.ottla_replication_factor_clamp
+    }
+
     /// The setting that asks for the most brokers, if that is more than one. Defaults do not count.
     fn need_for_siblings(&self) -> Option<(&'static str, i64)> {
-        if self.ottla.ottla_replication_factor_clamp {
-            return None;
-        }
-        let set = |key: &'static str| Some((key, self.setting(key)?.value.as_i64()?));
+        let topics = self.startup_topics().into_iter();
+        let topics = topics.filter_map(|it| Some((startup_topics::KEY, it.replicas?.into())));
+        let needs = topics.filter(|(_, count)| self.is_several(*count));
+        needs
+            .chain(self.need_of_keys())
+            .max_by_key(|(_, count)| *count)
+    }
+
+    /// As [`Self::need_for_siblings`], without the topics to create.
+    fn need_of_keys(&self) -> Option<(&'static str, i64)> {
         // With one replica of the offsets, a single broker works for producers that do not ask for acks=all.
-        let keys: &[&'static str] = match set(OFFSETS_REPLICAS) {
-            Some((_, 1)) => &["default.replication.factor"],
+        let keys: &[&'static str] = match self.number(OFFSETS_REPLICAS) {
+            Some(1) => &["default.replication.factor"],
             _ => &[MIN_IN_SYNC, "default.replication.factor", OFFSETS_REPLICAS],
         };
-        let topics = self.startup_topics().into_iter();
-        let topics =
-            topics.filter_map(|it| Some((super::startup_topics::KEY, it.replicas?.into())));
-        let needs = topics.chain(keys.iter().copied().filter_map(set));
+        let needs = keys
+            .iter()
+            .filter_map(|key| Some((*key, self.number(key)?)));
         needs
-            .filter(|(_, count)| *count > 1)
+            .filter(|(_, count)| self.is_several(*count))
             .max_by_key(|(_, count)| *count)
     }
 
@@ -306,6 +335,29 @@ mod tests {
             let refusal = config(&format!("{SECOND}\n{more}")).refusal_to_begin_alone(&[]);
             let voters = "\nKAFKA_CONTROLLER_QUORUM_VOTERS: 1@kafka-1:9491,2@kafka-2:9492";
             assert!(refusal.unwrap().contains(voters), "{more}");
+        }
+    }
+
+    #[test]
+    fn a_single_broker_leaves_out_the_topics_with_several_replicas() {
+        let topics = "KAFKA_CREATE_TOPICS=one:1:1,three:1:3,any";
+        for (lines, left_out) in [
+            ("KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181".to_owned(), "three"),
+            (
+                format!("{SECOND}\nKAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"),
+                "three",
+            ),
+            (
+                format!("{SECOND}\nKAFKA_OTTLA_REPLICATION_FACTOR_CLAMP=true"),
+                "",
+            ),
+        ] {
+            let config = config(&format!("{lines}\n{topics}"));
+            assert_eq!(config.refusal_to_begin_alone(&[]), None, "{lines}");
+            assert!(config.warning_of_siblings().is_some(), "{lines}");
+            let topics = config.startup_topics().into_iter();
+            let names = topics.filter(|it| config.leaves_out(it)).map(|it| it.name);
+            assert_eq!(String::from_iter(names), left_out, "{lines}");
         }
     }
 
