@@ -7,7 +7,7 @@ import secrets
 import signal
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -150,6 +150,17 @@ class Release:
 
     def wait_for_rollout(self) -> None:
         self.kubectl("rollout", "status", f"statefulset/{RELEASE}", f"--timeout={PATIENCE_S}s")
+
+    def replace_pods(self, pods: Iterable[str], *options: str) -> None:
+        """Deletes them, and waits for their successors. kubectl's own wait may take a successor for the pod, and never end."""
+        old = {name: self.pods()[name]["metadata"]["uid"] for name in pods}
+        self.kubectl("delete", "pods", *old, "--wait=false", *options)
+
+        def are_replaced() -> bool:
+            now = self.pods()
+            return all(name in now and now[name]["metadata"]["uid"] != uid for name, uid in old.items())
+        wait_until(are_replaced, "new pods", PATIENCE_S, pause_s=1)
+        self.wait_for_rollout()
 
     def restart(self) -> None:
         self.kubectl("rollout", "restart", f"statefulset/{RELEASE}")

@@ -175,8 +175,7 @@ def three_nodes(release: Release) -> None:
     client = with_orders(release.inside(), 3)
     with client.writing("orders"):
         release.kubectl("delete", "persistentvolumeclaim/data-kafka-2", "--wait=false")
-        release.kubectl("delete", "pod/kafka-2")
-        release.wait_for_rollout()
+        release.replace_pods(["kafka-2"])
         release.wait_until_healthy("kafka-2")
         release.kubectl("scale", f"statefulset/{RELEASE}", "--replicas=4")
         release.wait_for_rollout()
@@ -212,8 +211,7 @@ def five_nodes_restart_in_turn(release: Release) -> None:
         release.apply({"nodes": 5, "config": {"num.partitions": 2}})
         print(f"    five nodes have restarted in {time.monotonic() - began:.0f} s", flush=True)
         assert all(pod["metadata"]["uid"] != before[name]["metadata"]["uid"] for name, pod in release.pods().items())
-    release.kubectl("delete", "pods", "--all", "--grace-period=1")
-    release.wait_for_rollout()
+    release.replace_pods(release.pods(), "--grace-period=1")
     release.wait_until_healthy("kafka-5")
     client.check_records("orders")
 
