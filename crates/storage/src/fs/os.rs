@@ -230,7 +230,9 @@ struct OsWholeFs(fs::File);
 
 impl WholeFs for OsWholeFs {
     fn sync_all(&self) -> io::Result<()> {
-        platform::current().sync_file_system(&self.0)
+        platform::current().sync_file_system(&self.0)?;
+        // An ext4 without a journal of its own writes the last inodes after it has flushed the cache of the disk.
+        platform::sync_all(&self.0)
     }
 
     fn holds(&self, path: &Path) -> io::Result<bool> {
