@@ -32,6 +32,7 @@ mod replace;
 pub mod retention;
 mod retention_cache;
 mod roll;
+mod shared_flush;
 pub(crate) mod truncate;
 
 use std::collections::BTreeSet;
@@ -81,7 +82,12 @@ pub struct Log {
     recovery_point: Offset,
     /// The log start offset at the time when the last completed flush was planned.
     flushed_start: Offset,
-    /// Set while the journal of the data directory takes the batches of a segment.
+    /// Number of bytes that this process had appended when the segments were last synced.
+    synced_bytes: i64,
+    /// Counts what a shared flush must not overlap with: other flushes, truncations and moves. They all may write the
+    /// leader epochs.
+    flush_conflicts: u64,
+    /// Set while the journal of the data directory takes the batches.
     mark: Option<Mark>,
     /// Inactive segments that have not been synced yet.
     unsynced: Vec<Arc<Segment>>,

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Component, Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_protocol::ids::Timestamp;
@@ -37,6 +38,7 @@ struct Shared {
     mounts: Mutex<Vec<PathBuf>>,
     /// What [`Fs::available`] returns, if it is limited.
     available: Mutex<Option<u64>>,
+    syncs: AtomicU64,
 }
 
 #[derive(Clone)]
@@ -93,6 +95,11 @@ impl CrashFs {
         *lock(&self.0.available) = bytes;
     }
 
+    /// Number of syncs so far: of files, of directories and of the whole file system.
+    pub fn syncs(&self) -> u64 {
+        self.0.syncs.load(Ordering::Relaxed)
+    }
+
     /// The file system after the process was killed: nothing is lost, and nothing more is synced, so that a later
     /// [`Self::crash`] can still lose it.
     pub fn kill(&self) -> Self {
@@ -126,6 +133,11 @@ impl CrashFs {
 
     fn disk(&self) -> MutexGuard<'_, Disk> {
         lock(&self.0.disk)
+    }
+
+    fn before_sync(&self) {
+        self.0.syncs.fetch_add(1, Ordering::Relaxed);
+        self.before_change();
     }
 
     fn before_change(&self) {
@@ -255,7 +267,7 @@ impl Fs for CrashFs {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.before_change();
+        self.before_sync();
         let mut disk = self.disk();
         let dir = disk.find(dir)?;
         disk.names(dir)?;
@@ -283,7 +295,7 @@ impl Fs for CrashFs {
 
 impl WholeFs for CrashFs {
     fn sync_all(&self) -> io::Result<()> {
-        self.before_change();
+        self.before_sync();
         let mut disk = self.disk();
         let mounts = lock(&self.0.mounts);
         let mounted: Vec<usize> = (mounts.iter())
@@ -473,7 +485,7 @@ impl File for CrashFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.fs.before_change();
+        self.fs.before_sync();
         self.with(Content::sync)
     }
 

@@ -16,6 +16,10 @@
 //! frames that count have consecutive sequence numbers, which begin at a random one each time that the file is opened.
 //!
 //! The size follows the header in the same sector. Earlier releases ignore it, and write zeros there.
+//!
+//! In version 1 all entries of a generation are for one segment, and a release that knows only that would lose the others.
+//! So the version is 2 while the file is in use, which such a release refuses to open. It is 1 again once the journal is
+//! emptied by a clean stop or a replay, so that the way back is open.
 
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
 use ottla_protocol::record::batch::crc32c;
@@ -25,7 +29,6 @@ use crate::log::journal_mark::Generation;
 
 const MAGIC: &[u8; 8] = b"OTTLAJNL";
 const FRAME_MAGIC: &[u8; 4] = b"JFRM";
-const VERSION: u32 = 1;
 const CRC_LEN: usize = 4;
 
 /// The possible block sizes: the first one with which the disk accepts direct writes is used.
@@ -44,9 +47,19 @@ const ENTRY_HEADER_LEN: usize = 45;
 /// Where the frames begin that a replay needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
+    pub(crate) version: Version,
     pub(crate) block: usize,
     pub(crate) position: u64,
     pub(crate) sequence: u64,
+}
+
+/// The versions that this release reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Version {
+    /// Every release with a journal can read it.
+    First = 1,
+    /// The entries of a generation may be for several segments.
+    WithRolls = 2,
 }
 
 /// Why there is no header.
@@ -60,7 +73,8 @@ pub(crate) enum NoHeader {
 impl Header {
     pub(crate) fn encode(&self) -> [u8; HEADER_LEN] {
         let mut bytes = [0; HEADER_LEN];
-        let (version, block) = (VERSION.to_be_bytes(), (self.block as u32).to_be_bytes());
+        let version = (self.version as u32).to_be_bytes();
+        let block = (self.block as u32).to_be_bytes();
         let (position, sequence) = (self.position.to_be_bytes(), self.sequence.to_be_bytes());
         seal(&mut bytes, &[MAGIC, &version, &block, &position, &sequence]);
         bytes
@@ -69,19 +83,26 @@ impl Header {
     pub(crate) fn decode(bytes: &[u8; HEADER_LEN]) -> Result<Self, NoHeader> {
         let fields = || {
             let mut rest = checked(bytes)?.strip_prefix(MAGIC)?;
-            let version = u32::from_be_bytes(take(&mut rest)?);
-            let header = Self {
-                block: u32::from_be_bytes(take(&mut rest)?) as usize,
-                position: u64::from_be_bytes(take(&mut rest)?),
-                sequence: u64::from_be_bytes(take(&mut rest)?),
-            };
-            Some((version, header))
+            Some((
+                u32::from_be_bytes(take(&mut rest)?),
+                u32::from_be_bytes(take(&mut rest)?) as usize,
+                u64::from_be_bytes(take(&mut rest)?),
+                u64::from_be_bytes(take(&mut rest)?),
+            ))
         };
-        match fields() {
-            Some((VERSION, header)) if BLOCKS.contains(&header.block) => Ok(header),
-            Some((VERSION, _)) | None => Err(NoHeader::Damaged),
-            Some((version, _)) => Err(NoHeader::Version(version)),
-        }
+        let (version, block, position, sequence) = fields().ok_or(NoHeader::Damaged)?;
+        let version = match version {
+            1 => Version::First,
+            2 => Version::WithRolls,
+            later => return Err(NoHeader::Version(later)),
+        };
+        let header = Self {
+            version,
+            block,
+            position,
+            sequence,
+        };
+        (BLOCKS.contains(&block).then_some(header)).ok_or(NoHeader::Damaged)
     }
 }
 
@@ -211,6 +232,7 @@ mod tests {
     #[test]
     fn a_header_with_any_other_bit_is_damaged_and_a_later_version_is_recognized() {
         let header = Header {
+            version: Version::WithRolls,
             block: 16 << 10,
             position: 1 << 33,
             sequence: u64::MAX,
@@ -222,8 +244,8 @@ mod tests {
             assert_eq!(Header::decode(&bytes), Err(NoHeader::Damaged));
         }
         let mut later = header.encode();
-        seal(&mut later, &[MAGIC, &2_u32.to_be_bytes()]);
-        assert_eq!(Header::decode(&later), Err(NoHeader::Version(2)));
+        seal(&mut later, &[MAGIC, &3_u32.to_be_bytes()]);
+        assert_eq!(Header::decode(&later), Err(NoHeader::Version(3)));
     }
 
     #[test]

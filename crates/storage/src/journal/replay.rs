@@ -1,9 +1,9 @@
 //! Reads the journal after a crash, and writes its batches to their segments again.
 //!
-//! A replay writes the bytes that the broker had written, to the same places, and creates no segment. It can be repeated
-//! after any interruption, because the journal is emptied only once all segments are synced. Batches that a segment seems
-//! to have are written, too: after a kill they may only be in the page cache, and after a failed sync the kernel no longer
-//! knows that.
+//! A replay writes the bytes that the broker had written, to the same places. It creates a segment only if the mark of the
+//! log says that its name may not have been on disk. It can be repeated after any interruption, because the journal is
+//! emptied only once all segments are synced. Batches that a segment seems to have are written, too: after a kill they may
+//! only be in the page cache, and after a failed sync the kernel no longer knows that.
 //!
 //! Of a damaged journal all whole frames are replayed. Batches that would leave a hole in their segment are kept in a file
 //! instead, and so is the journal itself. Batches whose segment is missing are kept in a file, too, unless retention may have
@@ -12,36 +12,43 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use ottla_protocol::ids::{Offset, TopicId, TopicPartition};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::stored::split_stored;
 
 use super::FILE_NAME;
-use super::format::{Entry, Header};
+use super::format::{Entry, Header, Version};
 use super::frames::{self, Damage, Summary};
 use super::side_files::{self, PendingWriter};
 use crate::checkpoint::{
-    LOG_START_FILE, RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets,
+    LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets,
 };
 use crate::error::ReadError;
-use crate::fs::{File, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at};
+use crate::fs::{File, Fs, OpenMode, Source, WholeFs, read_up_to, remove_if_exists, write_all_at};
 use crate::lock::{lock, unpoisoned};
 use crate::log::dir_name::DirName;
-use crate::log::journal_mark::{Generation, random_bits};
+use crate::log::journal_mark::{Generation, MarkName, random_bits};
 use crate::log::recovery::files::{check_present, unused_path};
 use crate::segment::lazy_file::LogPath;
-use crate::segment::{LOG_SUFFIX, Segment, file_name, parse_offset};
+use crate::segment::{
+    INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, file_name, parse_offset,
+};
+
+/// With this many segments to replay, the whole file system is synced instead of each.
+const MANY: usize = 32;
 
 /// The entries of a journal that were not replayed yet.
 pub(crate) struct Replay {
     dir: PathBuf,
     /// The journal and the files with pending entries.
     files: Vec<JournalFile>,
-    segments: BTreeMap<Generation, Journaled>,
+    segments: BTreeMap<Key, Journaled>,
     /// For the logs that were replayed: everything below this offset was durable.
     durable_ends: Vec<(TopicPartition, Offset)>,
+    /// The checkpointed log start offsets, once they are needed. That of a log does not change before its replay.
+    starts: OnceLock<Offsets>,
     /// Held while lost records are noted.
     noting: Mutex<()>,
 }
@@ -53,6 +60,9 @@ struct JournalFile {
     /// No later start replays it.
     is_finished: bool,
 }
+
+/// The generation of some entries, and the base offset of their segment.
+type Key = (Generation, Offset);
 
 /// The entries for one segment.
 struct Journaled {
@@ -84,6 +94,8 @@ pub(crate) struct MissingBatches {
 /// What has become of the segment of some entries.
 enum Target {
     File(Arc<dyn File>),
+    /// A roll has created it, and its name may not be on disk. `None` if a power failure has taken it.
+    Rolled(Option<Arc<dyn File>>),
     /// The entries no longer count.
     Obsolete,
     /// The entries count, but the file is missing.
@@ -105,6 +117,7 @@ impl Replay {
             files: Vec::new(),
             segments: BTreeMap::new(),
             durable_ends: Vec::new(),
+            starts: OnceLock::new(),
             noting: Mutex::default(),
         };
         for path in paths {
@@ -179,7 +192,7 @@ impl Replay {
         let generation = entry.generation;
         let segment = self
             .segments
-            .entry(generation)
+            .entry((generation, entry.segment))
             .or_insert_with(|| Journaled {
                 generation,
                 partition: TopicPartition {
@@ -219,10 +232,11 @@ impl Replay {
         let mut missing = Vec::new();
         let (mut bytes, mut found) = (Vec::new(), Vec::new());
         for segment in self.segments.values() {
-            let file = match self.open_segment(fs, segment, OpenMode::Read)? {
-                Target::File(file) => Some(file),
+            let (file, is_segment_lost) = match self.open_segment(fs, segment, OpenMode::Read)? {
+                Target::File(file) => (Some(file), false),
+                Target::Rolled(file) => (file, false),
                 Target::Obsolete => continue,
-                Target::Lost => None,
+                Target::Lost => (None, true),
             };
             let mut size = 0;
             for (position, piece) in &segment.pieces {
@@ -239,7 +253,7 @@ impl Replay {
                 missing.push(MissingBatches {
                     partition: segment.partition.clone(),
                     bytes: size,
-                    is_segment_lost: file.is_none(),
+                    is_segment_lost,
                 });
             }
         }
@@ -256,30 +270,49 @@ impl Replay {
     ) -> io::Result<()> {
         let is_wanted = |segment: &&Journaled| only.is_none_or(|only| segment.partition == *only);
         let wanted: Vec<&Journaled> = self.segments.values().filter(is_wanted).collect();
-        let (left, outcomes) = (Mutex::new(wanted.iter()), Mutex::new(Vec::new()));
-        let next = || lock(&left).next();
-        let work = || {
-            while let Some(segment) = next() {
-                let outcome = self.replay(fs, segment);
-                lock(&outcomes).push((segment.generation, outcome));
-            }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..threads.min(wanted.len()) {
-                scope.spawn(work);
-            }
-            work();
-        });
+        // It is opened before the writes, so that it reports if they fail.
+        let whole_fs = (wanted.len() >= MANY).then(|| fs.whole(&self.dir).unwrap_or_default());
+        let whole_fs = whole_fs.flatten();
+        let mut outcomes = self.replay_all(fs, &wanted, whole_fs.as_deref(), threads);
+        if let Some(Err(error)) = whole_fs.map(|whole_fs| whole_fs.sync_all()) {
+            tracing::warn!(%error, "cannot sync the whole file system, replaying and syncing each segment separately");
+            outcomes = self.replay_all(fs, &wanted, None, threads);
+        }
         let mut first_error = Ok(());
-        for (generation, outcome) in unpoisoned(outcomes.into_inner()) {
+        for (key, outcome) in outcomes {
             if let Ok(end) = &outcome
-                && let Some(segment) = self.segments.remove(&generation)
+                && let Some(segment) = self.segments.remove(&key)
             {
                 (self.durable_ends).extend(end.map(|end| (segment.partition, end)));
             }
             first_error = first_error.and(outcome.map(drop));
         }
         first_error
+    }
+
+    /// Replay these segments, `threads` at a time. Those on `whole_fs` are not synced.
+    fn replay_all(
+        &self,
+        fs: &Arc<dyn Fs>,
+        segments: &[&Journaled],
+        whole_fs: Option<&dyn WholeFs>,
+        threads: usize,
+    ) -> Vec<(Key, io::Result<Option<Offset>>)> {
+        let (left, outcomes) = (Mutex::new(segments.iter()), Mutex::new(Vec::new()));
+        let next = || lock(&left).next();
+        let work = || {
+            while let Some(segment) = next() {
+                let outcome = self.replay(fs, segment, whole_fs);
+                lock(&outcomes).push(((segment.generation, segment.base), outcome));
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..threads.min(segments.len()) {
+                scope.spawn(work);
+            }
+            work();
+        });
+        unpoisoned(outcomes.into_inner())
     }
 
     /// Empty the journal and delete the pending entries, once [all entries were replayed](Self::is_done). A damaged file
@@ -292,10 +325,24 @@ impl Replay {
         Ok(())
     }
 
-    /// Write the batches of one segment. Returns their end offset, or `None` if they no longer count.
-    fn replay(&self, fs: &Arc<dyn Fs>, segment: &Journaled) -> io::Result<Option<Offset>> {
-        let file = match self.open_segment(&**fs, segment, OpenMode::Write)? {
-            Target::File(file) => file,
+    /// Write the batches of one segment, and sync it unless it is on `whole_fs`. Returns their end offset, or `None` if they
+    /// no longer count.
+    fn replay(
+        &self,
+        fs: &Arc<dyn Fs>,
+        segment: &Journaled,
+        whole_fs: Option<&dyn WholeFs>,
+    ) -> io::Result<Option<Offset>> {
+        let dir = self.log_dir(segment);
+        let path = |suffix| dir.join(file_name(segment.base, suffix));
+        let (file, is_new) = match self.open_segment(&**fs, segment, OpenMode::Write)? {
+            Target::File(file) => (file, false),
+            Target::Rolled(_) => {
+                // Recovery fills the indexes. It would take missing ones for damage.
+                fs.open(&path(INDEX_SUFFIX), OpenMode::Create)?;
+                fs.open(&path(TIME_INDEX_SUFFIX), OpenMode::Create)?;
+                (fs.open(&path(LOG_SUFFIX), OpenMode::Create)?, true)
+            }
             Target::Obsolete => return Ok(None),
             Target::Lost => {
                 let first = segment.pieces.keys().next().copied();
@@ -319,7 +366,13 @@ impl Replay {
             write_all_at(&*file, &[&bytes], (*position).into())?;
             written_to = written_to.max(Some(position + piece.len));
         }
-        file.sync_data()?;
+        let is_shared = |path: &Path| whole_fs.is_some_and(|it| it.holds(path).unwrap_or(false));
+        if !is_shared(&path(LOG_SUFFIX)) {
+            file.sync_data()?;
+        }
+        if is_new && !is_shared(&dir) {
+            fs.sync_dir(&dir)?;
+        }
         if restored > 0 {
             tracing::info!(partition = %segment.partition, bytes = restored, "restored batches from the journal");
         }
@@ -346,13 +399,19 @@ impl Replay {
         if !is_log || !fs.stat(&dir)?.is_some_and(|stat| stat.is_dir) {
             return Ok(Target::Obsolete);
         }
-        let mark = dir.join(segment.generation.file_name());
-        if fs.stat(&mark)?.is_none() {
+        let marks = fs.list(&dir)?.into_iter();
+        let marks = marks.filter_map(|entry| MarkName::parse(&entry.name));
+        // A power failure may leave both names of a mark that was renamed.
+        let marks = marks.filter(|mark| mark.generation == segment.generation);
+        let Some(first) = marks.map(|mark| mark.first.unwrap_or(segment.base)).max() else {
             // The mark may be on a disk that is not mounted.
             if fs.stat(&dir.join(partition_metadata::FILE_NAME))?.is_none() {
                 let points = read_offsets(fs, &self.dir, RECOVERY_POINT_FILE).unwrap_or_default();
                 check_present(fs, &dir, points.get(partition).copied())?;
             }
+            return Ok(Target::Obsolete);
+        };
+        if segment.base < first {
             return Ok(Target::Obsolete);
         }
         // A topic id that cannot be read is reported when the log is opened.
@@ -360,24 +419,39 @@ impl Replay {
         if found.is_some_and(|found| found != segment.topic_id && !segment.topic_id.0.is_nil()) {
             return Ok(Target::Obsolete);
         }
+        // Its name is synced before the journal gives up its first batch.
+        let is_rolled = segment.base > first && segment.pieces.contains_key(&0);
         match fs.open(&dir.join(file_name(segment.base, LOG_SUFFIX)), mode) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            Err(_) if self.may_have_expired(fs, segment)? => Ok(Target::Obsolete),
-            Err(_) => Ok(Target::Lost),
+            Ok(file) if is_rolled => Ok(Target::Rolled(Some(file))),
             Ok(file) => Ok(Target::File(file)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Err(_) if self.is_below_start(fs, segment)? => Ok(Target::Obsolete),
+            Err(_) if is_rolled => Ok(Target::Rolled(None)),
+            // Retention may have deleted it. It deletes the last one only after the log start offset has passed it.
+            Err(_) if self.has_later_segment(fs, segment)? => Ok(Target::Obsolete),
+            Err(_) => Ok(Target::Lost),
         }
     }
 
-    /// Whether retention may have deleted a segment. It deletes the last one only after the log start offset has passed it.
-    fn may_have_expired(&self, fs: &dyn Fs, segment: &Journaled) -> io::Result<bool> {
+    fn has_later_segment(&self, fs: &dyn Fs, segment: &Journaled) -> io::Result<bool> {
         let files = fs.list(&self.log_dir(segment))?;
         let mut bases =
             (files.iter()).filter_map(|it| parse_offset(it.name.strip_suffix(LOG_SUFFIX)?));
-        if bases.any(|base| base > segment.base) {
-            return Ok(true);
-        }
-        let starts = read_offsets(fs, &self.dir, LOG_START_FILE)?;
-        Ok(starts.get(&segment.partition).copied() >= self.end_of(segment)?)
+        Ok(bases.any(|base| base > segment.base))
+    }
+
+    /// Whether the checkpointed log start offset has passed all these entries.
+    fn is_below_start(&self, fs: &dyn Fs, segment: &Journaled) -> io::Result<bool> {
+        // Thousands of segments may ask.
+        let starts = match self.starts.get() {
+            Some(starts) => starts,
+            None => {
+                let starts = read_offsets(fs, &self.dir, LOG_START_FILE)?;
+                self.starts.get_or_init(|| starts)
+            }
+        };
+        let start = starts.get(&segment.partition).copied();
+        Ok(start.is_some() && start >= self.end_of(segment)?)
     }
 
     /// Whether the segment has whole batches up to `position`, all below those in `bytes`. It has not if the disk has
@@ -461,11 +535,21 @@ impl JournalFile {
                 tracing::error!(path = %self.path.display(), %damage, kept = %kept.display(), "the journal is damaged, so acknowledged records may be missing: its whole frames were replayed, and the file is kept");
                 fs.sync_dir(dir)
             }
-            (None, Some(_)) if self.is_ring() && !self.summary.has_frames => Ok(()),
+            (
+                None,
+                Some(Header {
+                    version: Version::First,
+                    ..
+                }),
+            ) if self.is_ring() && !self.summary.has_frames => Ok(()),
             (None, Some(header)) if self.is_ring() => {
-                let sequence = random_bits();
+                let empty = Header {
+                    version: Version::First,
+                    sequence: random_bits(),
+                    ..header
+                };
                 let file = fs.open(&self.path, OpenMode::Write)?;
-                write_all_at(&*file, &[&Header { sequence, ..header }.encode()], 0)?;
+                write_all_at(&*file, &[&empty.encode()], 0)?;
                 file.sync_data()
             }
             (None, _) => {

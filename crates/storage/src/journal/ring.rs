@@ -7,7 +7,9 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::format::{BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, encode_size, seal_frame};
+use super::format::{
+    BLOCKS, FRAME_HEADER_LEN, Header, MAX_FRAME, Version, encode_size, seal_frame,
+};
 use crate::fs::{File, Fs, OpenMode, temporary, write_all_at};
 use crate::log::journal_mark::random_bits;
 use crate::platform::{self, HUGE_PAGE, Memory};
@@ -213,7 +215,20 @@ impl Ring {
             self.tail,
             self.head
         );
+        self.write_header(Version::WithRolls, tail)
+    }
+
+    /// Let earlier releases open the file if no frame is needed. No frame may be written afterwards.
+    pub(crate) fn close(&mut self) -> io::Result<()> {
+        match self.used() {
+            0 => self.write_header(Version::First, self.tail),
+            _ => Ok(()),
+        }
+    }
+
+    fn write_header(&mut self, version: Version, tail: Place) -> io::Result<()> {
         let header = Header {
+            version,
             block: self.block,
             position: self.position(tail.bytes),
             sequence: tail.sequence,

@@ -9,7 +9,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::FILE_NAME;
-use super::format::{BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, encode_size, seal_frame};
+use super::format::{
+    BLOCKS, Entry, FRAME_HEADER_LEN, HEADER_LEN, Header, Version, encode_size, seal_frame,
+};
 use super::ring::MIN_SIZE;
 use crate::fs::{EntryKind, File, Fs, OpenMode, remove_if_exists, write_all_at};
 use crate::log::journal_mark::random_bits;
@@ -72,6 +74,7 @@ impl PendingWriter<'_> {
         let write = || {
             let file = fs.open(&unfinished, OpenMode::Truncate)?;
             let next = Header {
+                version: Version::WithRolls,
                 block: BLOCKS[0],
                 position: BLOCKS[0] as u64,
                 sequence: random_bits(),

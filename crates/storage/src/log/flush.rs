@@ -10,10 +10,10 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::partition_metadata;
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, is_no_space, remove_if_exists};
+use crate::fs::{File, Fs, OpenMode, is_no_space};
 use crate::lock::lock;
 use crate::log::Log;
-use crate::log::journal_mark::{Generation, SegmentEnd};
+use crate::log::journal_mark::SegmentEnd;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::snapshot;
 use crate::segment::Segment;
@@ -34,8 +34,6 @@ pub struct FlushPlan {
     dir_changes: Option<u64>,
     /// The directory is new, so its parent must be synced.
     new_dir: bool,
-    /// The mark of a segment that no longer needs the journal once it is synced.
-    outdated_mark: Option<Generation>,
     /// The leader epochs to write, with their version.
     epochs: Option<(LeaderEpochs, u64)>,
     saved_epochs: Arc<Mutex<u64>>,
@@ -56,6 +54,11 @@ impl FlushPlan {
         &self.end
     }
 
+    /// The version of the leader epochs that it has to write, if any.
+    pub(super) fn epochs_version(&self) -> Option<u64> {
+        self.epochs.as_ref().map(|(_, version)| *version)
+    }
+
     /// Whether there is nothing to sync.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && self.dir_changes.is_none() && self.epochs.is_none()
@@ -68,9 +71,6 @@ impl FlushPlan {
             file.sync_data()?;
         }
         self.save_epochs()?;
-        if let Some(mark) = self.outdated_mark {
-            remove_if_exists(&*self.fs, &self.dir.join(mark.file_name()))?;
-        }
         if self.dir_changes.is_some() {
             self.fs.sync_dir(&self.dir)?;
         }
@@ -127,10 +127,7 @@ impl Log {
             .flushed_start
             .max(plan.start)
             .min(self.log_start_offset());
-        self.segment_synced(&plan.end);
-        if let Some(mark) = plan.outdated_mark {
-            self.mark_removed(mark);
-        }
+        self.segments_synced(&plan.end);
         (self.unsynced_snapshots).retain(|at| !plan.snapshots.contains(at));
         // A segment that was rolled meanwhile has its batches on disk, but not its indexes.
         self.unsynced.retain(|segment| {
@@ -143,7 +140,7 @@ impl Log {
         });
         self.unflushed_since = None;
         self.assert_invariants();
-        Ok(())
+        self.advance_mark(plan.end.segment.base())
     }
 
     /// Flush everything appended so far on this thread.
@@ -151,6 +148,12 @@ impl Log {
         let plan = self.flush_plan()?;
         let outcome = plan.run();
         self.flushed(&plan, outcome)
+    }
+
+    /// Number of bytes that this process has appended since the segments were last synced.
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
+        let appended = self.active_end().appended();
+        u64::try_from(appended - self.synced_bytes).unwrap_or(0)
     }
 
     /// Whether the number of unflushed records has reached `flush.messages`. The caller of an append must then flush
@@ -185,6 +188,30 @@ impl Log {
         Ok(Some(plan))
     }
 
+    /// Whether the next checkpoint has anything to do.
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        self.changed && self.failure().is_none()
+    }
+
+    /// The first half of [`Self::checkpoint_plan`], for many logs that share their flush. If the flush then fails, the caller
+    /// calls [`Self::repeat_checkpoint`]. Returns a deleted file, which is best closed without the lock.
+    pub(crate) fn begin_checkpoint(&mut self) -> Result<Option<Arc<dyn File>>, AppendError> {
+        self.check_online()?;
+        let prepared = self.prepare_checkpoint();
+        let deleted_snapshot = prepared.map_err(|error| self.io_error(error))?;
+        // There may be ten thousand logs.
+        self.active.offset_index.file().close();
+        self.active.time_index.file().close();
+        self.changed = false;
+        self.needs_close = true;
+        Ok(deleted_snapshot)
+    }
+
+    /// Let the next checkpoint do what this one could not.
+    pub(crate) fn repeat_checkpoint(&mut self) {
+        self.changed = true;
+    }
+
     /// Close the log so that it needs no recovery: complete the indexes, release preallocated space, write a producer
     /// snapshot at the log end offset, and sync all files.
     pub fn close(&mut self) -> Result<(), AppendError> {
@@ -206,6 +233,7 @@ impl Log {
     /// [`Self::close_synced`], or calls `close`.
     pub(crate) fn prepare_close(&mut self) -> Result<bool, AppendError> {
         self.check_online()?;
+        self.flush_conflicts += 1;
         let names_changed = self.dir_synced < self.dir_changes || self.new_dir;
         if !self.changed && !self.needs_close && !names_changed && self.recovery_point == self.end {
             return Ok(false);
@@ -246,9 +274,7 @@ impl Log {
         self.unflushed_since = None;
         self.needs_close = false;
         self.changed = false;
-        if let Some(end) = self.only_in_journal() {
-            self.segment_synced(&end);
-        }
+        self.segments_synced(&self.active_end());
         self.leave_journal()?;
         self.close_files();
         Ok(())
@@ -282,14 +308,20 @@ impl Log {
             files.push(self.active.log.get()?);
             push_txn_index(&self.active, &mut files)?;
         }
-        let epochs_changed = self.unsaved_epochs();
-        let outdated_mark = self.outdated_mark();
-        let names_change = self.dir_synced < self.dir_changes || outdated_mark.is_some();
         Ok(FlushPlan {
+            files,
+            ..self.plan_without_files()
+        })
+    }
+
+    pub(super) fn plan_without_files(&mut self) -> FlushPlan {
+        self.flush_conflicts += 1;
+        let epochs_changed = self.unsaved_epochs();
+        let names_change = self.dir_synced < self.dir_changes;
+        FlushPlan {
             start: self.log_start_offset(),
             end: self.active_end(),
-            outdated_mark,
-            files,
+            files: Vec::new(),
             segments: self.unsynced.iter().map(|segment| segment.id()).collect(),
             snapshots: self.unsynced_snapshots.clone(),
             fs: Arc::clone(&self.fs),
@@ -300,7 +332,7 @@ impl Log {
             saved_epochs: Arc::clone(&self.saved_epochs),
             no_space: AtomicBool::new(false),
             deleted_snapshot: None,
-        })
+        }
     }
 
     /// Returns one of the snapshots that it has deleted. There is seldom more than one.

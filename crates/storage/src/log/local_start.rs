@@ -116,6 +116,7 @@ impl Log {
         let mut epochs = remote.epochs.clone();
         epochs.truncate_from_end(base);
         epochs.truncate_from_start(start);
+        self.flush_conflicts += 1;
         let snapshot_path = dir.join(snapshot::file_name(base));
         write_atomically(&*self.fs, &snapshot_path, &remote.producer_snapshot)?;
         epochs.save(&*self.fs, &dir)?;

@@ -404,6 +404,7 @@ impl Log {
         self.unsynced_snapshots.clear();
         self.recovery_point = self.end;
         self.mark = None;
+        self.flush_conflicts += 1;
         self.reserved = 0;
         self.dir_synced = self.dir_changes;
         self.new_dir = false;

@@ -226,6 +226,8 @@ impl Log {
             end,
             recovery_point,
             flushed_start: start,
+            synced_bytes: 0,
+            flush_conflicts: 0,
             mark: None,
             unsynced,
             dir_changes: u64::from(changed),

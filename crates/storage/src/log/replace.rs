@@ -13,12 +13,15 @@ use crate::segment::{Segment, create_empty_files};
 
 impl Log {
     /// Whether all of `old` are inactive segments of this log, and it was not truncated since they were read.
-    /// `generation` is that of [`LogReader::generation`](super::read::LogReader::generation) at that time.
+    /// `generation` is that of [`LogReader::generation`](super::read::LogReader::generation) at that time. The log must have
+    /// been flushed since they were closed, or the journal could write their old batches into the new segment.
     pub(crate) fn can_replace(&self, old: &[Arc<Segment>], generation: u64) -> bool {
         let set = self.reader.segments.load();
         let inactive = &set.all()[..set.all().len() - 1];
         let is_there = |segment| inactive.iter().any(|there| Arc::ptr_eq(there, segment));
-        self.reader.generation() == generation && old.iter().all(is_there)
+        self.reader.generation() == generation
+            && old.iter().all(is_there)
+            && !old.iter().any(|segment| self.is_marked(segment.base()))
     }
 
     /// Replace the segments `old` for readers. Retention may have hidden some of them; the new segment is hidden only

@@ -134,7 +134,7 @@ impl Log {
             let position = first.ok().flatten().map_or(0, |batch| batch.position);
             u64::from(active.size()) - position <= MAX_SYNC_AT_ROLL
         };
-        let syncs_records = self.config.compact && flushed < self.end && is_quick();
+        let syncs_records = self.config.compact && self.durable_offset() < self.end && is_quick();
         if syncs_records {
             let file = active.log.get().map_err(|error| self.io_error(error))?;
             file.sync_data().map_err(|error| self.fail(error))?;

@@ -26,8 +26,8 @@ impl Log {
     ///
     /// The files are truncated in place, so a slice that includes removed batches is sent with zeros or newer data.
     /// Consumers never see the removed batches, unless an unclean election has lost committed records; followers check the
-    /// CRC and the leader epoch of what they receive. The remaining log and its leader epochs are on disk when this
-    /// returns.
+    /// CRC and the leader epoch of what they receive. If batches were removed, the remaining log and its leader
+    /// epochs are on disk when this returns.
     /// Before anything is appended, the caller must lower the checkpointed recovery point to [`Log::recovery_point`].
     pub fn truncate_to(&mut self, to: Offset, now: Timestamp) -> Result<(), AppendError> {
         self.check_online()?;
@@ -35,7 +35,12 @@ impl Log {
             // A leader epoch that has no records may not exist in the log of the next leader.
             if self.epochs.truncate_from_end(self.end) {
                 self.publish_epochs();
-                self.save_epochs().map_err(|error| self.fail(error))?;
+                self.flush_conflicts += 1;
+                // Usually it was never saved, and a broker may become the follower of thousands of idle partitions.
+                let saved = LeaderEpochs::load(&*self.fs, &self.dir.get());
+                if !saved.is_ok_and(|mut saved| !saved.truncate_from_end(self.end)) {
+                    self.save_epochs().map_err(|error| self.fail(error))?;
+                }
             }
             return Ok(());
         }
@@ -294,6 +299,7 @@ impl Log {
             .retain(|segment| segment.base() < active.base());
         self.active = active;
         self.end = end;
+        self.flush_conflicts += 1;
         self.reader.expired_below.fetch_min(end.0, Ordering::AcqRel);
         self.recovery_point = self.recovery_point.min(end);
         self.flushed_start = self.flushed_start.min(end);

@@ -44,6 +44,7 @@ mod recovery_sync;
 mod removal;
 mod segment_list;
 mod shared_dirs;
+mod shared_sync;
 mod tiered;
 mod trash;
 mod unopened;
@@ -449,19 +450,49 @@ impl LogManager {
     /// recovery point. Idle file descriptors are closed, and reopened when needed.
     pub fn checkpoint(&self) -> io::Result<()> {
         self.mend_inherited_files();
-        let changed = Mutex::new(BTreeSet::new());
-        self.for_each_gently(&self.list(), |log| {
+        let changed = self.checkpoint_logs();
+        self.journals
+            .iter()
+            .for_each(|journal| journal.checkpoint());
+        let online = |dir: &usize| self.dirs[*dir].failure.error().is_none();
+        (changed.into_iter().filter(online)).try_for_each(|dir| self.write_checkpoints(dir))
+    }
+
+    /// Checkpoint each changed log. Returns the data directories that have any.
+    fn checkpoint_logs(&self) -> BTreeSet<usize> {
+        let (logs, changed) = (self.list(), Mutex::new(BTreeSet::new()));
+        let shares_sync = |log: &Arc<PartitionLog>| {
+            let needs_checkpoint = log.lock().needs_checkpoint();
+            needs_checkpoint && !log.is_worth_own_sync()
+        };
+        let (mut small, mut others): (Vec<_>, Vec<_>) = logs.into_iter().partition(shares_sync);
+        for (dir, journal) in self.journals.iter().enumerate() {
+            let is_here = |log: &Arc<PartitionLog>| log.dir_index() == dir;
+            if !(journal.shared).is_worth(small.iter().filter(|log| is_here(log)).count()) {
+                others.extend(small.extract_if(.., |log| is_here(log)));
+            }
+        }
+        // These come first, because the shared sync would write all their batches at once.
+        self.for_each_gently(&others, |log| {
             if let Ok(true) = log.checkpoint() {
                 lock(&changed).insert(log.dir_index());
             }
             log.lock().close_idle_files();
         });
-        self.journals
-            .iter()
-            .for_each(|journal| journal.checkpoint());
-        let online = |dir: &usize| self.dirs[*dir].failure.error().is_none();
-        let changed = unpoisoned(changed.into_inner());
-        (changed.into_iter().filter(online)).try_for_each(|dir| self.write_checkpoints(dir))
+        small.retain(|log| {
+            let deleted_snapshot = log.lock().begin_checkpoint();
+            deleted_snapshot.is_ok()
+        });
+        self.for_each_gently(&self.flush_together(&small), |log| {
+            if log.flush().is_err() {
+                log.lock().repeat_checkpoint();
+            }
+        });
+        for log in &small {
+            lock(&changed).insert(log.dir_index());
+            log.lock().close_idle_files();
+        }
+        unpoisoned(changed.into_inner())
     }
 
     /// Remove the records of a follower from offset `to` on, and checkpoint the lower recovery point before anything can be

@@ -22,6 +22,7 @@ use crate::support::{append, read_on};
 
 mod crash;
 mod damage;
+mod wide;
 
 const NOW: Timestamp = Timestamp(0);
 const DIR: &str = "/data";
@@ -53,6 +54,28 @@ fn acknowledge(manager: &LogManager, logs: &[Arc<PartitionLog>]) -> usize {
         assert_eq!(log.durable_offset(), log.log_end_offset());
     }
     taken.into_iter().filter(|taken| *taken).count()
+}
+
+/// As [`acknowledge`], but many logs that no journal takes share a sync.
+fn acknowledge_together(manager: &LogManager, logs: &[Arc<PartitionLog>]) {
+    let is_waiting = |log: &Arc<PartitionLog>| {
+        let log = log.lock();
+        log.durable_offset() < log.log_end_offset()
+    };
+    let mut waiting = logs.to_vec();
+    while !waiting.is_empty() {
+        for commit in [Journal::commit, Journal::commit_by_sync] {
+            for journal in manager.journals() {
+                let mut done = commit(journal, &waiting).into_iter();
+                waiting.retain(|_| done.next() == Some(false));
+            }
+        }
+        for log in waiting {
+            log.flush_for_journal().unwrap();
+        }
+        // Batches may have come during a sync.
+        waiting = logs.iter().filter(|log| is_waiting(log)).cloned().collect();
+    }
 }
 
 fn produce(log: &PartitionLog, size: usize) {
@@ -375,7 +398,7 @@ fn a_damaged_journal_gives_what_is_intact_and_one_of_a_later_release_stops_the_s
     }
 
     let mut header = read(&disk, path()).unwrap()[..36].to_vec();
-    header[15] = 2;
+    header[15] = 3;
     let crc = ottla_protocol::record::batch::crc32c(&header[4..]);
     header[..4].copy_from_slice(&crc.to_be_bytes());
     overwrite(&disk, path(), 0, &header);

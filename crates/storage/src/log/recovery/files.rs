@@ -10,6 +10,7 @@ use ottla_protocol::ids::Offset;
 use crate::checkpoint::partition_metadata;
 use crate::fs::{Entry, EntryKind, Fs, OpenMode, remove_if_exists, unreachable_link};
 use crate::log::dir_name::DirName;
+use crate::log::journal_mark::MARK_SUFFIX;
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
 use crate::segment::lazy_file::LogPath;
@@ -220,6 +221,7 @@ fn segment_of(name: &str) -> Option<Offset> {
 }
 
 /// Delete files renamed for deletion, segments that compaction had not finished, and `.swap` files that belong to them.
+/// True if the directory has to be synced.
 fn remove_temporary(fs: &dyn Fs, dir: &Path, names: &HashSet<String>) -> io::Result<bool> {
     let cleaned = |name: &str| segment_of(name.strip_suffix(CLEANED_SUFFIX)?);
     let first_cleaned = names.iter().filter_map(|name| cleaned(name)).min();
@@ -239,7 +241,8 @@ fn remove_temporary(fs: &dyn Fs, dir: &Path, names: &HashSet<String>) -> io::Res
     }
     for name in names.iter().filter(|name| is_temporary(name)) {
         remove_if_exists(fs, &dir.join(name))?;
-        removed = true;
+        // After a crash each log has a mark. Whoever removes batches syncs the directory first.
+        removed |= !name.ends_with(MARK_SUFFIX);
     }
     Ok(removed)
 }

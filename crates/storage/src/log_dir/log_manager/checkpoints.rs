@@ -43,7 +43,8 @@ impl LogManager {
         let mut starts = starts_of(logs);
         let unflushed = logs.iter().filter(|log| log.lock().must_flush_to_release());
         let failed = Mutex::new(BTreeMap::new());
-        self.for_each(&Vec::from_iter(unflushed.cloned()), |log| {
+        let unflushed = self.flush_together(&Vec::from_iter(unflushed.cloned()));
+        self.for_each(&unflushed, |log| {
             match log.flush() {
                 // On a full disk the batches are synced nevertheless, and only the deletion can make room.
                 Ok(_) | Err(AppendError::NoSpace(_)) => {}

@@ -110,6 +110,7 @@ impl LogManager {
             whole_fs.sync_all()?;
         }
         self.journals[dir].checkpoint();
+        self.journals[dir].close();
         if failure.error().is_none() {
             self.write_checkpoints(dir)?;
         }

@@ -1,7 +1,7 @@
 //! Makes the logs of a data directory durable through its journal, and syncs their segments to free it.
 //!
-//! The journal only ever saves a flush. A log that it does not take is flushed: one without a mark for its active
-//! segment, one with a long run of batches, which are not worth writing twice, and all while there is no journal.
+//! The journal only ever saves a flush. A log that it does not take is flushed: one without a mark, one with a long run of
+//! batches, which are not worth writing twice, and all while there is no journal. Many such logs share a sync.
 //!
 //! It has no thread. The caller runs [`Journal::commit`] for those who wait, and [`Journal::maintain`] on another thread
 //! whenever [`Journal::take_due`] says so.
@@ -10,22 +10,24 @@ use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use ottla_protocol::ids::{Offset, TopicId, TopicPartition};
 use ottla_protocol::record::stored::split_stored;
 use uuid::Uuid;
 
+use super::shared_sync::SharedSync;
 use super::{LogManager, PartitionLog};
 use crate::error::{AppendError, OpenError};
-use crate::fs::{Fs, WholeFs, is_no_space, is_out_of_descriptors, read_up_to, temporary};
+use crate::fs::{Fs, is_no_space, is_out_of_descriptors, read_up_to, temporary};
 use crate::journal::FILE_NAME;
 use crate::journal::format::Entry;
 use crate::journal::replay::Replay;
 use crate::journal::ring::{MIN_SIZE, Place, Ring, file_size};
 use crate::lock::lock;
-use crate::log::journal_mark::{Mark, Run, SegmentEnd};
+use crate::log::Log;
+use crate::log::journal_mark::{Mark, Run, Stretch};
 use crate::log::log_dir_failure::LogDirFailure;
 use crate::log_dir::LogDir;
 
@@ -38,8 +40,8 @@ const MIN_TOTAL_TO_JOURNAL: u64 = 20;
 /// Segments are synced once the journal has this many bytes for each of them. More would keep the disk busy for so long
 /// that producers notice it.
 const BYTES_PER_SYNC: u64 = 8 << 20;
-/// With this many logs to sync and little time, the whole file system is synced.
-const MANY: usize = 64;
+/// The logs are also flushed after this many rolls, because the files of their closed segments stay open until then.
+const MAX_ROLLS: usize = 512;
 
 /// The journal of a data directory.
 pub struct Journal {
@@ -54,11 +56,11 @@ pub struct Journal {
     flushes: AtomicU64,
     /// Held during a commit. Logs are locked after it.
     open: Mutex<Option<Open>>,
-    /// Held while the file is created or segments are synced, and locked before `open`. It has the file system if a sync of
-    /// all of it reports every failed write; that is not so after the first one.
-    maintenance: Mutex<Option<Box<dyn WholeFs>>>,
-    /// Tells which logs are on the same file system.
-    whole_fs: Option<Box<dyn WholeFs>>,
+    /// Held while the file is created or segments are synced, and locked before `open`.
+    maintenance: Mutex<()>,
+    pub(super) shared: SharedSync,
+    /// Number of logs that were opened since [`LogManager::mark_logs`] last looked.
+    opened_logs: AtomicUsize,
     /// What a crash has left and could not be replayed yet. While that is in the file of the ring, the file is not written.
     unreplayed: Mutex<Option<Replay>>,
     /// For the logs that were replayed and are not open yet: everything below this offset was durable.
@@ -78,6 +80,8 @@ struct Open {
     listed_from: Place,
     /// Number of the list.
     list: u64,
+    /// Number of rolls after `listed_from`.
+    rolls: usize,
 }
 
 /// Figures of a journal since the start.
@@ -99,7 +103,6 @@ pub struct JournalStats {
 impl Journal {
     /// The journal of `dir`, which is not used before [`LogManager::use_journals`].
     pub(super) fn new(fs: &Arc<dyn Fs>, dir: &Path, failure: &Arc<LogDirFailure>) -> Self {
-        let whole_fs = || fs.whole(dir).unwrap_or_default();
         Self {
             fs: Arc::clone(fs),
             path: dir.join(FILE_NAME),
@@ -109,8 +112,9 @@ impl Journal {
             is_due: AtomicBool::new(false),
             flushes: AtomicU64::new(0),
             open: Mutex::default(),
-            maintenance: Mutex::new(whole_fs()),
-            whole_fs: whole_fs(),
+            maintenance: Mutex::default(),
+            shared: SharedSync::new(fs, dir),
+            opened_logs: AtomicUsize::new(0),
             unreplayed: Mutex::default(),
             durable_ends: Mutex::default(),
             is_blocked: AtomicBool::new(false),
@@ -139,8 +143,8 @@ impl Journal {
     }
 
     /// Make everything durable that was appended to `logs` so far, mostly with one write. Returns for each log whether that
-    /// is done; the others need [`PartitionLog::flush_for_journal`]. If the journal is full, this waits until segments
-    /// are synced.
+    /// is done; the others need [`Self::commit_by_sync`] or [`PartitionLog::flush_for_journal`]. If the journal is full, this
+    /// waits until segments are synced.
     pub fn commit(&self, logs: &[Arc<PartitionLog>]) -> Vec<bool> {
         let mut done = Vec::with_capacity(logs.len());
         while done.len() < logs.len()
@@ -150,6 +154,29 @@ impl Journal {
             self.write_frame(open, logs, &mut done);
         }
         done.resize(logs.len(), false);
+        done
+    }
+
+    /// Whether [`Self::commit_by_sync`] may do anything for this many logs.
+    pub fn is_worth_shared_sync(&self, logs: usize) -> bool {
+        self.size.load(Ordering::Relaxed) > 0 && self.shared.is_worth(logs)
+    }
+
+    /// As [`Self::commit`], for logs that it has not taken: if they are many, one sync of the file system makes them durable,
+    /// and lets the journal take them from now on. This takes long, and commits go on meanwhile.
+    pub fn commit_by_sync(&self, logs: &[Arc<PartitionLog>]) -> Vec<bool> {
+        if !self.is_worth_shared_sync(logs.len()) {
+            return vec![false; logs.len()];
+        }
+        let is_ready = self.is_ready();
+        // A long run in the same segment needs one sync, and several of these in parallel write it sooner.
+        let saves_syncs =
+            |log: &Log| !is_ready || !log.has_mark() || log.has_rolled_since_durable();
+        let is_wanted = |log: &Log| saves_syncs(log) && !log.has_too_many_unflushed_segments();
+        let done = self.shared.commit(logs, is_wanted);
+        for _ in done.iter().filter(|is_done| **is_done && !is_ready) {
+            self.count_flush();
+        }
         done
     }
 
@@ -163,9 +190,9 @@ impl Journal {
         if_room().or_else(|| {
             self.is_ready().then_some(())?;
             self.times_full.fetch_add(1, Ordering::Relaxed);
-            let mut whole_fs = lock(&self.maintenance);
+            let maintenance = lock(&self.maintenance);
             if_room().or_else(|| {
-                self.free(&mut whole_fs);
+                self.free(&maintenance);
                 if_room()
             })
         })
@@ -180,16 +207,23 @@ impl Journal {
                 done.push(false);
                 continue;
             };
-            let entry = entry_for(log.topic_partition(), topic_id, &run);
-            if run.size() == 0 || run.size() > MAX_RUN || entry.size() > open.ring.max_entry() {
-                done.push(run.size() == 0);
+            let entry = |stretch| entry_for(log.topic_partition(), topic_id, &run, stretch);
+            let size: usize = run.stretches().map(|it| entry(it).size()).sum();
+            if size == 0 || run.size() > MAX_RUN || size > open.ring.max_entry() {
+                done.push(size == 0);
                 continue;
             }
-            let Some(place) = open.ring.next_entry(entry.size()) else {
+            // All in one frame, so that a segment never has entries without the batches before it.
+            let Some(mut place) = open.ring.next_entry(size) else {
                 break;
             };
-            if copy_batches(&run, entry.encode(place)) {
-                open.ring.keep_entry(entry.size());
+            let is_copied = run.stretches().all(|stretch| {
+                let entry = entry(stretch);
+                let out = place.split_off_mut(..entry.size());
+                out.is_some_and(|out| copy_batches(stretch, entry.encode(out)))
+            });
+            if is_copied {
+                open.ring.keep_entry(size);
                 runs.push((done.len(), run));
             }
             done.push(false);
@@ -201,8 +235,14 @@ impl Journal {
             Ok(written) => written,
             Err(error) => return self.give_up(error),
         };
+        let mut has_many_open_files = false;
         for (index, run) in runs {
-            let is_new = logs[index].lock().journaled(run, open.list);
+            let mut log = logs[index].lock();
+            if run.has_rolled {
+                open.rolls += 1;
+                has_many_open_files |= open.rolls >= MAX_ROLLS || log.has_many_unflushed_segments();
+            }
+            let is_new = log.journaled(run, open.list);
             done[index] = is_new.is_some();
             if is_new == Some(true) {
                 open.logs.push(Arc::downgrade(&logs[index]));
@@ -212,7 +252,7 @@ impl Journal {
         self.written.fetch_add(written as u64, Ordering::Relaxed);
         self.used.store(open.ring.used(), Ordering::Relaxed);
         let enough = (open.logs.len() as u64 * BYTES_PER_SYNC).min(open.ring.capacity() / 8 * 3);
-        if open.ring.bytes_since(open.listed_from) >= enough {
+        if has_many_open_files || open.ring.bytes_since(open.listed_from) >= enough {
             self.is_due.store(true, Ordering::Relaxed);
         }
     }
@@ -241,9 +281,9 @@ impl Journal {
     /// Create the journal if it is needed and `take_space` grants its size, or sync the segments of its entries. This takes
     /// long, and commits go on meanwhile.
     pub fn maintain(&self, take_space: &dyn Fn(u64) -> bool) {
-        let mut whole_fs = lock(&self.maintenance);
+        let maintenance = lock(&self.maintenance);
         if lock(&self.open).is_some() {
-            return self.free(&mut whole_fs);
+            return self.free(&maintenance);
         }
         match self.open_ring(take_space) {
             Ok(None) => {}
@@ -254,6 +294,7 @@ impl Journal {
                     ring,
                     logs: Vec::new(),
                     list: 0,
+                    rolls: 0,
                 });
                 self.is_ready.store(true, Ordering::Relaxed);
             }
@@ -286,8 +327,8 @@ impl Journal {
         take_space(size).then(create).transpose()
     }
 
-    /// Sync the segments of all entries so far, and free their room. `whole_fs` is the content of `maintenance`.
-    fn free(&self, whole_fs: &mut Option<Box<dyn WholeFs>>) {
+    /// Sync the segments of all entries so far, and free their room.
+    fn free(&self, _maintenance: &MutexGuard<'_, ()>) {
         let (listed, tail, capacity) = {
             let mut open = lock(&self.open);
             let Some(open) = open.as_mut().filter(|open| open.ring.used() > 0) else {
@@ -295,26 +336,11 @@ impl Journal {
             };
             self.is_due.store(false, Ordering::Relaxed);
             (open.listed_from, open.list) = (open.ring.head(), open.list + 1);
+            open.rolls = 0;
             let listed = std::mem::take(&mut open.logs);
             (listed, open.listed_from, open.ring.capacity())
         };
-        let (mut unsynced, mut was_urgent) = (Vec::new(), false);
-        for (index, weak) in listed.iter().enumerate() {
-            // One after the other, so that a commit never waits for the disk behind much.
-            let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
-            if is_urgent
-                && !was_urgent
-                && let Some(mut failed) = sync_together(whole_fs, &listed[index..])
-            {
-                // What they have got since is after `tail`, and needs no sync yet.
-                unsynced.append(&mut failed);
-                break;
-            }
-            was_urgent |= is_urgent;
-            if weak.upgrade().is_some_and(|log| !log.sync_journaled()) {
-                unsynced.push(Weak::clone(weak));
-            }
-        }
+        let mut unsynced = self.sync_listed(&listed, capacity);
         let mut open = lock(&self.open);
         let Some(open) = open.as_mut() else { return };
         if self.failure.error().is_some() || !self.save_entries_of(&unsynced) {
@@ -325,6 +351,33 @@ impl Journal {
             self.give_up(error);
         }
         self.used.store(open.ring.used(), Ordering::Relaxed);
+    }
+
+    /// Sync the segments of these logs. Returns those whose entries the journal has to keep.
+    fn sync_listed(&self, listed: &[Weak<PartitionLog>], capacity: u64) -> Vec<Weak<PartitionLog>> {
+        let logs = listed.iter().filter_map(Weak::upgrade);
+        let logs = logs.filter(|log| log.lock().only_in_journal().is_some());
+        let (mut logs, small): (Vec<_>, Vec<_>) = logs.partition(|log| log.is_worth_own_sync());
+        let large = logs.len();
+        logs.extend(small);
+        let mut failed = Vec::new();
+        let mut sync = |log: &Arc<PartitionLog>| {
+            if !log.sync_journaled() {
+                failed.push(Arc::downgrade(log));
+            }
+        };
+        for (index, log) in logs.iter().enumerate() {
+            // The large ones one after the other, so that a commit never waits for the disk behind much.
+            let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
+            let rest = &logs[index..];
+            // Most of them would take one sync, and not several as in a flush.
+            if (is_urgent || index >= large) && self.shared.is_worth(rest.len() / 2) {
+                self.shared.flush(rest).iter().for_each(sync);
+                break;
+            }
+            sync(log);
+        }
+        failed
     }
 
     /// Copy the entries of logs that have failed to a file of their own, which the next start replays. False if the ring has
@@ -370,10 +423,8 @@ impl Journal {
         }
     }
 
-    /// Whether the log in `dir` is on the disk of the journal. Another one may be missing when the journal is replayed.
-    fn covers(&self, dir: &Path) -> bool {
-        let is_held = |whole_fs: &dyn WholeFs| whole_fs.holds(dir).unwrap_or(false);
-        matches!(self.fs.read_link(dir), Ok(None)) && self.whole_fs.as_deref().is_none_or(is_held)
+    pub(super) fn count_opened_log(&self) {
+        self.opened_logs.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Replay what a crash has left, with `threads` logs at a time. A log for which this fails is not opened until
@@ -414,7 +465,11 @@ impl Journal {
             return Ok(());
         };
         let outcome = replay.run(&self.fs, only, threads);
-        lock(&self.durable_ends).extend(replay.take_durable_ends());
+        for (partition, end) in replay.take_durable_ends() {
+            let mut ends = lock(&self.durable_ends);
+            let known = ends.entry(partition).or_insert(end);
+            *known = end.max(*known);
+        }
         if replay.is_done() {
             match replay.finish(&*self.fs) {
                 Ok(()) => *unreplayed = None,
@@ -438,7 +493,7 @@ impl Journal {
         if self.failure.error().is_none() {
             let _reported_with_its_log = self.replay(None, 1);
             self.is_blocked.store(false, Ordering::Relaxed);
-            self.free(&mut lock(&self.maintenance));
+            self.free(&lock(&self.maintenance));
         }
     }
 
@@ -447,6 +502,16 @@ impl Journal {
         self.size.store(0, Ordering::Relaxed);
         let _not_being_created = lock(&self.maintenance);
         self.is_ready.store(false, Ordering::Relaxed);
+    }
+
+    /// Let earlier releases open the file, if [`Self::checkpoint`] has emptied it after [`Self::stop`].
+    pub(super) fn close(&self) {
+        let open = lock(&self.open).take();
+        if let Some(mut open) = open.filter(|_| self.failure.error().is_none())
+            && let Err(error) = open.ring.close()
+        {
+            self.give_up(error);
+        }
     }
 
     /// Give the journal `size` bytes from now on, and delete files that are of no use for that.
@@ -471,31 +536,37 @@ impl fmt::Debug for Journal {
     }
 }
 
-fn entry_for<'a>(of: &'a TopicPartition, topic_id: Option<TopicId>, run: &Run) -> Entry<'a> {
+fn entry_for<'a>(
+    of: &'a TopicPartition,
+    topic_id: Option<TopicId>,
+    run: &Run,
+    stretch: &Stretch,
+) -> Entry<'a> {
     Entry {
         generation: run.generation,
         topic_id: topic_id.unwrap_or(TopicId(Uuid::nil())),
         topic: &of.topic,
         partition: of.partition,
-        segment: run.end.segment.base(),
-        position: run.from,
-        len: run.size() as u32,
+        segment: stretch.segment,
+        position: stretch.positions.start,
+        len: stretch.positions.len() as u32,
     }
 }
 
-/// Copy the batches of `run` to `out`, which has their size. False if they cannot be read.
-fn copy_batches(run: &Run, mut out: &mut [u8]) -> bool {
-    if run.batches.is_empty() {
-        return read_batches(run, out);
+/// Copy the batches of `stretch` to `out`, which has their size. False if they cannot be read.
+fn copy_batches(stretch: &Stretch, mut out: &mut [u8]) -> bool {
+    if stretch.batches.is_empty() {
+        return read_batches(stretch, out);
     }
     let mut put = |bytes: &[u8]| out.write_all(bytes).is_ok();
-    (run.batches.iter()).all(|batch| put(batch.header().as_bytes()) && put(batch.body()))
+    (stretch.batches.iter()).all(|batch| put(batch.header().as_bytes()) && put(batch.body()))
 }
 
-/// Read the batches of `run`, usually from the page cache. False unless they are intact: the kernel may have dropped what
-/// it could not write, which the flush then reports.
-fn read_batches(run: &Run, out: &mut [u8]) -> bool {
-    if !read_up_to(&*run.file, out, run.from.into()).is_ok_and(|read| read == run.size()) {
+/// Read the batches of `stretch`, usually from the page cache. False unless they are intact: the kernel may have dropped
+/// what it could not write, which the flush then reports.
+fn read_batches(stretch: &Stretch, out: &mut [u8]) -> bool {
+    let read = read_up_to(&*stretch.file, out, stretch.positions.start.into());
+    if !read.is_ok_and(|read| read == out.len()) {
         return false;
     }
     let mut rest = &*out;
@@ -505,31 +576,6 @@ fn read_batches(run: &Run, out: &mut [u8]) -> bool {
         rest = after;
     }
     rest.is_empty()
-}
-
-/// Sync the whole file system for these logs, if that is possible and they are many. Returns those whose batches the
-/// journal has to keep nevertheless.
-fn sync_together(
-    whole_fs: &mut Option<Box<dyn WholeFs>>,
-    logs: &[Weak<PartitionLog>],
-) -> Option<Vec<Weak<PartitionLog>>> {
-    let whole = whole_fs.as_ref()?;
-    let needed = |log: Arc<PartitionLog>| {
-        let end = log.lock().only_in_journal()?;
-        Some((log, end))
-    };
-    let logs = logs.iter().filter_map(Weak::upgrade);
-    let ends: Vec<(Arc<PartitionLog>, SegmentEnd)> = logs.filter_map(needed).collect();
-    if ends.len() < MANY {
-        return None;
-    }
-    if let Err(error) = whole.sync_all() {
-        tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately from now on");
-        *whole_fs = None;
-        return None;
-    }
-    let failed = ends.iter().filter(|(log, end)| !log.segment_synced(end));
-    Some(failed.map(|(log, _)| Arc::downgrade(log)).collect())
 }
 
 impl PartitionLog {
@@ -551,7 +597,8 @@ impl PartitionLog {
         drop(log);
         if !journal.is_ready() {
             journal.count_flush();
-        } else if journal.covers(&dir) {
+        } else if journal.shared.covers(&dir) {
+            // Another disk may be missing when the journal is replayed.
             match Mark::create(&*journal.fs, &dir, plan.end().clone()) {
                 Ok(mark) => self.lock().set_mark(mark),
                 // The next flush tries again, unless the disk has failed.
@@ -563,24 +610,25 @@ impl PartitionLog {
 
     /// Sync the batches that are on disk only in the journal. False if it has to keep them.
     fn sync_journaled(&self) -> bool {
+        let has_rolled = (self.lock().only_in_journal()).is_some_and(|it| it.has_rolled());
+        // Only a flush lets go of the files of closed segments. It may fail for lack of space or descriptors.
+        if has_rolled && self.flush().is_ok() {
+            return true;
+        }
         let _one_at_a_time = lock(&self.flushing);
-        let Some(end) = self.lock().only_in_journal() else {
+        let Some(unsynced) = self.lock().only_in_journal() else {
             return true;
         };
         if self.failure().is_none()
-            && let Err(error) = end.segment.log.get().and_then(|file| file.sync_data())
+            && let Err(error) = unsynced.sync(&*self.journal().fs)
         {
             self.lock().fail(error);
         }
-        self.segment_synced(&end)
-    }
-
-    /// Note a successful sync. False if it proves nothing, because another one has failed.
-    fn segment_synced(&self, end: &SegmentEnd) -> bool {
+        // A sync proves nothing after another one has failed.
         let mut log = self.lock();
         let is_online = log.failure().is_none();
         if is_online {
-            log.segment_synced(end);
+            log.segments_synced(&unsynced.end);
         }
         is_online
     }
@@ -594,6 +642,20 @@ impl LogManager {
             let most = dir.total().unwrap_or(u64::MAX) / MIN_TOTAL_TO_JOURNAL;
             let size = file_size(bytes.min(most));
             journal.set_size(if size < MIN_SIZE { 0 } else { size });
+        }
+    }
+
+    /// Give marks to the logs of each journal in use once many were opened or created, so that their first writes need no
+    /// sync. To be called every second.
+    pub fn mark_logs(&self) {
+        for (dir, journal) in self.journals().iter().enumerate() {
+            let opened = journal.opened_logs.load(Ordering::Relaxed);
+            if journal.is_ready() && journal.is_worth_shared_sync(opened) {
+                journal.opened_logs.fetch_sub(opened, Ordering::Relaxed);
+                let mut logs = self.list();
+                logs.retain(|log| log.dir_index() == dir);
+                journal.shared.commit(&logs, |log| !log.has_mark());
+            }
         }
     }
 

@@ -1,6 +1,8 @@
 //! Cuts the power before every change that a workload with journals makes to two data directories, and now and then
 //! again before every change of the start that follows. All acknowledged batches must be there, without a gap before
 //! them, and none that was removed. Planted faults check that this finds errors.
+//!
+//! A second workload rolls often and lets its logs share syncs of the file system, during which it changes them.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -13,14 +15,14 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartitio
 use ottla_protocol::record::{BatchBuilder, BatchHeader};
 use ottla_protocol::testing::{Random, is_default_run, seeds};
 use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::fs::{Entry, LockError, LockGuard, OpenMode, Stat};
+use ottla_storage::fs::{Entry, LockError, LockGuard, OpenMode, Stat, WholeFs};
 use ottla_storage::inspect::journal::FILE_NAME;
 use ottla_storage::{
     AppendOrigin, CleanerLimits, Disposition, File, Fs, LogCleaner, LogConfig, LogDir, LogManager,
     PartitionLog,
 };
 
-use super::{NOW, acknowledge, is_mark, stored};
+use super::{NOW, acknowledge, acknowledge_together, is_mark, stored};
 use crate::manager::{id, tp};
 use crate::support::stop_and_verify;
 
@@ -161,9 +163,18 @@ fn check_start(image: &CrashFs, model: &Model, again: Option<u64>) -> LogManager
     manager
 }
 
+/// Which steps are frequent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mix {
+    Writes,
+    /// Rolls, and whatever changes closed segments. With even seeds the logs share their syncs.
+    Rolls,
+}
+
 /// What all lives of the broker share.
 struct World {
     seed: u64,
+    mix: Mix,
     plant: Option<Plant>,
     model: Mutex<Model>,
     /// Number of power failures so far.
@@ -173,11 +184,12 @@ struct World {
 }
 
 /// One life of the broker.
+#[derive(Clone)]
 struct Workload {
     world: Arc<World>,
     disk: CrashFs,
     fs: Arc<Planted>,
-    manager: LogManager,
+    manager: Arc<LogManager>,
     random: Random,
     epoch: i32,
 }
@@ -199,18 +211,30 @@ impl Workload {
         }));
         let fs = Planted::new(&disk, world.plant);
         fs.is_active.store(
-            world.plant == Some(Plant::ReplayNotSynced),
+            matches!(
+                world.plant,
+                Some(Plant::ReplayNotSynced | Plant::NamesNotSyncedByReplay)
+            ),
             Ordering::Relaxed,
         );
         let manager = start(&(Arc::clone(&fs) as _));
         fs.is_active.store(false, Ordering::Relaxed);
         // With one block for a frame, or three.
         manager.use_journals(64 << 10 << (world.seed % 2));
+        if world.mix == Mix::Rolls {
+            manager
+                .journals()
+                .iter()
+                .for_each(|journal| journal.maintain(&|_| true));
+        }
+        if world.mix == Mix::Rolls && world.seed.is_multiple_of(2) {
+            manager.share_syncs_from(1);
+        }
         let work = Self {
             world,
             disk,
             fs,
-            manager,
+            manager: Arc::new(manager),
             random,
             epoch,
         };
@@ -266,7 +290,10 @@ impl Workload {
         let topics: Vec<usize> = (0..3).filter(|_| self.random.chance(70)).collect();
         topics.iter().for_each(|topic| self.append(*topic));
         let logs: Vec<_> = topics.iter().map(|topic| self.log(*topic)).collect();
-        acknowledge(&self.manager, &logs);
+        match self.world.mix {
+            Mix::Writes => _ = acknowledge(&self.manager, &logs),
+            Mix::Rolls => acknowledge_together(&self.manager, &logs),
+        }
         for topic in topics {
             self.history(topic, |it| it.acknowledged = it.batches.len());
         }
@@ -366,7 +393,7 @@ impl Workload {
     /// Kill the broker. A program that knows no journal removes records and appends others, and is killed, too.
     fn run_another_program(mut self) -> Self {
         let disk = self.disk.kill();
-        self.manager = start(&(Planted::new(&disk, Some(Plant::NoJournal)) as _));
+        self.manager = Arc::new(start(&(Planted::new(&disk, Some(Plant::NoJournal)) as _)));
         for topic in 0..COMPACTED {
             self.truncate(topic);
             if self.random.chance(50) {
@@ -379,8 +406,60 @@ impl Workload {
         self.restart(disk.kill())
     }
 
+    /// Run `step`, and change the logs right after one of its first syncs of the file system, as other threads would.
+    fn interrupted(&mut self, step: impl FnOnce(&mut Self)) {
+        let mut other = Self {
+            random: Random(self.random.bits()),
+            ..self.clone()
+        };
+        let mut skipped = self.random.below(2);
+        *self.fs.after_sync.lock().unwrap() = Some(Box::new(move || {
+            if skipped == 0 {
+                (0..3).for_each(|_| other.interrupt());
+            }
+            skipped = skipped.wrapping_sub(1);
+        }));
+        step(self);
+        *self.fs.after_sync.lock().unwrap() = None;
+        // Above those of the three truncations that it may have made.
+        self.epoch += 4;
+    }
+
+    fn interrupt(&mut self) {
+        let (any, plain) = (self.random.index(3), self.random.index(2));
+        match self.random.below(6) {
+            0 => self.append(any),
+            1 => self.log(any).lock().roll(NOW).unwrap(),
+            2 => _ = self.log(any).flush_for_journal().unwrap(),
+            3 => self.compact(),
+            _ => {
+                self.truncate(plain);
+                self.append(plain);
+            }
+        }
+    }
+
     fn step(mut self) -> Self {
         let (any, plain) = (self.random.index(3), self.random.index(2));
+        if self.world.mix == Mix::Rolls && self.random.chance(60) {
+            match self.random.below(20) {
+                0..8 => {
+                    self.log(any).lock().roll(NOW).unwrap();
+                    self.produce();
+                }
+                8..10 => self.compact(),
+                10..12 => self.delete_records(plain),
+                12..14 => self.interrupted(|it| it.manager.checkpoint().unwrap()),
+                14..16 => {
+                    self.truncate(plain);
+                    self.interrupted(Self::produce);
+                }
+                16 => self.interrupted(|it| it.manager.mark_logs()),
+                17 => self.manager.journals()[any % 2].maintain(&|_| true),
+                _ => self.epoch += 1,
+            }
+            return self;
+        }
         match self.random.below(100) {
             0..62 => self.produce(),
             62..74 => self.append(any),
@@ -410,9 +489,10 @@ impl Workload {
 }
 
 /// Run one workload. Returns the number of power failures, and of writes to the journals.
-fn walk(seed: u64, steps: usize, plant: Option<Plant>) -> (u64, u64) {
+fn walk(seed: u64, mix: Mix, steps: usize, plant: Option<Plant>) -> (u64, u64) {
     let world = Arc::new(World {
         seed,
+        mix,
         plant,
         model: Mutex::new([1, 2, 3].map(|topic| vec![History::new(id(topic))])),
         points: AtomicU64::new(0),
@@ -430,7 +510,7 @@ fn walk(seed: u64, steps: usize, plant: Option<Plant>) -> (u64, u64) {
 fn a_power_failure_loses_nothing_acknowledged_and_brings_back_nothing_removed() {
     let (mut points, mut writes) = (0, 0);
     for seed in seeds(4) {
-        let (tried, written) = walk(seed, 70, None);
+        let (tried, written) = walk(seed, Mix::Writes, 70, None);
         (points, writes) = (points + tried, writes + written);
     }
     println!("{points} power failures, {writes} writes to journals");
@@ -445,8 +525,32 @@ fn planted_faults_are_found() {
         Plant::ReplayNotSynced,
         Plant::MarksStay,
     ] {
-        let is_found =
-            |seed| catch_unwind(AssertUnwindSafe(|| walk(seed, 70, Some(plant)))).is_err();
+        let is_found = |seed| {
+            catch_unwind(AssertUnwindSafe(|| {
+                walk(seed, Mix::Writes, 70, Some(plant))
+            }))
+            .is_err()
+        };
+        assert!((0..12).any(is_found), "{plant:?} was not found");
+    }
+}
+
+#[test]
+fn a_power_failure_loses_nothing_after_rolls_or_shared_syncs() {
+    let (mut points, mut writes) = (0, 0);
+    for seed in seeds(4) {
+        let (tried, written) = walk(seed, Mix::Rolls, 40, None);
+        (points, writes) = (points + tried, writes + written);
+    }
+    println!("{points} power failures, {writes} writes to journals");
+    assert!(points > 1500 && writes > 40 || !is_default_run());
+}
+
+#[test]
+fn planted_faults_of_rolls_and_shared_syncs_are_found() {
+    for plant in [Plant::SharedSyncDoesNothing, Plant::NamesNotSyncedByReplay] {
+        let walk = |seed| walk(seed, Mix::Rolls, 40, Some(plant));
+        let is_found = |seed| catch_unwind(AssertUnwindSafe(|| walk(seed))).is_err();
         assert!((0..12).any(is_found), "{plant:?} was not found");
     }
 }
@@ -460,15 +564,23 @@ enum Plant {
     /// Segments are not synced during a start.
     ReplayNotSynced,
     MarksStay,
+    SharedSyncDoesNothing,
+    /// Directories are not synced during a start.
+    NamesNotSyncedByReplay,
     /// No fault: the view of a program that does not know journals.
     NoJournal,
 }
 
+/// Runs after each sync of the whole file system.
+type Interruption = Box<dyn FnMut() + Send>;
+
+#[derive(Clone)]
 struct Planted {
     disk: CrashFs,
     plant: Option<Plant>,
-    /// Segments are not synced now.
+    /// Segments or directories are not synced now.
     is_active: Arc<AtomicBool>,
+    after_sync: Arc<Mutex<Option<Interruption>>>,
 }
 
 impl Planted {
@@ -477,6 +589,7 @@ impl Planted {
             disk: disk.clone(),
             plant,
             is_active: Arc::default(),
+            after_sync: Arc::default(),
         })
     }
 }
@@ -496,7 +609,9 @@ impl Fs for Planted {
         let never_synced = is_journal && self.plant == Some(Plant::JournalNotSynced);
         Ok(Arc::new(PlantedFile {
             file: self.disk.open(path, mode)?,
-            skips_syncs: match name.ends_with(".log") {
+            skips_syncs: match name.ends_with(".log")
+                && self.plant != Some(Plant::NamesNotSyncedByReplay)
+            {
                 true => Arc::clone(&self.is_active),
                 false => Arc::new(AtomicBool::new(never_synced)),
             },
@@ -530,13 +645,33 @@ impl Fs for Planted {
         self.disk.remove_dir(dir)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.disk.sync_dir(dir)
+        let is_planted = self.plant == Some(Plant::NamesNotSyncedByReplay);
+        match is_planted && self.is_active.load(Ordering::Relaxed) {
+            true => Ok(()),
+            false => self.disk.sync_dir(dir),
+        }
+    }
+
+    fn whole(&self, _path: &Path) -> io::Result<Option<Box<dyn WholeFs>>> {
+        Ok(Some(Box::new(self.clone())))
     }
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError> {
         self.disk.lock(path)
     }
     fn available(&self, path: &Path) -> io::Result<u64> {
         self.disk.available(path)
+    }
+}
+
+impl WholeFs for Planted {
+    fn sync_all(&self) -> io::Result<()> {
+        if self.plant != Some(Plant::SharedSyncDoesNothing) {
+            self.disk.sync_all()?;
+        }
+        if let Some(interruption) = self.after_sync.lock().unwrap().as_mut() {
+            interruption();
+        }
+        Ok(())
     }
 }
 

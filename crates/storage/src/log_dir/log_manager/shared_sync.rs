@@ -1,0 +1,170 @@
+//! Makes many logs of a data directory durable with one sync of its whole file system, instead of several syncs for each.
+//!
+//! Such a sync also waits for what other programs have written, so it is worth it only for many logs. It only ever saves
+//! syncs: a log that it cannot serve is left to the caller, who flushes it by itself. That is so for all logs if the file
+//! system has no such sync, or once it has failed. `log/shared_flush.rs` has the steps of each log.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use super::{LogManager, PartitionLog};
+use crate::fs::{Fs, WholeFs};
+use crate::lock::lock;
+use crate::log::Log;
+
+/// Fewer logs are synced one by one.
+const MANY: usize = 32;
+
+/// A log with this many unsynced bytes is worth a sync of its own in the background. If many such logs were written at once,
+/// the writes of the journal would queue behind them.
+const LARGE: u64 = 256 << 10;
+
+/// The file system of a data directory.
+pub(super) struct SharedSync {
+    fs: Arc<dyn Fs>,
+    /// `None` if it cannot be synced as a whole.
+    whole_fs: Option<Box<dyn WholeFs>>,
+    /// Held during a sync. The kernel reports a failed write once, so the second of two syncs could succeed.
+    syncing: Mutex<()>,
+    has_failed: AtomicBool,
+    /// Held during a flush, because two of them would take the logs from each other.
+    flushing: Mutex<()>,
+    many: AtomicUsize,
+}
+
+impl SharedSync {
+    pub(super) fn new(fs: &Arc<dyn Fs>, dir: &Path) -> Self {
+        Self {
+            fs: Arc::clone(fs),
+            whole_fs: fs.whole(dir).unwrap_or_default(),
+            syncing: Mutex::default(),
+            has_failed: AtomicBool::new(false),
+            flushing: Mutex::default(),
+            many: AtomicUsize::new(MANY),
+        }
+    }
+
+    /// Whether this many logs share a sync.
+    pub(super) fn is_worth(&self, logs: usize) -> bool {
+        logs >= self.many.load(Ordering::Relaxed)
+            && self.whole_fs.is_some()
+            && !self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Whether the log in `dir` is on this file system, as far as that can be told.
+    pub(super) fn covers(&self, dir: &Path) -> bool {
+        let is_held = |whole_fs: &dyn WholeFs| whole_fs.holds(dir).unwrap_or(false);
+        matches!(self.fs.read_link(dir), Ok(None)) && self.whole_fs.as_deref().is_none_or(is_held)
+    }
+
+    /// False unless everything that was written before is on disk.
+    fn sync(&self) -> bool {
+        let _one_at_a_time = lock(&self.syncing);
+        let whole_fs = self.whole_fs.as_ref();
+        let Some(whole_fs) = whole_fs.filter(|_| !self.has_failed.load(Ordering::Relaxed)) else {
+            return false;
+        };
+        let synced = whole_fs.sync_all().inspect_err(|error| {
+            tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately from now on");
+            self.has_failed.store(true, Ordering::Relaxed);
+        });
+        synced.is_ok()
+    }
+
+    /// Run the first step for each log that is on this file system, and return the results with the indexes of their logs.
+    fn begin<T>(
+        &self,
+        logs: &[Arc<PartitionLog>],
+        step: impl Fn(&mut Log) -> Option<T>,
+    ) -> Vec<(usize, T)> {
+        let begin = |(index, log): (usize, &Arc<PartitionLog>)| {
+            let dir = log.lock().dir();
+            self.covers(&dir).then_some(())?;
+            // It may have moved to another data directory.
+            let is_here = |it: &Log| it.dir() == dir && std::ptr::eq(self, &log.journal().shared);
+            let begun = log.between_flushes(|it| is_here(it).then(|| step(it)).flatten());
+            Some((index, begun?))
+        };
+        logs.iter().enumerate().filter_map(begin).collect()
+    }
+
+    /// Flush these logs with at most two syncs, if they are many. Returns those that are not flushed.
+    pub(super) fn flush(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
+        if !self.is_worth(logs.len()) {
+            return logs.to_vec();
+        }
+        let _one_at_a_time = lock(&self.flushing);
+        let mut flushes = self.begin(logs, Log::begin_shared_flush);
+        let mut is_synced = !flushes.is_empty() && self.sync();
+        if is_synced && flushes.iter().any(|(_, flush)| flush.has_epochs()) {
+            flushes.retain(|(index, flush)| {
+                !flush.has_epochs()
+                    || logs[*index].between_flushes(|log| log.continue_shared_flush(flush))
+            });
+            is_synced = self.sync();
+        }
+        let mut done = vec![false; logs.len()];
+        for (index, flush) in flushes.iter().filter(|_| is_synced) {
+            done[*index] = logs[*index].between_flushes(|log| log.end_shared_flush(flush));
+        }
+        let left = logs.iter().zip(done).filter(|(_, is_done)| !is_done);
+        left.map(|(log, _)| Arc::clone(log)).collect()
+    }
+
+    /// Make the batches of the logs durable that are `wanted`, and give each a mark, with one sync if they are many. Returns
+    /// for each log whether that is done.
+    pub(super) fn commit(
+        &self,
+        logs: &[Arc<PartitionLog>],
+        wanted: impl Fn(&Log) -> bool,
+    ) -> Vec<bool> {
+        let mut done = vec![false; logs.len()];
+        let is_wanted = |log: &Log| log.allows_journal() && wanted(log);
+        let indexes = Vec::from_iter((0..logs.len()).filter(|at| is_wanted(&logs[*at].lock())));
+        if !self.is_worth(indexes.len()) {
+            return done;
+        }
+        let logs = Vec::from_iter(indexes.iter().map(|at| Arc::clone(&logs[*at])));
+        let commits = self.begin(&logs, Log::begin_shared_commit);
+        let is_synced = !commits.is_empty() && self.sync();
+        for (at, commit) in commits {
+            done[indexes[at]] =
+                logs[at].between_flushes(|log| log.end_shared_commit(commit, is_synced));
+        }
+        done
+    }
+}
+
+impl PartitionLog {
+    /// Run `step` with the log locked, while no flush of its own is running.
+    fn between_flushes<T>(&self, step: impl FnOnce(&mut Log) -> T) -> T {
+        let _no_flush = lock(&self.flushing);
+        step(&mut self.lock())
+    }
+
+    /// Whether it has so much to write that it should not share a sync in the background.
+    pub(super) fn is_worth_own_sync(&self) -> bool {
+        self.lock().unsynced_bytes() >= LARGE
+    }
+}
+
+impl LogManager {
+    /// Let `logs` or more logs of a data directory share a sync of its file system. The default is 32.
+    pub fn share_syncs_from(&self, logs: usize) {
+        for journal in self.journals() {
+            journal.shared.many.store(logs, Ordering::Relaxed);
+        }
+    }
+
+    /// Flush these logs together, in each data directory that has many of them. Returns those that are not flushed.
+    pub(super) fn flush_together(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
+        let mut by_dir = vec![Vec::new(); self.journals.len()];
+        for log in logs {
+            by_dir[log.dir_index()].push(Arc::clone(log));
+        }
+        let dirs = self.journals.iter().zip(by_dir);
+        dirs.flat_map(|(journal, logs)| journal.shared.flush(&logs))
+            .collect()
+    }
+}

@@ -1,0 +1,249 @@
+//! Many logs at once: their syncs do not grow with their number, and no power failure shows that they have saved any.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::record::batch::crc32c;
+use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::fs::fault::{Fault, FaultFs};
+use ottla_storage::inspect::journal;
+use ottla_storage::{Fs, LogConfig};
+
+use super::{
+    Broker, DIR, NOW, acknowledge_together, after_power_failure, is_mark, names, overwrite, path,
+    produce, read, restart, warm,
+};
+use crate::support::stop_and_verify;
+
+const SIZE: u64 = 1 << 20;
+const MANY: i32 = 40;
+
+impl Broker {
+    fn wide(fs: impl Fs + 'static, partitions: i32) -> Self {
+        Self::start(fs, Path::new(DIR), partitions, SIZE)
+    }
+
+    fn write(&self) {
+        self.logs.iter().for_each(|log| produce(log, 10));
+        acknowledge_together(&self.manager, &self.logs);
+    }
+
+    fn roll(&self) {
+        (self.logs.iter()).for_each(|log| log.lock().roll(NOW).unwrap());
+    }
+
+    fn use_journal(&self) {
+        self.journal().maintain(&|_| true);
+    }
+}
+
+/// The syncs of each step in the life of so many logs. After each step a power failure must lose nothing.
+fn syncs_of_steps(partitions: i32, compact: bool) -> Vec<(&'static str, u64)> {
+    let (disk, mut counts) = (CrashFs::default(), Vec::new());
+    let mut count = |disk: &CrashFs, broker: &Broker, name, step: &dyn Fn()| {
+        let before = disk.syncs();
+        step();
+        counts.push((name, disk.syncs() - before));
+        let left = Broker::wide(disk.crash(7, 20), partitions);
+        assert!(left.content() == broker.content(), "after {name}");
+    };
+    let broker = Broker::wide(disk.clone(), partitions);
+    for log in &broker.logs {
+        log.lock().set_config(LogConfig {
+            compact,
+            ..LogConfig::default()
+        });
+    }
+    let roll = || {
+        broker.roll();
+        broker.write();
+    };
+    count(&disk, &broker, "first write", &|| broker.write());
+    broker.use_journal();
+    count(&disk, &broker, "roll", &roll);
+    count(&disk, &broker, "checkpoint", &|| {
+        broker.manager.checkpoint().unwrap();
+    });
+    count(&disk, &broker, "retention", &|| {
+        roll();
+        (broker.logs.iter()).for_each(|log| log.lock().advance_start(Offset(2)).unwrap());
+        broker.manager.release(&broker.logs).unwrap();
+        broker.manager.housekeeping(NOW).unwrap();
+    });
+    counts
+}
+
+#[test]
+fn ten_times_the_logs_take_the_same_number_of_syncs() {
+    let expected = [
+        ("first write", 1),
+        // The write to the journal.
+        ("roll", 1),
+        // The file system twice, the header of the journal, and two files with their directory.
+        ("checkpoint", 7),
+        ("retention", 5),
+    ];
+    assert_eq!(syncs_of_steps(MANY, false), expected);
+    assert_eq!(syncs_of_steps(10 * MANY, true), expected);
+}
+
+#[test]
+fn ten_times_the_logs_return_from_a_kill_with_the_same_number_of_syncs() {
+    let syncs = |partitions| {
+        let disk = CrashFs::default();
+        let broker = Broker::wide(disk.clone(), partitions);
+        broker.write();
+        broker.use_journal();
+        broker.write();
+        let killed = disk.kill();
+        let returned = Broker::wide(killed.clone(), partitions);
+        // As followers: what they report is durable. Then they lead for a while without a record, and follow again.
+        acknowledge_together(&returned.manager, &returned.logs);
+        for log in &returned.logs {
+            log.lock().start_epoch(LeaderEpoch(2));
+            returned.manager.truncate_to(log, Offset(2), NOW).unwrap();
+        }
+        assert!(Broker::wide(killed.crash(0, 0), partitions).content() == broker.content());
+        killed.syncs()
+    };
+    assert_eq!(syncs(10 * MANY), syncs(MANY));
+}
+
+#[test]
+fn logs_that_were_marked_in_the_background_need_only_the_journal_for_their_first_write() {
+    let disk = CrashFs::default();
+    let broker = Broker::wide(disk.clone(), MANY);
+    broker.manager.mark_logs();
+    assert!(!names(&disk, "/data/t-0").iter().any(|name| is_mark(name)));
+    broker.use_journal();
+    let before = disk.syncs();
+    broker.manager.mark_logs();
+    broker.manager.mark_logs();
+    assert_eq!(disk.syncs() - before, 1);
+    assert_eq!(broker.round(10), MANY as usize);
+    let left = Broker::wide(disk.crash(0, 0), MANY);
+    assert_eq!(left.content(), broker.content());
+}
+
+#[test]
+fn a_second_power_failure_during_the_replay_of_many_rolls_loses_nothing() {
+    let disk = CrashFs::default();
+    let broker = Broker::wide(disk.clone(), MANY);
+    broker.write();
+    broker.use_journal();
+    // The first batch of each log is in the old segment.
+    broker.logs.iter().for_each(|log| produce(log, 20));
+    broker.roll();
+    broker.write();
+    let expected = Arc::new(broker.content());
+    for left in [disk.crash(1, 0), disk.crash(2, 50), disk.kill()] {
+        let (wanted, point) = (Arc::clone(&expected), AtomicU64::new(0));
+        left.observe(Box::new(move |disk| {
+            let point = point.fetch_add(1, Ordering::Relaxed);
+            if point.is_multiple_of(37) {
+                let again = Broker::wide(disk.crash(point, point % 3 * 40), MANY);
+                assert!(again.content() == *wanted, "at change {point}");
+            }
+        }));
+        let returned = Broker::wide(left.clone(), MANY);
+        left.observe(Box::new(|_| {}));
+        assert!(Broker::wide(left.crash(0, 0), MANY).content() == *expected);
+        assert!(returned.content() == *expected && !returned.manager.may_have_lost_records());
+        stop_and_verify(&returned.manager, &left);
+    }
+}
+
+#[test]
+fn logs_on_another_disk_and_all_after_a_failed_sync_are_flushed_one_by_one() {
+    let disk = CrashFs::default();
+    disk.mount(Path::new("/data/t-3"));
+    let broker = Broker::wide(disk.clone(), MANY);
+    broker.logs.iter().for_each(|log| produce(log, 10));
+    let done = broker.journal().commit_by_sync(&broker.logs);
+    assert_eq!(done, Vec::from_iter((0..MANY).map(|index| index != 3)));
+    broker.manager.checkpoint().unwrap();
+    let left = Broker::wide(disk.crash(0, 0), MANY);
+    assert_eq!(left.content(), broker.content());
+
+    let disk = CrashFs::default();
+    let fault = Fault::FailedSync(io::ErrorKind::Other);
+    let faulty = FaultFs::new(Arc::new(disk.clone()), fault);
+    let broker = Broker::wide(faulty.clone(), MANY);
+    broker.logs.iter().for_each(|log| produce(log, 10));
+    faulty.fail_syncs(1);
+    // The second sync would succeed, and prove nothing.
+    for _ in 0..2 {
+        assert!(!(broker.journal().commit_by_sync(&broker.logs)).contains(&true));
+        assert_eq!(broker.logs[0].lock().durable_offset(), Offset(0));
+    }
+    assert!(!names(&disk, "/data/t-0").iter().any(|name| is_mark(name)));
+    broker.manager.checkpoint().unwrap();
+    let left = Broker::wide(disk.crash(0, 0), MANY);
+    assert_eq!(left.content(), broker.content());
+}
+
+#[test]
+fn verify_names_a_segment_that_only_the_journal_has_as_one_that_a_start_restores() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    broker.roll();
+    assert_eq!(broker.round(10), 1);
+    let left = disk.crash(0, 0);
+    assert_eq!(read(&left, format!("/data/t-0/{:020}.log", 2)), None);
+    let findings = journal::verify(&left, Path::new(DIR), None);
+    assert!(matches!(&findings[..], [one] if one.what.contains("start Ottla once")));
+    assert_eq!(restart(&left, 1).content(), broker.content());
+}
+
+#[test]
+fn a_log_that_rolls_at_each_write_is_flushed_before_it_has_many_open_files() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    let _asked_for_its_creation = broker.journal().take_due();
+    let round = |_| {
+        broker.roll();
+        (broker.round(10), broker.journal().take_due())
+    };
+    let rounds = Vec::from_iter((0..17).map(round));
+    assert_eq!(rounds.iter().position(|(_, is_due)| *is_due), Some(3));
+    assert_eq!(rounds.iter().position(|(taken, _)| *taken == 0), Some(15));
+    assert_eq!(restart(&disk.crash(0, 0), 1).content(), broker.content());
+}
+
+fn version(disk: &CrashFs) -> u8 {
+    read(disk, path()).unwrap()[15]
+}
+
+#[test]
+fn earlier_releases_refuse_the_journal_only_while_it_is_in_use() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    let (unused, _) = (disk.crash(0, 0), broker.round(10));
+    for left in [unused, disk.crash(0, 0)] {
+        assert_eq!(version(&left), 2);
+        restart(&left, 1);
+        assert_eq!(version(&left.crash(0, 0)), 1);
+    }
+    broker.manager.close(1).unwrap();
+    assert_eq!(version(&disk.crash(0, 0)), 1);
+}
+
+#[test]
+fn the_journal_and_the_mark_of_an_earlier_release_are_replayed() {
+    let (disk, batches) = after_power_failure();
+    let mut header = read(&disk, path()).unwrap()[..36].to_vec();
+    header[15] = 1;
+    let crc = crc32c(&header[4..]);
+    header[..4].copy_from_slice(&crc.to_be_bytes());
+    overwrite(&disk, path(), 0, &header);
+    let dir = Path::new("/data/t-0");
+    let mark = names(&disk, dir).into_iter().find(|name| is_mark(name));
+    let mark = mark.unwrap();
+    let earlier = mark.replace(".0.journal", ".journal");
+    assert_ne!(mark, earlier);
+    disk.rename(&dir.join(mark), &dir.join(earlier)).unwrap();
+    assert_eq!(restart(&disk, 1).content(), [batches]);
+}
