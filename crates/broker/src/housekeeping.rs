@@ -26,6 +26,8 @@ pub(crate) mod tiering;
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks of the data directories for free space and failures, and of the replicas in them.
 const DIRS_PERIOD: Duration = Duration::from_secs(1);
+/// Interval between checks for new logs that the journal should take from their first write on.
+const MARK_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for offline partitions that are due for a retry.
 const OFFLINE_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for files that are due for deletion by `file.delete.delay.ms`.
@@ -62,6 +64,9 @@ pub fn start(broker: &Arc<Broker>) {
             }
         },
     );
+    job("journal marks", MARK_PERIOD, |partitions| {
+        partitions.logs().mark_logs()
+    });
     job(
         "checkpoint",
         checkpoint_period,

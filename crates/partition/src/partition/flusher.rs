@@ -3,9 +3,9 @@
 //!
 //! All partitions of a data directory that wait are served by one *round*: one write to its journal. Those that arrive
 //! meanwhile form the next round, which may wait briefly for more (`gathering`). A partition that the journal does not
-//! take is flushed; several of these in parallel, because concurrent syncs cost little more than a single one. Each
-//! partition is queued at most once. The threads are started on demand, up to a limit; the async runtime's threads never
-//! wait for the disk.
+//! take is flushed; several of these in parallel, because concurrent syncs cost little more than a single one. If many
+//! wait for that, they share one sync. Each partition is queued at most once. The threads are started on demand, up to a
+//! limit; the async runtime's threads never wait for the disk.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,7 +17,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-use ottla_storage::Journal;
+use ottla_storage::{Journal, PartitionLog};
 
 use crate::clock::Clock;
 use crate::computation::relay;
@@ -65,7 +65,10 @@ struct Queue {
 #[derive(Debug)]
 enum Job {
     Round(Arc<Journal>),
+    /// Flush a partition, together with the others in the queue if they are many.
     Flush(Arc<Partition>),
+    /// Flush a partition that a shared sync has left out.
+    FlushAlone(Arc<Partition>),
     /// Create a journal, or sync segments to free it.
     Maintain(Arc<Journal>, Arc<DiskSpace>),
 }
@@ -320,7 +323,15 @@ impl Shared {
                 queue.end_round(journal);
                 queue
             }
-            Job::Flush(partition) => {
+            Job::Flush(first)
+                if first
+                    .log
+                    .journal()
+                    .is_worth_shared_sync(queue.jobs.len() + 1) =>
+            {
+                self.run_shared_sync(queue, first)
+            }
+            Job::Flush(partition) | Job::FlushAlone(partition) => {
                 self.wake(queue);
                 let is_needed_again = self.flush(&partition);
                 let maintenance = maintenance(partition.log.journal(), &partition);
@@ -339,6 +350,35 @@ impl Shared {
         }
     }
 
+    /// Serve `first`, and all partitions of its data directory that wait for a flush, with one sync.
+    fn run_shared_sync<'a>(
+        self: &'a Arc<Self>,
+        mut queue: MutexGuard<'a, Queue>,
+        first: Arc<Partition>,
+    ) -> MutexGuard<'a, Queue> {
+        let journal = Arc::clone(first.log.journal());
+        let mut partitions = vec![first];
+        for job in take(&mut queue.jobs) {
+            match job {
+                Job::Flush(it) if Arc::ptr_eq(it.log.journal(), &journal) => partitions.push(it),
+                other => queue.jobs.push_back(other),
+            }
+        }
+        self.wake(queue);
+        let outcome = self.commit(
+            &journal,
+            partitions,
+            Journal::commit_by_sync,
+            Job::FlushAlone,
+        );
+        let mut queue = self.lock();
+        for partition in outcome.again {
+            queue.add(partition);
+        }
+        queue.jobs.extend(outcome.jobs);
+        queue
+    }
+
     /// Run the round of `journal`. A thread that has nothing else to do then sends the responses, and gathers the next one.
     fn run_round<'a>(
         self: &'a Arc<Self>,
@@ -349,7 +389,8 @@ impl Shared {
         let next = queue.next_round(journal);
         let (partitions, served) = (take(&mut next.partitions), take(&mut next.requests));
         self.wake(queue);
-        let (outcome, woken) = relay::hold_back(|| self.write_round(journal, partitions));
+        let write = || self.commit(journal, partitions, Journal::commit, Job::Flush);
+        let (outcome, woken) = relay::hold_back(write);
         let mut queue = self.lock();
         for partition in outcome.again {
             queue.add(partition);
@@ -389,12 +430,18 @@ impl Shared {
         queue
     }
 
-    /// Write the journal for `partitions`.
-    fn write_round(&self, journal: &Arc<Journal>, partitions: Vec<Arc<Partition>>) -> Outcome {
+    /// Make `partitions` durable with `commit`. Each one that it does not take gets the job `instead`.
+    fn commit(
+        &self,
+        journal: &Arc<Journal>,
+        partitions: Vec<Arc<Partition>>,
+        commit: fn(&Journal, &[Arc<PartitionLog>]) -> Vec<bool>,
+        instead: fn(Arc<Partition>) -> Job,
+    ) -> Outcome {
         let (started, written) = (self.clock.monotonic(), journal.stats().written);
         let logs: Vec<_> = (partitions.iter().map(|it| Arc::clone(&it.log))).collect();
         // A panic must not leave the producers of any partition waiting.
-        let taken = catch_unwind(AssertUnwindSafe(|| journal.commit(&logs))).unwrap_or_default();
+        let taken = catch_unwind(AssertUnwindSafe(|| commit(journal, &logs))).unwrap_or_default();
         let took = self.clock.monotonic().saturating_sub(started);
         if taken.contains(&true) {
             self.times.0.record_time(took);
@@ -403,7 +450,7 @@ impl Shared {
         let (mut again, mut jobs) = (Vec::new(), Vec::new());
         for (index, partition) in partitions.into_iter().enumerate() {
             if taken.get(index) != Some(&true) {
-                jobs.push(Job::Flush(partition));
+                jobs.push(instead(partition));
             } else if catch_unwind(AssertUnwindSafe(|| partition.after_flush(true)))
                 .unwrap_or_else(|_| partition.flush_failed())
             {

@@ -47,6 +47,13 @@ fn open_with_journal(fs: &Arc<dyn Fs>, bytes: u64) -> Arc<PartitionLog> {
 }
 
 fn lead(log: Arc<PartitionLog>) -> Arc<Partition> {
+    lead_with(
+        log,
+        Arc::new(Flusher::start(2, Arc::new(SystemClock)).unwrap()),
+    )
+}
+
+fn lead_with(log: Arc<PartitionLog>, flusher: Arc<Flusher>) -> Arc<Partition> {
     let rules = TopicRules::new(&TopicConfig::default(), &BrokerConfig::default());
     assert!(rules.flush_on_acks_all);
     Partition::new(
@@ -54,7 +61,7 @@ fn lead(log: Arc<PartitionLog>) -> Arc<Partition> {
         TopicId::METADATA,
         log,
         Arc::new(rules),
-        Arc::new(Flusher::start(2, Arc::new(SystemClock)).unwrap()),
+        flusher,
         Arc::new(DiskSpace::new(0, u64::MAX)),
     )
     .led()
@@ -179,6 +186,45 @@ fn requests_that_wait_together_share_one_write_to_the_journal() {
     assert_eq!(partition.offsets().high_watermark, Offset(8));
     let left: Arc<dyn Fs> = Arc::new(disk.crash(1, 0));
     assert_eq!(open(&left).reader().log_end_offset(), Offset(8));
+}
+
+#[test]
+fn the_syncs_before_an_answer_do_not_grow_with_the_partitions() {
+    let syncs = |count: i32| {
+        let disk = CrashFs::default();
+        let fs: Arc<dyn Fs> = Arc::new(disk.clone());
+        let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+        let logs = LogManager::find(fs, vec![dir], 1, Timestamp(0)).unwrap();
+        logs.use_journals(1 << 20);
+        let flusher = Arc::new(Flusher::start(2, Arc::new(SystemClock)).unwrap());
+        let create = |index| {
+            let (topic, partition) = ("t".to_owned(), PartitionIndex(index));
+            let id = TopicPartition { topic, partition };
+            let log = logs.create(&id, None, LogConfig::default(), Timestamp(0));
+            lead_with(log.unwrap(), Arc::clone(&flusher))
+        };
+        let partitions = Vec::from_iter((0..count).map(create));
+        partitions[0].hold_flushes();
+        let write = |rolls: bool| {
+            let (before, mut commits) = (disk.syncs(), PendingCommits::default());
+            for partition in &partitions {
+                if rolls {
+                    partition.log().lock().roll(Timestamp(5)).unwrap();
+                }
+                let produced = partition.produce(batch(10), None, true, Timestamp(5));
+                commits.add((), partition, produced.unwrap().commit_upto.unwrap());
+            }
+            assert!(!commits.wait().is_done());
+            partitions[0].run_flushes();
+            assert!(commits.into_results().all(|(_, outcome)| outcome.is_ok()));
+            disk.syncs() - before
+        };
+        // The first write also has the journal created.
+        [false, false, true].map(write)
+    };
+    let few = syncs(40);
+    assert_eq!(few[1..], [1, 1]);
+    assert_eq!(syncs(400), few);
 }
 
 #[tokio::test]
