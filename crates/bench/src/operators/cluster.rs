@@ -23,7 +23,11 @@ pub(super) const NODES: usize = 3;
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Server>,
     dir: PathBuf,
+    start: Start,
 }
+
+/// Starts the node with an index, for the first time or again.
+type Start = Box<dyn Fn(usize) -> Result<Server> + Sync>;
 
 pub(super) struct Topic {
     pub(super) name: String,
@@ -40,28 +44,36 @@ impl Cluster {
         schedule: Schedule,
     ) -> Result<Self> {
         let (voters, brokers) = (addresses()?, addresses()?);
-        let start = &|index: usize| {
-            let home = dir.join(index.to_string());
+        let properties = move |index: usize| {
             let mut properties = properties(index, voters, Some(brokers));
             let interval = (schedule.measured / 10).as_millis();
             properties.push(format!("log.retention.check.interval.ms={interval}"));
-            if let Some(jars) = site.jars.filter(|_| name == KAFKA) {
-                return Kafka::broker(jars, &home, brokers[index], &properties)?
-                    .start(&site.placement);
+            properties
+        };
+        let homes: [_; NODES] = std::array::from_fn(|index| dir.join(index.to_string()));
+        let (placement, program) = (site.placement, site.program.to_owned());
+        let start: Start = match site.jars.filter(|_| name == KAFKA) {
+            Some(jars) => {
+                let format =
+                    |at: usize| Kafka::broker(jars, &homes[at], brokers[at], &properties(at));
+                let formatted = (0..NODES).map(format).collect::<Result<Vec<Kafka>>>()?;
+                Box::new(move |index| formatted[index].start(&placement))
             }
-            std::fs::create_dir_all(&home).context("creating a directory")?;
-            properties.push(format!("ottla.cluster.id={CLUSTER_ID}"));
-            properties.extend((name == CACHED).then(|| NO_FLUSH.into()));
-            Server::broker_with(
-                properties,
-                brokers[index],
-                site.program,
-                &home.join("data"),
-                &site.placement,
-            )
+            None => {
+                let is_cached = name == CACHED;
+                Box::new(move |index| {
+                    let mut properties = properties(index);
+                    std::fs::create_dir_all(&homes[index]).context("creating a directory")?;
+                    properties.push(format!("ottla.cluster.id={CLUSTER_ID}"));
+                    properties.extend(is_cached.then(|| NO_FLUSH.into()));
+                    let data = homes[index].join("data");
+                    Server::broker_with(properties, brokers[index], &program, &data, &placement)
+                })
+            }
         };
         // None of them responds before there is a majority.
         let started = std::thread::scope(|scope| {
+            let start = &start;
             let threads: [_; NODES] =
                 std::array::from_fn(|index| scope.spawn(move || start(index)));
             threads.map(|thread| {
@@ -73,12 +85,24 @@ impl Cluster {
         let cluster = Self {
             nodes: started.into_iter().collect::<Result<_>>()?,
             dir: dir.into(),
+            start,
         };
         let mut client = cluster.client(0)?;
         eventually("three brokers", || {
             Ok((client.count_brokers()? == NODES).then_some(()))
         })?;
         Ok(cluster)
+    }
+
+    /// Kills the node with the highest index.
+    pub(super) fn kill_last(&mut self) -> Result<()> {
+        self.nodes.pop().map_or(Ok(()), Server::kill)
+    }
+
+    /// Starts the node again that [`Self::kill_last`] has killed.
+    pub(super) fn start_last(&mut self) -> Result<()> {
+        self.nodes.push((self.start)(self.nodes.len())?);
+        Ok(())
     }
 
     pub(super) fn client(&self, node: usize) -> Result<Client> {
