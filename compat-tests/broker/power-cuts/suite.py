@@ -7,8 +7,9 @@ from collections.abc import Iterable
 
 from harness.context import Context
 from harness.power_cuts.ledger import Missing
+from harness.power_cuts.load import MIXED
 from harness.power_cuts.rounds import Round
-from harness.power_cuts.streams import Plain
+from harness.power_cuts.streams import Plain, Wide
 from harness.suite import Suite
 
 VERSION = "ext4, XFS"
@@ -36,6 +37,12 @@ def one_node_on_xfs(context: Context) -> None:
 def three_nodes(context: Context) -> None:
     """The same holds when one, two and all three nodes of a cluster lose their power at once."""
     Round(context, 3, seed=0).run(cuts=6)
+
+
+@QUICK.case
+def many_partitions(context: Context) -> None:
+    """The same holds for partitions that roll at once, and that share their syncs."""
+    Round(context, 1, seed=2, streams=[Wide]).run(cuts=3)
 
 
 @QUICK.case
@@ -68,7 +75,8 @@ def run_seeds(context: Context, size: int) -> None:
     total: Counter[str] = Counter()
     failures, began = [], os.times()
     for seed in seeds:
-        one, started = Round(context, size, seed), time.monotonic()
+        streams = [*MIXED, Wide] if seed % 3 == 0 else MIXED
+        one, started = Round(context, size, seed, streams=streams), time.monotonic()
         try:
             total += one.run(CUTS)
             print(f"{one.name}: {CUTS} cuts in {time.monotonic() - started:.0f} s", flush=True)

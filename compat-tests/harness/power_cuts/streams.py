@@ -32,7 +32,7 @@ class Stream:
         self.ledgers = [Ledger(f"{self.topic}-{partition}") for partition in range(self.partitions)]
 
     def configs(self) -> dict[str, str]:
-        """The first write after a roll bypasses the journal, so some topics roll often and others never."""
+        """A log that rolls often is flushed often, so some topics roll often and others never."""
         return {"segment.ms": str(self.chance.choice([10, 40, 24 * HOUR_MS]))}
 
     def prepare(self) -> None:
@@ -93,6 +93,45 @@ class Plain(Stream):
         answered = self.client.insist(lambda: self.client.offset(self.topic, partition, timestamp))
         if answered != expected:
             raise Missing(f"{self.topic}-{partition}: a search for the time {timestamp} finds offset {answered}, not {expected}")
+
+
+class Wide(Stream):
+    """Each request writes to all partitions of a leader. They are so many that they share syncs of the file system."""
+
+    topic = "wide"
+    partitions = 70
+    SEGMENT_MS = 1000
+
+    def configs(self) -> dict[str, str]:
+        return {"segment.ms": str(self.SEGMENT_MS)}
+
+    def prepare(self) -> None:
+        super().prepare()
+        self.timestamp = now_ms() - HOUR_MS
+        # All partitions roll at once, but only once between two checks: the disks have few inodes.
+        self.steps_until_roll = 2
+
+    def step(self) -> None:
+        self.steps_until_roll -= 1
+        if self.steps_until_roll == 0:
+            self.timestamp += 2 * self.SEGMENT_MS
+        known = self.client.partitions(self.client.any_node(), self.topic)
+        for leader in {one["leader_id"] for one in known.values()} - {-1}:
+            self.write(leader, [index for index, one in known.items() if one["leader_id"] == leader])
+
+    def write(self, leader: int, partitions: list[int]) -> None:
+        sent = {index: self.new_records(index, self.timestamp, 0) for index in partitions}
+        topics = [{"name": self.topic, "partitions": [{"index": index, "records": encode(sent[index])} for index in sent]}]
+        body = {"acks": -1, "timeout_ms": TIMEOUT_MS, "transactional_id": None, "topics": topics}
+        answers = self.client.call(leader, schema.PRODUCE, 9, body)["topics"][0]["partitions"]
+        # The errors come last, because the first one ends the step.
+        for answer in sorted(answers, key=lambda one: one["error_code"] != 0):
+            offset = self.client.checked(f"Produce of {self.topic}-{answer['index']}", answer)["base_offset"]
+            self.ledgers[answer["index"]].acknowledge(offset, sent[answer["index"]])
+
+    def check(self) -> None:
+        super().check()
+        self.steps_until_roll = self.chance.choice([1, 2, 2, 3])
 
 
 class Producer:
