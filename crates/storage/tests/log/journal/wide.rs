@@ -213,6 +213,32 @@ fn a_log_that_rolls_at_each_write_is_flushed_before_it_has_many_open_files() {
     assert_eq!(restart(&disk.crash(0, 0), 1).content(), broker.content());
 }
 
+#[test]
+fn a_replay_creates_no_segment_that_has_left_for_the_remote_tier() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    let log = &broker.logs[0];
+    log.lock().set_tiered(true);
+    for _ in 0..3 {
+        broker.roll();
+        assert_eq!(broker.round(10), 1);
+    }
+    let all = broker.content().remove(0);
+    let (expected, point) = (all.clone(), AtomicU64::new(0));
+    disk.observe(Box::new(move |disk| {
+        let point = point.fetch_add(1, Ordering::Relaxed);
+        for percent in [0, 50, 100] {
+            let left = restart(&disk.crash(point, percent), 1);
+            let found = left.content().remove(0);
+            assert!(!found.is_empty() && expected.ends_with(&found));
+            assert!(!left.manager.may_have_lost_records());
+        }
+    }));
+    let dropped = broker.manager.drop_local_segments(log, Offset(4), NOW);
+    assert_eq!(dropped.unwrap(), 3);
+    assert_eq!(restart(&disk.crash(0, 0), 1).content(), [&all[4..]]);
+}
+
 fn version(disk: &CrashFs) -> u8 {
     read(disk, path()).unwrap()[15]
 }
