@@ -87,6 +87,9 @@ pub struct Log {
     /// Counts what a shared flush must not overlap with: other flushes, truncations and moves. They all may write the
     /// leader epochs.
     flush_conflicts: u64,
+    /// Base offset of the last segment during which a write or a roll was taken back, without a sync. If a power failure
+    /// brought back what was left of it, recovery would end the log there.
+    undone_in: Option<Offset>,
     /// Set while the journal of the data directory takes the batches.
     mark: Option<Mark>,
     /// Inactive segments that have not been synced yet.

@@ -157,6 +157,7 @@ impl Log {
 
     fn undo_write(&mut self, file: &dyn File, position: u32, error: io::Error) -> AppendError {
         let undone = file.set_len(position.into());
+        self.undone_in = Some(self.active.base());
         self.reserved = position.into();
         if undone.is_ok() && crate::fs::is_no_space(&error) {
             return AppendError::NoSpace(Arc::new(error));

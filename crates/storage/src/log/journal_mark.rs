@@ -321,6 +321,10 @@ impl Log {
             if self.active.size() == 0 || self.has_too_many_unflushed_segments() {
                 return None;
             }
+            // A replay takes nothing back, so only a sync can make a later segment safe.
+            if Some(mark.durable.segment.base()) <= self.undone_in {
+                return None;
+            }
             // It is not among them if it was empty, and so was replaced.
             let is_durable = |segment| Arc::ptr_eq(segment, &mark.durable.segment);
             let first = self.unsynced.iter().position(is_durable)?;

@@ -228,6 +228,7 @@ impl Log {
             flushed_start: start,
             synced_bytes: 0,
             flush_conflicts: 0,
+            undone_in: None,
             mark: None,
             unsynced,
             dir_changes: u64::from(changed),

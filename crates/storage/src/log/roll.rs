@@ -223,7 +223,8 @@ impl Log {
         }
     }
 
-    fn discard_files(&self, base: Offset) {
+    fn discard_files(&mut self, base: Offset) {
+        self.undone_in = Some(self.active.base());
         let dir = self.dir.get();
         for suffix in SUFFIXES {
             let path = dir.join(file_name(base, suffix));

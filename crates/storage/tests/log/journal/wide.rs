@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
+use ottla_protocol::record::BatchBuilder;
 use ottla_protocol::record::batch::crc32c;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::inspect::journal;
-use ottla_storage::{Fs, LogConfig};
+use ottla_storage::{AppendOrigin, Fs, LogConfig};
 
 use super::{
     Broker, DIR, NOW, acknowledge_together, after_power_failure, is_mark, names, overwrite, path,
@@ -237,6 +238,44 @@ fn a_replay_creates_no_segment_that_has_left_for_the_remote_tier() {
     let dropped = broker.manager.drop_local_segments(log, Offset(4), NOW);
     assert_eq!(dropped.unwrap(), 3);
     assert_eq!(restart(&disk.crash(0, 0), 1).content(), [&all[4..]]);
+}
+
+#[test]
+fn a_roll_after_a_write_or_a_roll_that_was_taken_back_is_flushed() {
+    let mut undone = [0, 0];
+    for (rolls, skipped) in [0, 1]
+        .into_iter()
+        .flat_map(|it| (0..8).map(move |n| (it, n)))
+    {
+        let disk = CrashFs::default();
+        let fault = Fault::TornWrite(io::ErrorKind::StorageFull);
+        let faulty = FaultFs::new(Arc::new(disk.clone()), fault);
+        let broker = Broker::warm(faulty.clone(), Path::new(DIR), 1, SIZE);
+        let mut batch = BatchBuilder::new();
+        batch.append(NOW, None, Some(&[7; 900]));
+        let (batch, mut log) = (batch.build().unwrap(), broker.logs[0].lock());
+        faulty.fail_at(skipped, 2 - rolls as u64);
+        let outcome = match rolls {
+            0 => (log.append(batch, LeaderEpoch(1), AppendOrigin::Client, NOW)).map(drop),
+            _ => log.roll(NOW),
+        };
+        drop(log);
+        faulty.heal();
+        if outcome.is_ok() || broker.logs[0].failure().is_some() {
+            continue;
+        }
+        assert_eq!(broker.round(10), 1);
+        broker.roll();
+        // A roll that fails before it has created a file has nothing to take back.
+        undone[rolls] += 1 - broker.round(10);
+        broker.roll();
+        assert_eq!(broker.round(10), 1);
+        for seed in 0..10 {
+            let left = Broker::wide(disk.crash(seed, 50), 1);
+            assert_eq!(left.content(), broker.content());
+        }
+    }
+    assert!(!undone.contains(&0), "{undone:?}");
 }
 
 fn version(disk: &CrashFs) -> u8 {
