@@ -10,6 +10,7 @@ use crate::log::Log;
 use crate::log::flush::FlushPlan;
 use crate::log::journal_mark::{Mark, SegmentEnd};
 use crate::log::leader_epoch::LeaderEpochs;
+use crate::segment::Segment;
 
 /// A flush that has begun. It takes one sync of the file system, and a second one if there are leader epochs to rename.
 pub(crate) struct SharedFlush {
@@ -99,6 +100,8 @@ impl Log {
             self.dir_synced = self.dir_synced.max(commit.dir_changes);
             self.new_dir = false;
             self.segments_synced(&commit.end);
+            let is_synced = |segment: &&Arc<Segment>| segment.base() < commit.end.segment.base();
+            (self.unsynced.iter().filter(is_synced)).for_each(|segment| segment.close_files());
         }
         is_valid && self.has_mark()
     }

@@ -343,7 +343,9 @@ impl Journal {
         let mut unsynced = self.sync_listed(&listed, capacity);
         let mut open = lock(&self.open);
         let Some(open) = open.as_mut() else { return };
-        if self.failure.error().is_some() || !self.save_entries_of(&unsynced) {
+        let is_online = |log: Arc<PartitionLog>| log.failure().is_none();
+        let can_retry = unsynced.iter().filter_map(Weak::upgrade).any(is_online);
+        if self.failure.error().is_some() || can_retry || !self.save_entries_of(&unsynced) {
             // The journal has the only good copy of their batches, which the next start replays.
             return open.logs.append(&mut unsynced);
         }
@@ -622,6 +624,9 @@ impl PartitionLog {
         if self.failure().is_none()
             && let Err(error) = unsynced.sync(&*self.journal().fs)
         {
+            if is_out_of_descriptors(&error) {
+                return false;
+            }
             self.lock().fail(error);
         }
         // A sync proves nothing after another one has failed.

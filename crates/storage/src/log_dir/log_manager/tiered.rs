@@ -83,7 +83,10 @@ impl LogManager {
             .copied();
         let has_hidden = log.lock().has_segments_below_start();
         if has_hidden || recovery_point.is_none_or(|point| point < below) {
-            log.checkpoint().map_err(io::Error::other)?;
+            // It has nothing to do while a checkpoint of many logs waits for their shared sync.
+            if !log.checkpoint().map_err(io::Error::other)? {
+                log.flush().map_err(io::Error::other)?;
+            }
             self.checkpoint_log(log)?;
         }
         let mut dropped = 0;
