@@ -106,6 +106,10 @@ pub trait WholeFs: Send + Sync {
     /// Sync all files and directories. Returns an error if any write to the file system, from any process, has failed
     /// since it was opened.
     fn sync_all(&self) -> io::Result<()>;
+    /// Whether [`Self::sync_all`] also fails if the file system cannot write its own log, with the names and sizes of files.
+    fn reports_all_errors(&self) -> bool {
+        true
+    }
     /// Whether the file at `path` is on this file system. Symbolic links and mount points may lead to another one.
     fn holds(&self, _path: &Path) -> io::Result<bool> {
         Ok(true)

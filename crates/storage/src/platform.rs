@@ -92,6 +92,11 @@ pub trait Platform: Sync {
         false
     }
 
+    /// Whether [`Self::sync_file_system`] also reports that the file system could not commit its own log.
+    fn reports_failed_commits(&self) -> bool {
+        false
+    }
+
     /// Sync the whole file system that contains `file`.
     fn sync_file_system(&self, _file: &File) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())

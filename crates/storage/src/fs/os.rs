@@ -235,6 +235,10 @@ impl WholeFs for OsWholeFs {
         platform::sync_all(&self.0)
     }
 
+    fn reports_all_errors(&self) -> bool {
+        platform::current().reports_failed_commits()
+    }
+
     fn holds(&self, path: &Path) -> io::Result<bool> {
         let file = fs::metadata(path).map_err(|error| at_path(error, path))?;
         Ok(file.dev() == self.0.metadata()?.dev())

@@ -272,7 +272,7 @@ impl Replay {
         let wanted: Vec<&Journaled> = self.segments.values().filter(is_wanted).collect();
         // It is opened before the writes, so that it reports if they fail.
         let whole_fs = (wanted.len() >= MANY).then(|| fs.whole(&self.dir).unwrap_or_default());
-        let whole_fs = whole_fs.flatten();
+        let whole_fs = whole_fs.flatten().filter(|it| it.reports_all_errors());
         let mut outcomes = self.replay_all(fs, &wanted, whole_fs.as_deref(), threads);
         if let Some(Err(error)) = whole_fs.map(|whole_fs| whole_fs.sync_all()) {
             tracing::warn!(%error, "cannot sync the whole file system, replaying and syncing each segment separately");

@@ -56,6 +56,10 @@ impl Platform for Linux {
             && self.file_system(file) == FileSystem::Local
     }
 
+    fn reports_failed_commits(&self) -> bool {
+        syncfs_reports_commits(&rustix::system::uname().release().to_string_lossy())
+    }
+
     fn sync_file_system(&self, file: &File) -> io::Result<()> {
         Ok(rustix::fs::syncfs(file)?)
     }
@@ -128,14 +132,30 @@ fn splice_all(
 
 /// Since Linux 5.8, `syncfs` returns an error if a write to the file system has failed since the descriptor was opened.
 fn syncfs_reports_errors(release: &str) -> bool {
+    is_at_least(release, (5, 8))
+}
+
+/// Before Linux 5.17, `syncfs` ignored the outcome of the commit of the file system's log.
+fn syncfs_reports_commits(release: &str) -> bool {
+    is_at_least(release, (5, 17))
+}
+
+fn is_at_least(release: &str, wanted: (u32, u32)) -> bool {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut next = || numbers.next().and_then(|text| text.parse::<u32>().ok());
-    matches!((next(), next()), (Some(major), Some(minor)) if (major, minor) >= (5, 8))
+    matches!((next(), next()), (Some(major), Some(minor)) if (major, minor) >= wanted)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn syncfs_reports_commits_since_linux_5_17() {
+        let releases = ["5.14.0-427.el9", "5.16.20", "5.17.0", "6.1"];
+        let trusted = releases.map(syncfs_reports_commits);
+        assert_eq!(trusted, [false, false, true, true]);
+    }
 
     #[test]
     fn syncfs_reports_errors_since_linux_5_8() {

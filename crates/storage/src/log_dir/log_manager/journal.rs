@@ -368,13 +368,16 @@ impl Journal {
                 failed.push(Arc::downgrade(log));
             }
         };
+        // Most of them would take one sync, and not several as in a flush.
+        let small_ones_share = self.shared.is_worth((logs.len() - large) / 2);
         for (index, log) in logs.iter().enumerate() {
             // The large ones one after the other, so that a commit never waits for the disk behind much.
             let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
             let rest = &logs[index..];
-            // Most of them would take one sync, and not several as in a flush.
-            if (is_urgent || index >= large) && self.shared.is_worth(rest.len() / 2) {
-                self.shared.flush(rest).iter().for_each(sync);
+            if is_urgent && self.shared.is_possible(rest.len() / 2)
+                || index == large && small_ones_share && self.shared.is_quick()
+            {
+                self.shared.flush_anyway(rest).iter().for_each(sync);
                 break;
             }
             sync(log);
@@ -425,7 +428,8 @@ impl Journal {
         }
     }
 
-    pub(super) fn count_opened_log(&self) {
+    pub(super) fn add_opened_log(&self, log: &Arc<PartitionLog>) {
+        self.shared.add(log);
         self.opened_logs.fetch_add(1, Ordering::Relaxed);
     }
 

@@ -333,7 +333,7 @@ impl LogManager {
         let mut logs = unpoisoned(self.logs.write());
         logs.insert(tp.clone(), Arc::clone(log));
         drop(logs);
-        log.journal().count_opened_log();
+        log.journal().add_opened_log(log);
         // The checkpointed offsets must be kept until the log is registered and provides its own.
         lock(&self.dirs[log.dir_index()].checkpoints)
             .unopened

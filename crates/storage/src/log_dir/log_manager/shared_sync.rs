@@ -2,11 +2,12 @@
 //!
 //! Such a sync also waits for what other programs have written, so it is worth it only for many logs. It only ever saves
 //! syncs: a log that it cannot serve is left to the caller, who flushes it by itself. That is so for all logs if the file
-//! system has no such sync, or once it has failed. `log/shared_flush.rs` has the steps of each log.
+//! system has no such sync, once it has failed, and while the logs of the directory have much to write.
+//! `log/shared_flush.rs` has the steps of each log.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 
 use super::{LogManager, PartitionLog};
 use crate::fs::{Fs, WholeFs};
@@ -20,33 +21,65 @@ const MANY: usize = 32;
 /// the writes of the journal would queue behind them.
 const LARGE: u64 = 256 << 10;
 
+/// With this many unsynced bytes in all logs, a sync of the file system may take seconds. Producers with acks=1 leave that.
+const MAX_BACKLOG: u64 = 256 << 20;
+
 /// The file system of a data directory.
 pub(super) struct SharedSync {
     fs: Arc<dyn Fs>,
     /// `None` if it cannot be synced as a whole.
     whole_fs: Option<Box<dyn WholeFs>>,
+    reports_all_errors: bool,
     /// Held during a sync. The kernel reports a failed write once, so the second of two syncs could succeed.
     syncing: Mutex<()>,
     has_failed: AtomicBool,
     /// Held during a flush, because two of them would take the logs from each other.
     flushing: Mutex<()>,
     many: AtomicUsize,
+    max_backlog: AtomicU64,
+    /// The logs that were opened in the data directory.
+    logs: Mutex<Vec<Weak<PartitionLog>>>,
 }
 
 impl SharedSync {
     pub(super) fn new(fs: &Arc<dyn Fs>, dir: &Path) -> Self {
+        let whole_fs = fs.whole(dir).unwrap_or_default();
         Self {
             fs: Arc::clone(fs),
-            whole_fs: fs.whole(dir).unwrap_or_default(),
+            reports_all_errors: whole_fs.as_ref().is_some_and(|it| it.reports_all_errors()),
+            whole_fs,
             syncing: Mutex::default(),
             has_failed: AtomicBool::new(false),
             flushing: Mutex::default(),
             many: AtomicUsize::new(MANY),
+            max_backlog: AtomicU64::new(MAX_BACKLOG),
+            logs: Mutex::default(),
         }
     }
 
-    /// Whether this many logs share a sync.
+    pub(super) fn add(&self, log: &Arc<PartitionLog>) {
+        let mut logs = lock(&self.logs);
+        if logs.len() == logs.capacity() {
+            logs.retain(|log| log.strong_count() > 0);
+        }
+        logs.push(Arc::downgrade(log));
+    }
+
+    /// Whether a sync would have little to write, as far as our logs tell. This locks each of them.
+    pub(super) fn is_quick(&self) -> bool {
+        let logs = lock(&self.logs).clone();
+        let logs = logs.iter().filter_map(Weak::upgrade);
+        let backlog: u64 = logs.map(|log| log.lock().unsynced_bytes()).sum();
+        backlog <= self.max_backlog.load(Ordering::Relaxed)
+    }
+
+    /// Whether this many logs share a sync, if it is quick.
     pub(super) fn is_worth(&self, logs: usize) -> bool {
+        self.is_possible(logs) && self.reports_all_errors
+    }
+
+    /// Whether this many logs share a sync if the journal is about to be full.
+    pub(super) fn is_possible(&self, logs: usize) -> bool {
         logs >= self.many.load(Ordering::Relaxed)
             && self.whole_fs.is_some()
             && !self.has_failed.load(Ordering::Relaxed)
@@ -91,9 +124,14 @@ impl SharedSync {
 
     /// Flush these logs with at most two syncs, if they are many. Returns those that are not flushed.
     pub(super) fn flush(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
-        if !self.is_worth(logs.len()) {
-            return logs.to_vec();
+        match self.is_worth(logs.len()) && self.is_quick() {
+            true => self.flush_anyway(logs),
+            false => logs.to_vec(),
         }
+    }
+
+    /// As [`Self::flush`], for a caller who has decided that it is worth it.
+    pub(super) fn flush_anyway(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
         let _one_at_a_time = lock(&self.flushing);
         let mut flushes = self.begin(logs, Log::begin_shared_flush);
         let mut is_synced = !flushes.is_empty() && self.sync();
@@ -122,7 +160,7 @@ impl SharedSync {
         let mut done = vec![false; logs.len()];
         let is_wanted = |log: &Log| log.allows_journal() && wanted(log);
         let indexes = Vec::from_iter((0..logs.len()).filter(|at| is_wanted(&logs[*at].lock())));
-        if !self.is_worth(indexes.len()) {
+        if !self.is_worth(indexes.len()) || !self.is_quick() {
             return done;
         }
         let logs = Vec::from_iter(indexes.iter().map(|at| Arc::clone(&logs[*at])));
@@ -154,6 +192,13 @@ impl LogManager {
     pub fn share_syncs_from(&self, logs: usize) {
         for journal in self.journals() {
             journal.shared.many.store(logs, Ordering::Relaxed);
+        }
+    }
+
+    /// Share no sync while the logs of a data directory have more than `bytes` to write. The default is 256 MiB.
+    pub fn share_syncs_up_to(&self, bytes: u64) {
+        for journal in self.journals() {
+            journal.shared.max_backlog.store(bytes, Ordering::Relaxed);
         }
     }
 

@@ -278,6 +278,18 @@ fn a_roll_after_a_write_or_a_roll_that_was_taken_back_is_flushed() {
     assert!(!undone.contains(&0), "{undone:?}");
 }
 
+#[test]
+fn nobody_waits_for_a_shared_sync_while_another_log_has_much_to_write() {
+    let broker = Broker::wide(CrashFs::default(), MANY);
+    broker.manager.share_syncs_up_to(20_000);
+    let (busy, others) = broker.logs.split_first().unwrap();
+    produce(busy, 20_000);
+    others.iter().for_each(|log| produce(log, 10));
+    assert!(!broker.journal().commit_by_sync(others).contains(&true));
+    busy.flush().unwrap();
+    assert!(!broker.journal().commit_by_sync(others).contains(&false));
+}
+
 fn version(disk: &CrashFs) -> u8 {
     read(disk, path()).unwrap()[15]
 }
