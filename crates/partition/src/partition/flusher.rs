@@ -52,6 +52,8 @@ struct Queue {
     jobs: VecDeque<Job>,
     /// One for each journal that has a round queued or running.
     rounds: Vec<NextRound>,
+    /// One for each journal whose partitions share a sync now, with those that wait for its end.
+    shared_syncs: Vec<(Arc<Journal>, Vec<Arc<Partition>>)>,
     gathering: Gathering,
     threads: usize,
     /// Number of threads that sleep, and of those that are about to look for a job.
@@ -161,9 +163,8 @@ impl Flusher {
         if wait.is_unfinished() && queue.count_request() {
             self.0.gathered.notify_all();
         }
-        let is_short = |job: &Job| !matches!(job, Job::Maintain(..));
         while wait.is_unfinished()
-            && let Some(at) = queue.jobs.iter().position(is_short)
+            && let Some(at) = queue.jobs.iter().position(|job| queue.is_short(job))
             && let Some(job) = queue.jobs.remove(at)
         {
             queue = self.0.run_job(queue, job, Runner::Caller);
@@ -223,6 +224,19 @@ impl Queue {
                 });
             }
         }
+    }
+
+    /// Whether a thread that has other work may run `job`, which is in the queue.
+    fn is_short(&self, job: &Job) -> bool {
+        match job {
+            Job::Round(_) | Job::FlushAlone(_) => true,
+            Job::Flush(it) => !it.log.journal().is_worth_shared_sync(self.jobs.len()),
+            Job::Maintain(..) => false,
+        }
+    }
+
+    fn shared_sync_of(&self, journal: &Arc<Journal>) -> Option<usize> {
+        (self.shared_syncs.iter()).position(|(of, _)| Arc::ptr_eq(of, journal))
     }
 
     fn round_of(&self, journal: &Arc<Journal>) -> Option<usize> {
@@ -350,7 +364,8 @@ impl Shared {
         }
     }
 
-    /// Serve `first`, and all partitions of its data directory that wait for a flush, with one sync.
+    /// Serve `first`, and all partitions of its data directory that wait for a flush, with one sync. A directory has one
+    /// of these at a time, so that threads are left for the rounds.
     fn run_shared_sync<'a>(
         self: &'a Arc<Self>,
         mut queue: MutexGuard<'a, Queue>,
@@ -365,14 +380,25 @@ impl Shared {
             }
         }
         self.wake(queue);
-        let outcome = self.commit(
-            &journal,
-            partitions,
-            Journal::commit_by_sync,
-            Job::FlushAlone,
-        );
+        let (sharing, alone): (Vec<_>, Vec<_>) =
+            (partitions.into_iter()).partition(|it| journal.wants_shared_sync(&it.log));
         let mut queue = self.lock();
-        for partition in outcome.again {
+        queue.jobs.extend(alone.into_iter().map(Job::FlushAlone));
+        if !journal.is_worth_shared_sync(sharing.len()) {
+            queue.jobs.extend(sharing.into_iter().map(Job::FlushAlone));
+            return queue;
+        }
+        if let Some(at) = queue.shared_sync_of(&journal) {
+            queue.shared_syncs[at].1.extend(sharing);
+            return queue;
+        }
+        queue.shared_syncs.push((Arc::clone(&journal), Vec::new()));
+        self.wake(queue);
+        let outcome = self.commit(&journal, sharing, Journal::commit_by_sync, Job::FlushAlone);
+        let mut queue = self.lock();
+        let ended = queue.shared_sync_of(&journal);
+        let waiting = ended.map(|at| queue.shared_syncs.swap_remove(at).1);
+        for partition in waiting.into_iter().flatten().chain(outcome.again) {
             queue.add(partition);
         }
         queue.jobs.extend(outcome.jobs);

@@ -169,15 +169,22 @@ impl Journal {
             return vec![false; logs.len()];
         }
         let is_ready = self.is_ready();
-        // A long run in the same segment needs one sync, and several of these in parallel write it sooner.
-        let saves_syncs =
-            |log: &Log| !is_ready || !log.has_mark() || log.has_rolled_since_durable();
-        let is_wanted = |log: &Log| saves_syncs(log) && !log.has_too_many_unflushed_segments();
-        let done = self.shared.commit(logs, is_wanted);
+        let done = self.shared.commit(logs, |log| self.saves_syncs_of(log));
         for _ in done.iter().filter(|is_done| **is_done && !is_ready) {
             self.count_flush();
         }
         done
+    }
+
+    /// Whether `log` gains anything from [`Self::commit_by_sync`].
+    pub fn wants_shared_sync(&self, log: &PartitionLog) -> bool {
+        self.saves_syncs_of(&log.lock())
+    }
+
+    fn saves_syncs_of(&self, log: &Log) -> bool {
+        // A long run in the same segment needs one sync, and several of these in parallel write it sooner.
+        let needs_several = !self.is_ready() || !log.has_mark() || log.has_rolled_since_durable();
+        needs_several && log.allows_journal() && !log.has_too_many_unflushed_segments()
     }
 
     /// Lock the journal once it has room for a frame. `None` if it cannot be written.
