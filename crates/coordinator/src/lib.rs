@@ -27,6 +27,7 @@
 //! | When is a group refused? | `coordinator/group/memory.rs` reserves what each kind of group estimates in its `footprint.rs` |
 //! | When does an open transaction time out? | `coordinator/transaction/timeout.rs` |
 //! | What do consumer, share and streams groups have in common? | `coordinator/group/modern_group.rs` |
+//! | Why does a heartbeat cost the same in a group of any size? | `ModernGroup::set_member` updates counts, a draft shares the maps of its group (`coordinator/group/shared_map.rs`), and `topics_cache.rs` beside it keeps what depends on topics |
 //! | Where does the lag of a group come from? | `coordinator/group/lag.rs`; `lag/leaders.rs` beside it asks other brokers, and `lag/remote_lags.rs` keeps their answers |
 //! | Which offset commits are accepted? | `coordinator/group/offset_commit.rs` |
 

@@ -22,6 +22,7 @@ pub mod topics;
 pub mod transactional_offsets;
 
 mod admission;
+mod assigned_counts;
 mod classic;
 mod consumer;
 mod describe;
@@ -40,10 +41,15 @@ mod offsets_topic;
 mod partition_for;
 mod rebalances;
 mod shard_state;
+mod shared_map;
+mod steps;
 mod streams;
 mod streams_membership;
+mod subscribed_topics;
+mod tally;
 mod timer;
 mod too_large;
+mod topics_cache;
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -402,7 +408,7 @@ impl GroupShard {
             }
             _ => {}
         }
-        let is_long = memory.is_large(&group);
+        let is_long = memory.has_large_members(&group);
         self.note_cause(&group, &record);
         computation::run(is_long, || {
             self.replay_modern(kind, &group, is_tombstone, record)

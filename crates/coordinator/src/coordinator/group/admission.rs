@@ -3,8 +3,8 @@
 use super::GroupShard;
 use super::message::GroupRequest;
 
-/// From this number of partitions on, a commit is a long computation.
-const MANY_PARTITIONS: usize = 1_000;
+/// From this number of partitions on, the work for a commit or for a member is a long computation.
+pub(super) const MANY_PARTITIONS: usize = 1_000;
 
 /// The group that a request may change, if it is a single one.
 pub(super) fn group_of(request: &GroupRequest) -> Option<&str> {
@@ -40,6 +40,21 @@ impl GroupShard {
                 let counts = request.topics.iter().map(|topic| topic.partitions.len());
                 counts.sum::<usize>() >= MANY_PARTITIONS
             }
+            GroupRequest::SyncGroup(request) if request.assignments.is_empty() => {
+                memory.has_large_members(&request.group_id)
+            }
+            GroupRequest::ConsumerGroupHeartbeat(..)
+            | GroupRequest::ShareGroupHeartbeat(..)
+            | GroupRequest::StreamsGroupHeartbeat(..) => {
+                group_of(request).is_some_and(|group| memory.has_large_members(group))
+            }
+            GroupRequest::OffsetFetch(request, ..) => match &request.topics {
+                Some(topics) => {
+                    let counts = topics.iter().map(|it| 1 + it.partition_indexes.len());
+                    counts.sum::<usize>() >= MANY_PARTITIONS
+                }
+                None => memory.is_shard_large(),
+            },
             other => match group_of(other) {
                 Some(group) => memory.is_large(group),
                 None => memory.is_shard_large(),

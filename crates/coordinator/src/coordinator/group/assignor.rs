@@ -3,6 +3,7 @@
 //! Pure functions: their input is the members with their subscriptions and previous assignments, and the partition
 //! counts of the topics.
 
+mod group_spec;
 mod range;
 pub mod simple;
 mod uniform;
@@ -12,8 +13,15 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
+pub(super) use self::group_spec::GroupSpec;
+
 /// Partitions by topic; topics without assigned partitions are left out.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<i32>>;
+
+/// Number of partitions in all topics.
+pub(super) fn partition_count(assignment: &Assignment) -> usize {
+    assignment.values().map(BTreeSet::len).sum()
+}
 
 /// The assignor's view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,9 +85,19 @@ impl Assignor {
         members: &AssignorMembers,
         sizes: &BTreeMap<TopicId, i32>,
     ) -> BTreeMap<Arc<str>, Assignment> {
+        let assigned = self.assign_to(&GroupSpec::of(members), sizes);
+        members.keys().cloned().zip(assigned).collect()
+    }
+
+    /// As [`Self::assign`], in the order of the members.
+    pub(super) fn assign_to(
+        self,
+        group: &GroupSpec<'_>,
+        sizes: &BTreeMap<TopicId, i32>,
+    ) -> Vec<Assignment> {
         match self {
-            Self::Uniform => uniform::assign(members, sizes),
-            Self::Range => range::assign(members, sizes),
+            Self::Uniform => uniform::assign(group, sizes),
+            Self::Range => range::assign(group, sizes),
         }
     }
 }

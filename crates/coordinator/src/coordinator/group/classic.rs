@@ -10,6 +10,7 @@ mod heartbeat;
 mod join;
 mod leave;
 mod member;
+mod members;
 mod rebalance;
 mod session_timeout;
 mod state;

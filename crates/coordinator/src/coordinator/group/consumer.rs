@@ -6,6 +6,7 @@
 //! changes to the group itself.
 
 mod classic_member;
+mod counts;
 mod current_assignment;
 mod downgrade;
 mod draft;

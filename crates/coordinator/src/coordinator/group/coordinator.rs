@@ -1,10 +1,11 @@
 //! The group coordinator of this broker: runs the shards of `__consumer_offsets` and routes requests to them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -177,7 +178,7 @@ impl GroupCoordinator {
     /// The configuration of a group: its own configs, and the broker's for the others.
     #[deprecated(note = "read a group's configs with DescribeConfigs")]
     pub fn config_of(&self, group: &str) -> DynamicGroupConfig {
-        self.view.group(group)
+        self.view.group(group).into_owned()
     }
 
     /// Numbers of shards of this broker that are loading, active and failed.
@@ -370,7 +371,11 @@ struct ImageView {
     image: ArcSwap<MetadataImage>,
     /// Offset of the last image that added topics (`lastMetadataImageWithNewTopics`).
     last_image_with_new_topics: AtomicI64,
+    /// See [`Topics::changes`].
+    topic_changes: AtomicU64,
     config: BrokerConfig,
+    /// The configuration of groups without configs of their own.
+    defaults: DynamicGroupConfig,
 }
 
 impl ImageView {
@@ -378,13 +383,18 @@ impl ImageView {
         Self {
             last_image_with_new_topics: AtomicI64::new(image.provenance.last_contained_offset.0),
             image: ArcSwap::from_pointee(image.clone()),
+            topic_changes: AtomicU64::new(0),
             config: config.clone(),
+            defaults: dynamic_group::effective(&BTreeMap::new(), config),
         }
     }
 
-    fn group(&self, group: &str) -> DynamicGroupConfig {
+    fn group(&self, group: &str) -> Cow<'_, DynamicGroupConfig> {
         let image = self.image.load();
-        dynamic_group::effective(image.configs.group(group), &self.config)
+        match image.configs.group(group) {
+            own if own.is_empty() => Cow::Borrowed(&self.defaults),
+            own => Cow::Owned(dynamic_group::effective(own, &self.config)),
+        }
     }
 
     fn update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
@@ -393,6 +403,12 @@ impl ImageView {
             let offset = image.provenance.last_contained_offset.0;
             self.last_image_with_new_topics
                 .store(offset, Ordering::Release);
+        }
+        let has_grown = delta.changed_topics().any(|topic| {
+            (topic.before).is_none_or(|it| it.partition_count() != topic.after.partition_count())
+        });
+        if has_grown || delta.deleted_topics().next().is_some() {
+            self.topic_changes.fetch_add(1, Ordering::Release);
         }
     }
 }
@@ -420,15 +436,14 @@ impl DynamicConfigs for ImageView {
     }
 
     fn streams(&self, group: &str) -> StreamsSettings {
-        let image = self.image.load();
-        let config = dynamic_group::effective(image.configs.group(group), &self.config);
+        let config = self.group(group);
         StreamsSettings {
             session_timeout_ms: config.streams_session_timeout_ms,
             heartbeat_interval_ms: config.streams_heartbeat_interval_ms,
             initial_rebalance_delay_ms: config.streams_initial_rebalance_delay_ms,
             assignment_interval_ms: config.streams_assignment_interval_ms,
             num_standby_replicas: config.streams_num_standby_replicas,
-            rack_aware_assignment_tags: config.streams_rack_aware_assignment_tags,
+            rack_aware_assignment_tags: config.streams_rack_aware_assignment_tags.clone(),
             ..StreamsSettings::default()
         }
     }
@@ -461,6 +476,10 @@ impl Topics for ImageView {
     fn version(&self) -> i64 {
         self.last_image_with_new_topics.load(Ordering::Acquire)
     }
+
+    fn changes(&self) -> Option<u64> {
+        Some(self.topic_changes.load(Ordering::Acquire))
+    }
 }
 
 fn topic_view(topic: &TopicImage) -> group::topics::Topic {
@@ -474,7 +493,10 @@ fn topic_view(topic: &TopicImage) -> group::topics::Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
+    use crate::metadata::record::{
+        ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord,
+        TopicRecord,
+    };
     use ottla_protocol::ids::Offset;
 
     #[test]
@@ -507,5 +529,34 @@ mod tests {
             value: Some("1".to_owned()),
         };
         assert_eq!(apply(5, config.into()), (2, 4));
+    }
+
+    #[test]
+    fn changes_of_topics_are_counted_but_not_those_of_leaders() {
+        let view = ImageView::new(&MetadataImage::default(), &BrokerConfig::default());
+        let counts = |record: MetadataRecord| {
+            let before = view.changes();
+            let mut delta = MetadataDelta::new(view.image.load_full());
+            delta.replay(&record).unwrap();
+            view.update(&delta, &Arc::new(delta.image().clone()));
+            view.changes() > before
+        };
+        let (name, topic_id) = ("t".to_owned(), TopicId(Uuid::from_u128(1)));
+        assert!(counts(TopicRecord { name, topic_id }.into()));
+        let partition = PartitionRecord {
+            topic_id,
+            replicas: vec![BrokerId(1), BrokerId(2)],
+            isr: vec![BrokerId(1), BrokerId(2)],
+            leader: BrokerId(1),
+            ..Default::default()
+        };
+        assert!(counts(partition.into()));
+        let election = PartitionChangeRecord {
+            topic_id,
+            leader: BrokerId(2),
+            ..Default::default()
+        };
+        assert!(!counts(election.into()));
+        assert!(counts(RemoveTopicRecord { topic_id }.into()));
     }
 }

@@ -10,7 +10,7 @@ pub(super) struct Draft<T: GroupType> {
 }
 
 impl<T: GroupType> Draft<T> {
-    /// Start with an unchanged copy of `group`.
+    /// Start with an unchanged copy of `group`, which takes constant time.
     pub(super) fn new(group: &ModernGroup<T>) -> Self {
         Self {
             group: group.clone(),

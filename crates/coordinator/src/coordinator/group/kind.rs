@@ -140,7 +140,18 @@ impl Group {
             Self::Classic(group) => group.release_unused(),
             Self::Consumer(group) => group.release_unused(),
             Self::Streams(group) => group.release_unused(),
-            Self::Share(group) => group.release_unused(),
+            Self::Share(_) => {}
+        }
+    }
+
+    /// Panic unless all that the group counts or caches is what a walk over its members finds.
+    #[cfg(test)]
+    pub(super) fn recount(&self, topics: &dyn super::topics::Topics) {
+        match self {
+            Self::Classic(group) => group.recount(),
+            Self::Consumer(group) => group.recount(topics),
+            Self::Streams(group) => group.recount(topics),
+            Self::Share(group) => group.recount(topics),
         }
     }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use super::footprint::Footprint;
 use super::timer::TimerKey;
 use super::{Group, GroupShard};
-use crate::computation;
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
 
 /// From this size on, work in proportion to a group or a shard may take more than a millisecond, bytes.
@@ -42,6 +41,7 @@ struct Account {
     reserved: Footprint,
     /// False until the request that creates the group is complete.
     exists: bool,
+    member_count: usize,
 }
 
 /// The reservations of a shard.
@@ -75,7 +75,8 @@ impl GroupMemory {
 
     /// Reserve what the group lacks to have this footprint.
     pub(super) fn admit(&mut self, id: &str, wanted: Footprint) -> Result<(), LimitReached> {
-        let Account { reserved, exists } = self.accounts.get(id).copied().unwrap_or_default();
+        let account = self.accounts.get(id).copied().unwrap_or_default();
+        let reserved = account.reserved;
         let members = wanted.members.saturating_sub(reserved.members);
         let offsets = wanted.offsets.saturating_sub(reserved.offsets);
         if members == 0 && offsets == 0 {
@@ -91,8 +92,11 @@ impl GroupMemory {
             members: reserved.members + members,
             offsets: reserved.offsets + offsets,
         };
-        self.accounts
-            .insert(id.into(), Account { reserved, exists });
+        let account = Account {
+            reserved,
+            ..account
+        };
+        self.accounts.insert(id.into(), account);
         self.touch(id);
         Ok(())
     }
@@ -140,6 +144,14 @@ impl GroupMemory {
         reserved.is_some_and(|reserved| reserved.members + reserved.offsets >= LARGE)
     }
 
+    /// Whether work in proportion to an average member of the group is a long computation.
+    pub(super) fn has_large_members(&self, id: &str) -> bool {
+        self.accounts.get(id).is_some_and(|account| {
+            let Footprint { members, offsets } = account.reserved;
+            members + offsets >= LARGE * account.member_count.max(1)
+        })
+    }
+
     /// Whether work in proportion to all groups and offsets of the shard is a long computation.
     pub(super) fn is_shard_large(&self) -> bool {
         self.members.bytes() + self.offsets.bytes() >= LARGE
@@ -155,9 +167,12 @@ impl GroupMemory {
             if keeps_most && !group.is_empty() {
                 reserved.members = reserved.members.max(before.members);
             }
-            let exists = true;
-            self.accounts
-                .insert(Arc::clone(id), Account { reserved, exists });
+            let account = Account {
+                reserved,
+                exists: true,
+                member_count: group.member_count(),
+            };
+            self.accounts.insert(Arc::clone(id), account);
         }
         let (members, offsets) = (&mut self.members, &mut self.offsets);
         members.set(members.bytes() - before.members + reserved.members);
@@ -177,8 +192,7 @@ impl GroupShard {
         memory.measure_offsets(self.offsets.bytes());
         if !memory.touched.is_empty() {
             for id in std::mem::take(&mut memory.touched) {
-                let group = self.groups.get_mut(&id);
-                computation::run(memory.is_large(&id), || memory.measure(&id, group, true));
+                memory.measure(&id, self.groups.get_mut(&id), true);
             }
         }
         for (id, member) in std::mem::take(&mut memory.doubtful) {

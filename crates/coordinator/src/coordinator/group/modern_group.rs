@@ -2,18 +2,23 @@
 //!
 //! Each change of the group bumps its epoch. A target assignment is computed for that epoch, and each member moves
 //! towards its part of it with its heartbeats. The state is the result of the group's records.
+//!
+//! Only the computation of a target assignment walks the members. What else depends on all of them is counted as records
+//! are replayed, and a copy of the group shares its maps with the original.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 
+use super::admission::MANY_PARTITIONS;
 use super::heartbeat_error::{HeartbeatError, reject};
 use super::member_state::MemberState;
 use super::rebalances::member_name;
 use super::records::{ConsumerGroupKey, ConsumerGroupMemberKey, GroupRecord};
 use super::shard_state::ShardState;
+use super::shared_map::SharedMap;
+use super::tally::Tally;
 
 /// Epoch of a new group. Its first member joins in the next one.
 pub(super) const INITIAL_EPOCH: i32 = 1;
@@ -34,6 +39,23 @@ pub(super) trait GroupType: Clone + Default {
 
     /// The records that delete a member.
     fn member_tombstones(group: &ModernGroup<Self>, id: &str) -> [GroupRecord; 3];
+
+    /// A member joins, changes or leaves.
+    fn count_member(&mut self, before: Option<&Self::Member>, after: Option<&Self::Member>);
+
+    /// The target assignment of a member changes.
+    fn count_target(&mut self, before: Option<&Self::Assignment>, after: Option<&Self::Assignment>);
+
+    /// The memory that counts for the member `id` of `group` alone.
+    fn member_bytes(
+        group: &str,
+        id: &str,
+        member: &Self::Member,
+        target: Option<&Self::Assignment>,
+    ) -> usize;
+
+    /// Number of partitions or tasks.
+    fn size(assignment: &Self::Assignment) -> usize;
 }
 
 /// A member of any of these groups.
@@ -50,6 +72,9 @@ pub(super) trait ModernMember {
 
     /// Its progress towards the target assignment.
     fn state(&self) -> MemberState;
+
+    /// Number of partitions or tasks that it has, or still has to revoke.
+    fn size(&self) -> usize;
 
     /// Validate the member epoch in a request for offsets.
     fn check_epoch(&self, epoch: i32) -> Result<(), ResponseError> {
@@ -72,10 +97,16 @@ pub(super) struct ModernGroup<T: GroupType> {
     pub(super) target_epoch: i32,
     /// When it was computed, ms since the Unix epoch; 0 if the next one need not wait.
     target_timestamp: i64,
-    pub(super) target: BTreeMap<Arc<str>, T::Assignment>,
-    pub(super) members: BTreeMap<Arc<str>, T::Member>,
+    /// Changed only by [`Self::replay_target`].
+    pub(super) target: SharedMap<Arc<str>, T::Assignment>,
+    /// Changed only by [`Self::set_member`].
+    pub(super) members: SharedMap<Arc<str>, T::Member>,
+    /// The epochs of the members that are stable.
+    stable: Tally<i32>,
+    /// The sum of [`GroupType::member_bytes`].
+    pub(super) member_bytes: usize,
     /// Member id by `group.instance.id`. Share groups have no static members.
-    pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
+    pub(super) static_members: SharedMap<Arc<str>, Arc<str>>,
     pub(super) specific: T,
 }
 
@@ -88,9 +119,11 @@ impl<T: GroupType> ModernGroup<T> {
             metadata_hash: 0,
             target_epoch: INITIAL_EPOCH,
             target_timestamp: 0,
-            target: BTreeMap::new(),
-            members: BTreeMap::new(),
-            static_members: BTreeMap::new(),
+            target: SharedMap::default(),
+            members: SharedMap::default(),
+            stable: Tally::default(),
+            member_bytes: 0,
+            static_members: SharedMap::default(),
             specific: T::default(),
         }
     }
@@ -107,10 +140,44 @@ impl<T: GroupType> ModernGroup<T> {
 
     /// Apply the record of a member's target assignment, or its tombstone.
     pub(super) fn replay_target(&mut self, member: String, target: Option<T::Assignment>) {
-        match target {
-            Some(target) => self.target.insert(member.into(), target),
-            None => self.target.remove(&*member),
-        };
+        let (before, after) = (self.target.get(&*member), target.as_ref());
+        if let Some(known) = self.members.get(&*member) {
+            self.member_bytes += T::member_bytes(&self.id, &member, known, after);
+            self.member_bytes -= T::member_bytes(&self.id, &member, known, before);
+        }
+        self.specific.count_target(before, after);
+        self.target.set(member.into(), target);
+    }
+
+    /// Add or replace a member, or with `None` remove it.
+    pub(super) fn set_member(&mut self, id: Arc<str>, member: Option<T::Member>) {
+        let (before, after) = (self.members.get(&id), member.as_ref());
+        let target = self.target.get(&id);
+        let bytes = |member| T::member_bytes(&self.id, &id, member, target);
+        self.member_bytes = self.member_bytes + after.map_or(0, bytes) - before.map_or(0, bytes);
+        let epochs = [before, after].map(|member| member.and_then(stable_epoch));
+        self.stable.replace(epochs[0].as_ref(), epochs[1].as_ref());
+        self.specific.count_member(before, after);
+        self.members.set(id, member);
+    }
+
+    /// Whether the member has, or is to get, so much that a step towards its target is a long computation.
+    pub(super) fn is_member_large(&self, id: &str) -> bool {
+        let current = self.members.get(id).map_or(0, ModernMember::size);
+        current + self.target.get(id).map_or(0, T::size) >= MANY_PARTITIONS
+    }
+
+    /// Panic unless the counts that all types of groups have are what a walk over the members finds.
+    #[cfg(test)]
+    pub(super) fn recount_members(&self) {
+        let members = || self.members.values();
+        self.stable
+            .assert_counts(members().filter_map(stable_epoch));
+        let is_reconciled = members().all(|member| self.has_target(member));
+        assert_eq!(self.is_reconciled(), is_reconciled);
+        let bytes = (self.members.iter())
+            .map(|(id, member)| T::member_bytes(&self.id, id, member, self.target.get(id)));
+        assert_eq!(self.member_bytes, bytes.sum::<usize>());
     }
 
     /// Forget the instance id of `member`, unless a new instance has taken it over.
@@ -121,17 +188,6 @@ impl<T: GroupType> ModernGroup<T> {
         if (self.static_members.get(instance_id)).is_some_and(|current| **current == *member) {
             self.static_members.remove(instance_id);
         }
-    }
-
-    /// Free the nodes that the maps keep when they become empty. False if they are in use.
-    pub(super) fn release_empty_maps(&mut self) -> bool {
-        let is_unused = self.members.is_empty() && self.target.is_empty();
-        if is_unused {
-            self.members.clear();
-            self.static_members.clear();
-            self.target.clear();
-        }
-        is_unused
     }
 
     /// Whether the group has no members.
@@ -197,7 +253,7 @@ impl<T: GroupType> ModernGroup<T> {
 
     /// Whether all members have their complete target assignment.
     pub(super) fn is_reconciled(&self) -> bool {
-        self.members.values().all(|member| self.has_target(member))
+        self.stable.get(&self.target_epoch) == self.members.len()
     }
 
     /// Whether a member still lacks its part of the assignment for the group epoch.
@@ -276,4 +332,8 @@ impl<T: GroupType> ModernGroup<T> {
             member_id: id.to_owned(),
         }
     }
+}
+
+fn stable_epoch(member: &impl ModernMember) -> Option<i32> {
+    (member.state() == MemberState::Stable).then(|| member.epoch())
 }

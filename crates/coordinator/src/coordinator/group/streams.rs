@@ -16,6 +16,7 @@ mod footprint;
 mod group;
 mod heartbeat;
 mod member;
+mod reported_offsets;
 mod status;
 mod tasks;
 mod topology;

@@ -6,6 +6,7 @@ mod cluster;
 mod consumer;
 mod consumer_client;
 mod consumer_simulation;
+mod costs;
 mod delayed_requests;
 mod expiration;
 mod harness;

@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
+use super::admission::MANY_PARTITIONS;
+use crate::computation;
+
 /// A topic as the assignors see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
@@ -26,6 +29,11 @@ pub trait Topics: Debug + Send + Sync {
     fn names(&self) -> Vec<Arc<str>>;
     /// Increases whenever topics are created, but only after [`Self::names`] includes them.
     fn version(&self) -> i64;
+    /// Increases whenever a topic is created, is deleted or gets more partitions, but only after the other methods show
+    /// that. With `None`, each heartbeat looks up all topics of its group.
+    fn changes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// A hash that changes whenever one of these topics is created, deleted or gets more partitions; 0 if none exists. The
@@ -34,13 +42,16 @@ pub(super) fn metadata_hash<'a>(
     names: impl IntoIterator<Item = &'a str>,
     topics: &dyn Topics,
 ) -> i64 {
-    let mut hash = Fnv::default();
-    for topic in names.into_iter().filter_map(|name| topics.by_name(name)) {
-        hash.write(topic.id.0.as_bytes());
-        hash.write(topic.name.as_bytes());
-        hash.write(&topic.partitions.to_be_bytes());
-    }
-    hash.finish()
+    let names: Vec<&str> = names.into_iter().collect();
+    computation::run(names.len() >= MANY_PARTITIONS, || {
+        let mut hash = Fnv::default();
+        for topic in names.iter().filter_map(|name| topics.by_name(name)) {
+            hash.write(topic.id.0.as_bytes());
+            hash.write(topic.name.as_bytes());
+            hash.write(&topic.partitions.to_be_bytes());
+        }
+        hash.finish()
+    })
 }
 
 /// 64-bit FNV-1a. The hash is only compared with hashes computed here; one computed by Kafka just counts as a change.

@@ -2,34 +2,33 @@
 //! one.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
-use super::{Assignment, AssignorMembers};
+use super::{Assignment, GroupSpec};
 
 /// See [`super::Assignor::assign`].
-pub(super) fn assign(
-    members: &AssignorMembers,
-    sizes: &BTreeMap<TopicId, i32>,
-) -> BTreeMap<Arc<str>, Assignment> {
-    let mut assigned: BTreeMap<Arc<str>, Assignment> = members
-        .keys()
-        .map(|id| (id.clone(), Assignment::new()))
-        .collect::<BTreeMap<_, _>>();
-    for (topic, size) in sizes {
-        let subscribers: Vec<&Arc<str>> = (members.iter())
-            .filter(|(_, member)| member.topics.contains(topic))
-            .map(|(id, _)| id)
-            .collect();
-        let count = i32::try_from(subscribers.len()).unwrap_or(i32::MAX).max(1);
+pub(super) fn assign(group: &GroupSpec<'_>, sizes: &BTreeMap<TopicId, i32>) -> Vec<Assignment> {
+    let mut assigned = vec![Assignment::new(); group.members.len()];
+    let mut members = vec![Vec::new(); group.subscriptions.len()];
+    for (at, member) in group.members.iter().enumerate() {
+        members[member.subscription].push(at);
+    }
+    for (topic, subscriptions) in group.subscriptions_by_topic() {
+        let size = sizes.get(&topic).copied().unwrap_or(0);
+        let lists = subscriptions.iter().map(|index| &members[*index]);
+        let count: usize = lists.clone().map(Vec::len).sum();
+        let count = i32::try_from(count).unwrap_or(i32::MAX).max(1);
         let (each, remainder) = (size / count, size % count);
+        // If there are more subscribers than partitions, only the first ones get any.
+        let most = usize::try_from(size).unwrap_or(0);
+        let mut subscribers: Vec<&usize> = lists.flat_map(|list| list.iter().take(most)).collect();
+        subscribers.sort();
+        subscribers.truncate(most);
         let mut first = 0;
-        for (at, id) in (0..).zip(subscribers) {
-            let end = first + each + i32::from(at < remainder);
-            if let Some(assignment) = assigned.get_mut(id).filter(|_| first < end) {
-                assignment.insert(*topic, (first..end).collect());
-            }
+        for (rank, at) in (0..).zip(subscribers) {
+            let end = first + each + i32::from(rank < remainder);
+            assigned[*at].insert(topic, (first..end).collect());
             first = end;
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
-use super::{Assignment, AssignorMembers};
+use super::{Assignment, AssignorMembers, GroupSpec};
 
 type Partition = (TopicId, i32);
 
@@ -19,52 +19,46 @@ pub fn assign(
     members: &AssignorMembers,
     partitions: &BTreeMap<TopicId, BTreeSet<i32>>,
 ) -> BTreeMap<Arc<str>, Assignment> {
-    let mut assigned: BTreeMap<Arc<str>, BTreeSet<Partition>> = members
-        .keys()
-        .map(|id| (id.clone(), BTreeSet::new()))
-        .collect::<BTreeMap<_, _>>();
+    let assigned = assign_to(&GroupSpec::of(members), partitions);
+    members.keys().cloned().zip(assigned).collect()
+}
+
+/// As [`assign`], in the order of the members.
+pub(in crate::coordinator::group) fn assign_to(
+    group: &GroupSpec<'_>,
+    partitions: &BTreeMap<TopicId, BTreeSet<i32>>,
+) -> Vec<Assignment> {
+    let mut assigned = vec![Assignment::new(); group.members.len()];
     let mut spread = |topics: &BTreeSet<TopicId>| {
-        let of_topics = |assignment: &Assignment| -> BTreeSet<Partition> {
-            let indexes = topics
-                .iter()
-                .filter_map(|topic| assignment.get_key_value(topic));
-            let partitions =
-                indexes.flat_map(|(topic, of)| of.iter().map(|index| (*topic, *index)));
-            partitions.collect::<BTreeSet<_>>()
-        };
-        let subscribers: Vec<_> = (members.iter())
-            .filter(|(_, member)| topics.iter().any(|topic| member.topics.contains(topic)))
-            .map(|(id, member)| (id, of_topics(&member.previous)))
+        let wanted = of_topics(partitions, topics);
+        let reads = Vec::from_iter(group.subscriptions.iter().map(|it| !it.is_disjoint(topics)));
+        let subscribers: Vec<_> = (group.members.iter().enumerate())
+            .filter(|(_, member)| reads[member.subscription])
+            .map(|(at, member)| (at, of_topics(member.previous, topics)))
             .collect();
-        let wanted = of_topics(partitions);
         let previous: Vec<_> = subscribers.iter().map(|(_, kept)| kept).collect();
-        for ((id, _), share) in subscribers.iter().zip(distribute(&wanted, &previous)) {
-            if let Some(all) = assigned.get_mut(*id) {
-                all.extend(share);
+        for ((at, _), share) in subscribers.iter().zip(distribute(&wanted, &previous)) {
+            for (topic, index) in share {
+                assigned[*at].entry(topic).or_default().insert(index);
             }
         }
     };
-    let mut subscriptions = members.values().map(|member| &member.topics);
-    let Some(first) = subscriptions.next() else {
-        return BTreeMap::new();
-    };
-    if subscriptions.all(|topics| topics == first) {
-        spread(first);
-    } else {
-        partitions
-            .keys()
-            .for_each(|topic| spread(&BTreeSet::from([*topic])));
+    match &group.subscriptions[..] {
+        [first, others @ ..] if others.iter().all(|topics| topics == first) => spread(first),
+        _ => (partitions.keys()).for_each(|topic| spread(&BTreeSet::from([*topic]))),
     }
-    let by_topic = |partitions: BTreeSet<Partition>| {
-        let mut assignment = Assignment::new();
-        for (topic, index) in partitions {
-            assignment.entry(topic).or_default().insert(index);
-        }
-        assignment
+    assigned
+}
+
+/// The partitions of an assignment that belong to these topics.
+fn of_topics(assignment: &Assignment, topics: &BTreeSet<TopicId>) -> BTreeSet<Partition> {
+    let Some((first, last)) = topics.first().zip(topics.last()) else {
+        return BTreeSet::new();
     };
-    (assigned.into_iter())
-        .map(|(id, partitions)| (id, by_topic(partitions)))
-        .collect::<BTreeMap<_, _>>()
+    (assignment.range(*first..=*last))
+        .filter(|(topic, _)| topics.contains(*topic))
+        .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
+        .collect()
 }
 
 /// Spread `wanted` over members that had the partitions in `previous`.

@@ -2,6 +2,10 @@ use super::*;
 use ottla_protocol::testing::{Random, seeds};
 use uuid::Uuid;
 
+use crate::coordinator::group::steps::STEPS;
+
+mod member_by_member;
+
 fn topic(number: u128) -> TopicId {
     TopicId(Uuid::from_u128(number))
 }
@@ -131,6 +135,50 @@ fn uniform_is_complete_balanced_and_stable() {
         }
         assert_eq!(Assignor::Uniform.assign(&list, &sizes), assigned);
     }
+}
+
+#[test]
+fn members_with_equal_subscriptions_get_what_they_would_get_one_by_one() {
+    for seed in seeds(300) {
+        let mut random = Random(seed);
+        let mut next = |limit| random.below(limit);
+        let sizes = BTreeMap::from_iter((1..=4).map(|number| (topic(number), next(30) as i32)));
+        // There is no topic 5.
+        let subscriptions = Vec::from_iter(
+            (0..=next(4)).map(|_| BTreeSet::from_iter((1..=5).filter(|_| next(3) > 0).map(topic))),
+        );
+        let list = AssignorMembers::from_iter((0..next(14)).map(|number| {
+            let topics = subscriptions[next(subscriptions.len() as u64) as usize].clone();
+            let rarity = 1 + next(20);
+            let previous = (1..=5).map(|number| {
+                (
+                    topic(number),
+                    (0..32).filter(|_| next(rarity) == 0).collect(),
+                )
+            });
+            let previous = previous.collect();
+            let id = Arc::from(format!("m{number}"));
+            (id, AssignorMember { topics, previous })
+        }));
+        let (uniform, range) = (Assignor::Uniform, Assignor::Range);
+        let expected = member_by_member::uniform(&list, &sizes);
+        assert_eq!(uniform.assign(&list, &sizes), expected, "seed {seed}");
+        let expected = member_by_member::range(&list, &sizes);
+        assert_eq!(range.assign(&list, &sizes), expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn uniform_moves_a_partition_without_looking_at_all_members() {
+    let all = Vec::from_iter(0..1_000);
+    let first = (Arc::from("first"), member(&[1], &[(1, &all)]));
+    let others = (1..200).map(|number| (Arc::from(format!("m{number}")), member(&[1], &[])));
+    let list = AssignorMembers::from_iter(others.chain([first]));
+    STEPS.set(0);
+    let assigned = Assignor::Uniform.assign(&list, &BTreeMap::from([(topic(1), 1_000)]));
+    assert!(assigned.values().all(|assignment| count(assignment) == 5));
+    // One for each move, and one for each member that has nothing to give away.
+    assert!(STEPS.get() <= 1_000 + 200, "{} steps", STEPS.get());
 }
 
 #[test]

@@ -9,6 +9,7 @@ use ottla_protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_protocol::messages::join_group_response::JoinGroupResponseMember;
 
 use super::member::{Member, Protocol};
+use super::members::Members;
 use super::state::State;
 use super::topic_names::TopicNames;
 use crate::coordinator::group::consumer_protocol;
@@ -31,11 +32,13 @@ pub(in crate::coordinator::group) struct ClassicGroup {
     /// The protocol selected for this generation.
     pub(super) protocol: Option<Arc<str>>,
     pub(super) leader: Option<Arc<str>>,
-    pub(super) members: BTreeMap<Arc<str>, Member>,
+    pub(super) members: Members,
     /// Member id by `group.instance.id`.
     pub(super) static_members: BTreeMap<Arc<str>, Arc<str>>,
     /// Member ids that were returned with MEMBER_ID_REQUIRED and have not joined yet (KIP-394).
     pub(super) pending_joins: BTreeSet<Arc<str>>,
+    /// The memory of those.
+    pub(super) pending_bytes: usize,
     /// Members that have not sent SyncGroup in this generation.
     pub(super) pending_syncs: BTreeSet<Arc<str>>,
     /// The topics that the members subscribe to; `None` if unknown.
@@ -53,9 +56,10 @@ impl ClassicGroup {
             protocol_type: None,
             protocol: None,
             leader: None,
-            members: BTreeMap::new(),
+            members: Members::default(),
             static_members: BTreeMap::new(),
             pending_joins: BTreeSet::new(),
+            pending_bytes: 0,
             pending_syncs: BTreeSet::new(),
             subscribed_topics: None,
         }
@@ -118,7 +122,7 @@ impl ClassicGroup {
         let protocol = self.protocol.clone().unwrap_or_default();
         let mut members = std::mem::take(&mut self.members);
         for record in value.members {
-            let current = members.remove(&*record.member_id);
+            let current = members.remove(&record.member_id);
             let is_same = current.as_ref().is_some_and(|current| {
                 current.to_record(&protocol, &record.assignment.0) == record
             });
@@ -136,7 +140,7 @@ impl ClassicGroup {
                 },
                 None => stored,
             };
-            self.members.insert(member.id.clone(), member);
+            self.members.insert(member);
         }
         self.static_members = (self.members.values())
             .filter_map(|member| Some((member.instance_id.clone()?, member.id.clone())))
@@ -274,23 +278,18 @@ impl ClassicGroup {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type() == protocol_type
-            && (protocols.iter()).any(|protocol| {
-                self.members
-                    .values()
-                    .all(|member| member.supports_protocol(&protocol.name))
-            })
+            && (protocols.iter()).any(|protocol| self.members.all_support(&protocol.name))
     }
 
     /// The protocol that most members prefer, out of those that all members support.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
-        let mut members = self.members.values();
-        let first = members.next()?;
+        let first = self.members.values().next()?;
         let mut candidates: Vec<&Arc<str>> = first
             .protocols
             .iter()
             .map(|protocol| &protocol.name)
             .collect();
-        candidates.retain(|name| members.clone().all(|member| member.supports_protocol(name)));
+        candidates.retain(|name| self.members.all_support(name));
         let mut votes = vec![0_usize; candidates.len()];
         for member in self.members.values() {
             let preferred = (member.protocols.iter())

@@ -136,7 +136,7 @@ impl ClassicGroup {
             State::Empty => true,
             State::PreparingRebalance { .. } => {
                 member.is_some_and(|member| member.awaiting_join.is_some())
-                    || self.joined_member_count() < max_size
+                    || self.members.joined() < max_size
             }
             State::CompletingRebalance | State::Stable => {
                 member.is_some() || self.members.len() < max_size
@@ -168,7 +168,7 @@ impl ClassicGroup {
                 reply_to,
                 error_response(&id, ResponseError::MemberIdRequired),
             );
-            self.pending_joins.insert(id);
+            self.add_pending_join(id);
         } else {
             self.add_member(shard, origin, request, protocols, id, reply_to);
         }
@@ -215,7 +215,7 @@ impl ClassicGroup {
             self.static_members.insert(instance_id.clone(), id.clone());
         }
         self.leader.get_or_insert_with(|| id.clone());
-        self.pending_joins.remove(&id);
+        self.remove_pending_join(&id);
         // The member cannot send heartbeats before it receives its response, and a closed connection goes unnoticed
         // while the request is parked. The timeout removes members left behind by repeated join attempts of one client.
         let key = TimerKey::Heartbeat(self.id.clone(), id.clone());
@@ -233,7 +233,7 @@ impl ClassicGroup {
             awaiting_sync: None,
             is_new: true,
         };
-        self.members.insert(id.clone(), member);
+        self.members.insert(member);
         self.note_cause(shard, &id, "joined");
         self.rebalance_or_complete_join(shard);
     }
@@ -305,7 +305,7 @@ impl ClassicGroup {
         id: &str,
         reply_to: ReplyTo,
     ) {
-        let Some(member) = self.members.get_mut(id) else {
+        let Some(mut member) = self.members.get_mut(id) else {
             shard.reply(reply_to, error_response(id, ResponseError::UnknownMemberId));
             return;
         };

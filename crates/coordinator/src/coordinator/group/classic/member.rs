@@ -71,13 +71,6 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// Whether the member supports a protocol.
-    pub(super) fn supports_protocol(&self, protocol: &str) -> bool {
-        self.protocols
-            .iter()
-            .any(|supported| &*supported.name == protocol)
-    }
-
     /// Whether the session must not time out because the member waits for a response. This does not apply to new
     /// members, as a lost client would go unnoticed.
     pub(super) fn awaits_response(&self) -> bool {

@@ -20,14 +20,6 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// Number of members that have joined and wait for the others.
-    pub(super) fn joined_member_count(&self) -> usize {
-        let members = self.members.values();
-        members
-            .filter(|member| member.awaiting_join.is_some())
-            .count()
-    }
-
     /// The longest rebalance timeout of all members.
     fn rebalance_timeout_ms(&self) -> i32 {
         let timeouts = self
@@ -38,8 +30,7 @@ impl ClassicGroup {
     }
 
     fn has_all_joined(&self) -> bool {
-        self.pending_joins.is_empty()
-            && (self.members.values()).all(|member| member.awaiting_join.is_some())
+        self.pending_joins.is_empty() && self.members.joined() == self.members.len()
     }
 
     pub(in crate::coordinator::group) fn is_rebalancing(&self) -> bool {
@@ -198,7 +189,7 @@ impl ClassicGroup {
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in &ids {
             let response = self.join_response(id);
-            let Some(member) = self.members.get_mut(id) else {
+            let Some(mut member) = self.members.get_mut(id) else {
                 continue;
             };
             member.is_new = false;
@@ -254,7 +245,7 @@ impl ClassicGroup {
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
         }
-        self.pending_joins.remove(id);
+        self.remove_pending_join(id);
         self.pending_syncs.remove(id);
         let key = TimerKey::Heartbeat(self.id.clone(), id.into());
         shard.timers.cancel(&key);

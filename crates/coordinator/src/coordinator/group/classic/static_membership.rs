@@ -52,7 +52,7 @@ impl ClassicGroup {
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), id.clone());
         }
-        self.members.insert(id.clone(), member);
+        self.members.insert(member);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol => {
                 let then = AfterAppend::StaticMemberReplaced {
@@ -108,7 +108,7 @@ impl ClassicGroup {
             response.leader = optional_text(old_leader).unwrap_or_default();
         }
         let member = self.members.get_mut(member_id);
-        if let Some(to) = member.and_then(|member| member.awaiting_join.take()) {
+        if let Some(to) = member.and_then(|mut member| member.awaiting_join.take()) {
             shard.reply(to, response);
         }
     }

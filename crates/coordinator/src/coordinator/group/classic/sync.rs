@@ -43,7 +43,7 @@ impl ClassicGroup {
             return;
         }
         let is_leader = self.is_leader(id);
-        if let Some(member) = self.members.get_mut(id)
+        if let Some(mut member) = self.members.get_mut(id)
             && let Some(previous) = member.awaiting_sync.replace(reply_to)
         {
             // The client gave up on its previous request and retried.
@@ -126,7 +126,7 @@ impl ClassicGroup {
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
             let response = self.sync_response(&id);
-            let Some(member) = self.members.get_mut(&id) else {
+            let Some(mut member) = self.members.get_mut(&id) else {
                 continue;
             };
             if let Some(to) = member.awaiting_sync.take() {
@@ -140,14 +140,14 @@ impl ClassicGroup {
 
     /// Clear all assignments and fail the parked SyncGroup requests.
     pub(super) fn reset_assignment(&mut self, shard: &mut ShardState, error: ResponseError) {
-        for (id, member) in &mut self.members {
+        self.members.change_all(|member| {
             member.assignment = Arc::default();
             if let Some(to) = member.awaiting_sync.take() {
                 shard.reply(to, error_response(error));
-                let key = TimerKey::Heartbeat(self.id.clone(), id.clone());
+                let key = TimerKey::Heartbeat(self.id.clone(), member.id.clone());
                 shard.set_timer(key, member.session_timeout_ms.into());
             }
-        }
+        });
     }
 
     fn sync_response(&self, member_id: &str) -> SyncGroupResponse {

@@ -44,14 +44,14 @@ impl ClassicGroup {
     /// Fail all parked requests with REBALANCE_IN_PROGRESS, so that the members rejoin the upgraded group.
     pub(in crate::coordinator::group) fn fail_parked_requests(&mut self, shard: &mut ShardState) {
         let error = ResponseError::RebalanceInProgress;
-        for (id, member) in &mut self.members {
+        self.members.change_all(|member| {
             if let Some(to) = member.awaiting_join.take() {
-                shard.reply(to, join::error_response(id, error));
+                shard.reply(to, join::error_response(&member.id, error));
             }
             if let Some(to) = member.awaiting_sync.take() {
                 shard.reply(to, sync::error_response(error));
             }
-        }
+        });
     }
 
     /// The keys of all timers that the group may have set.

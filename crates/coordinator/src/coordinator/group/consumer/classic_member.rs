@@ -125,16 +125,8 @@ impl ConsumerGroup {
 
     /// Whether all classic members support one of the request's protocols (`supportsClassicProtocols`).
     fn supports(&self, request: &JoinGroupRequest) -> bool {
-        let by_all_members = |name: &str| {
-            let mut classic = self
-                .members
-                .values()
-                .filter_map(|member| member.classic.as_ref());
-            classic.all(|classic| {
-                let protocols = &classic.supported_protocols;
-                protocols.iter().any(|protocol| protocol.name == name)
-            })
-        };
+        let counts = &self.specific.counts;
+        let by_all_members = |name: &str| counts.protocols.get(name) == counts.classic;
         *request.protocol_type == *PROTOCOL_TYPE
             && (request.protocols.iter()).any(|protocol| by_all_members(&protocol.name))
     }
@@ -314,7 +306,7 @@ fn find_member(
         None if has_id && !draft.group.members.contains_key(id) && !owned.is_empty() => {
             Err(ResponseError::UnknownMemberId)
         }
-        None => Ok(draft.member_or_new(id)),
+        None => Ok(draft.group.member_or_new(id)),
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::group::ConsumerGroup;
 use super::member::Member;
+use crate::computation;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::consumer_protocol::{
     self, PROTOCOL_TYPE, TopicIndexes, subscription_version,
@@ -23,16 +24,23 @@ impl ConsumerGroup {
         shard: &ShardState,
         leaving: Option<&str>,
     ) -> Option<Vec<GroupRecord>> {
+        let left = leaving.and_then(|id| self.members.get(id));
+        let remaining = self.members.len() - usize::from(left.is_some());
+        let is_classic = left.is_some_and(|member| member.classic.is_some());
+        let is_allowed = shard.config.migration_policy.allows_downgrade()
+            && (1..=shard.config.max_size).contains(&remaining)
+            && remaining == self.specific.counts.classic - usize::from(is_classic);
+        is_allowed.then(|| computation::run_long(|| self.downgrade_records(shard, leaving)))?
+    }
+
+    fn downgrade_records(
+        &self,
+        shard: &ShardState,
+        leaving: Option<&str>,
+    ) -> Option<Vec<GroupRecord>> {
         let remaining: Vec<&Member> = (self.members.values())
             .filter(|member| Some(&*member.id) != leaving)
             .collect();
-        let is_allowed = shard.config.migration_policy.allows_downgrade()
-            && !remaining.is_empty()
-            && remaining.len() <= shard.config.max_size
-            && remaining.iter().all(|member| member.classic.is_some());
-        if !is_allowed {
-            return None;
-        }
         let protocol = select_protocol(&remaining)?;
         let members = remaining
             .iter()

@@ -10,6 +10,7 @@ use super::group::Consumer;
 use super::member::Member;
 use super::regex::resolve;
 use crate::clock::{Clock, SystemClock};
+use crate::computation;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::footprint::{self, texts};
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
@@ -32,15 +33,6 @@ impl Draft {
     ) -> Option<Arc<str>> {
         let current = self.group.static_members.get(instance_id?)?;
         Some(current.clone()).filter(|current| **current != *id)
-    }
-
-    /// The member with this id, or a new one.
-    pub(super) fn member_or_new(&self, id: &Arc<str>) -> Member {
-        let new = || Member {
-            id: id.clone(),
-            ..Member::default()
-        };
-        self.group.members.get(id).cloned().unwrap_or_else(new)
     }
 
     /// Replace a static member with a new instance. A consumer protocol member must first have left temporarily (epoch
@@ -148,10 +140,11 @@ impl Draft {
             .consumer(&self.group.id)
             .assignment_interval_ms;
         if self.group.needs_assignment() && self.group.may_assign(shard, interval_ms) {
-            match self.group.target_records(shard) {
-                Ok(records) => records.into_iter().for_each(|record| self.push(record)),
-                Err(error) => error.unless_deferrable(is_joining)?,
-            }
+            let assigned = computation::run_long(|| {
+                let records = self.group.target_records(shard);
+                records.map(|records| records.into_iter().for_each(|record| self.push(record)))
+            });
+            return assigned.or_else(|error| error.unless_deferrable(is_joining));
         }
         Ok(())
     }
@@ -163,7 +156,7 @@ impl Draft {
         let (version, names) = (shard.topics.version(), shard.topics.names());
         let version_of =
             |regex: &Arc<str>| self.group.specific.regexes.get(regex).map(|of| of.version);
-        let mut stale: Vec<Arc<str>> = self.group.subscribed_regexes().into_iter().collect();
+        let mut stale: Vec<Arc<str>> = self.group.subscribed_regexes().cloned().collect();
         stale.retain(|regex| version_of(regex) != Some(version));
         stale.sort_by_key(version_of);
         let (mut has_changed, mut wanted) = (false, self.group.footprint());
@@ -199,9 +192,9 @@ impl Draft {
 
     /// Remove resolved regular expressions that no member subscribes to any more.
     pub(super) fn remove_unused_regexes(&mut self) {
-        let used = self.group.subscribed_regexes();
+        let used = &self.group.specific.counts.regexes;
         let unused: Vec<Arc<str>> = (self.group.specific.regexes.keys())
-            .filter(|regex| !used.contains(*regex))
+            .filter(|regex| regex.is_empty() || used.get(*regex) == 0)
             .cloned()
             .collect();
         for regex in unused {

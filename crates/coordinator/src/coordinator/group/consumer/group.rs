@@ -1,14 +1,16 @@
 //! A consumer group: its epochs, members and assignments, and the records that store them.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::consumer_group_describe_response::DescribedGroup;
 
+use super::counts::{MemberCounts, sizes};
+use super::footprint::{member_bytes, regex_bytes};
 use super::member::Member;
-use crate::coordinator::group::assignor::{Assignment, Assignor};
+use crate::coordinator::group::assigned_counts::Side;
+use crate::coordinator::group::assignor::{Assignment, Assignor, partition_count};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::{GroupType, LEAVE, ModernGroup, ModernMember as _};
 use crate::coordinator::group::records::{
@@ -16,8 +18,10 @@ use crate::coordinator::group::records::{
     ConsumerGroupRegularExpressionValue, GroupRecord, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::{ShardState, text};
+use crate::coordinator::group::shared_map::SharedMap;
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::group::topics::Topics;
+use crate::coordinator::group::topics_cache::TopicsCache;
 
 /// A consumer group.
 pub(in crate::coordinator::group) type ConsumerGroup = ModernGroup<Consumer>;
@@ -26,9 +30,14 @@ pub(in crate::coordinator::group) type ConsumerGroup = ModernGroup<Consumer>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::coordinator::group) struct Consumer {
     /// The topics that each subscribed regular expression matches.
-    pub(super) regexes: BTreeMap<Arc<str>, ConsumerGroupRegularExpressionValue>,
+    pub(super) regexes: SharedMap<Arc<str>, ConsumerGroupRegularExpressionValue>,
+    /// The memory of those.
+    pub(super) regex_bytes: usize,
     /// The member that owns each partition, or still has to revoke it.
-    owners: HashMap<(TopicId, i32), Arc<str>>,
+    owners: SharedMap<(TopicId, i32), Arc<str>>,
+    pub(super) counts: MemberCounts,
+    /// The hash of the subscribed topics as they are now.
+    pub(super) hash: TopicsCache<i64>,
 }
 
 impl GroupType for Consumer {
@@ -42,12 +51,12 @@ impl GroupType for Consumer {
                 group.metadata_hash = value.metadata_hash;
             }
             GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)) => {
-                let member = group.member_entry(key.member_id);
+                let mut member = group.member_or_new(&key.member_id);
                 member.replay_metadata(value);
                 if let Some(instance_id) = member.instance_id.clone() {
-                    let id = member.id.clone();
-                    group.static_members.insert(instance_id, id);
+                    group.static_members.insert(instance_id, member.id.clone());
                 }
+                group.set_member(member.id.clone(), Some(member));
             }
             GroupRecord::ConsumerGroupMemberMetadata(key, None) => {
                 group.remove_member(&key.member_id)
@@ -61,33 +70,25 @@ impl GroupType for Consumer {
                     .map(|value| TargetTopicPartitions::into_assignment(value.topic_partitions));
                 group.replay_target(key.member_id, target);
             }
-            GroupRecord::ConsumerGroupCurrentMemberAssignment(key, value) => {
-                group.remove_ownership(&key.member_id);
-                match value {
-                    Some(value) => {
-                        group
-                            .member_entry(key.member_id.clone())
-                            .replay_current(&value);
-                        group.add_ownership(&key.member_id);
-                    }
-                    None => {
-                        if let Some(member) = group.members.get_mut(&*key.member_id) {
-                            member.epoch = LEAVE;
-                            member.previous_epoch = LEAVE;
-                            member.assigned.clear();
-                            member.pending_revocation.clear();
-                        }
-                    }
+            GroupRecord::ConsumerGroupCurrentMemberAssignment(key, Some(value)) => {
+                let mut member = group.member_or_new(&key.member_id);
+                member.replay_current(&value);
+                group.update_owners(&member);
+                group.set_member(member.id.clone(), Some(member));
+            }
+            GroupRecord::ConsumerGroupCurrentMemberAssignment(key, None) => {
+                if let Some(member) = group.without_partitions(&key.member_id) {
+                    group.update_owners(&member);
+                    group.set_member(member.id.clone(), Some(member));
                 }
             }
-            GroupRecord::ConsumerGroupRegularExpression(key, Some(value)) => {
-                group
-                    .specific
-                    .regexes
-                    .insert(key.regular_expression.into(), value);
-            }
-            GroupRecord::ConsumerGroupRegularExpression(key, None) => {
-                group.specific.regexes.remove(&*key.regular_expression);
+            GroupRecord::ConsumerGroupRegularExpression(key, value) => {
+                let (regex, specific) = (key.regular_expression, &mut group.specific);
+                let bytes = |resolved| regex_bytes(&regex, resolved);
+                specific.regex_bytes += value.as_ref().map_or(0, bytes);
+                specific.regex_bytes -= specific.regexes.get(&*regex).map_or(0, bytes);
+                specific.regexes.set(regex.into(), value);
+                specific.hash.reset();
             }
             // ConsumerGroupPartitionMetadata, written by Kafka 4.0, is recomputed from the topics themselves.
             _ => {}
@@ -101,57 +102,78 @@ impl GroupType for Consumer {
             GroupRecord::ConsumerGroupMemberMetadata(group.member_key(id), None),
         ]
     }
+
+    fn count_member(&mut self, before: Option<&Member>, after: Option<&Member>) {
+        if self.counts.replace(before, after) {
+            self.hash.reset();
+        }
+    }
+
+    fn count_target(&mut self, before: Option<&Assignment>, after: Option<&Assignment>) {
+        (self.counts.partitions).replace(Side::Target, sizes(before), sizes(after));
+    }
+
+    fn member_bytes(group: &str, _: &str, member: &Member, _: Option<&Assignment>) -> usize {
+        member_bytes(group, member)
+    }
+
+    fn size(assignment: &Assignment) -> usize {
+        partition_count(assignment)
+    }
 }
 
 impl ConsumerGroup {
-    fn member_entry(&mut self, id: String) -> &mut Member {
-        let id: Arc<str> = id.into();
-        (self.members.entry(id.clone())).or_insert_with(|| Member {
-            id,
+    /// A copy of the member with this id, or a new one.
+    pub(super) fn member_or_new(&self, id: &str) -> Member {
+        self.members.get(id).cloned().unwrap_or_else(|| Member {
+            id: id.into(),
             ..Member::default()
         })
     }
 
+    /// The member after the tombstone of its current assignment.
+    fn without_partitions(&self, id: &str) -> Option<Member> {
+        Some(Member {
+            epoch: LEAVE,
+            previous_epoch: LEAVE,
+            assigned: Assignment::new(),
+            pending_revocation: Assignment::new(),
+            ..self.members.get(id)?.clone()
+        })
+    }
+
     fn remove_member(&mut self, id: &str) {
-        self.remove_ownership(id);
-        if let Some(member) = self.members.remove(id) {
+        if let Some(member) = self.without_partitions(id) {
+            self.update_owners(&member);
             self.release_instance(member.instance_id.as_deref(), id);
+            self.set_member(member.id, None);
         }
     }
 
-    /// Remove the member as the owner of its partitions.
-    fn remove_ownership(&mut self, id: &str) {
-        let Some(member) = self.members.get(id) else {
-            return;
+    /// Make a member the owner of the partitions that it is about to have, and of no others.
+    fn update_owners(&mut self, member: &Member) {
+        let owners = &mut self.specific.owners;
+        let keeps = |(topic, index): &(TopicId, i32)| {
+            let both = [&member.assigned, &member.pending_revocation];
+            (both.iter()).any(|of| of.get(topic).is_some_and(|indexes| indexes.contains(index)))
         };
+        let before = self.members.get(&member.id).into_iter();
+        for partition in before.flat_map(partitions) {
+            if !keeps(&partition) && owners.get(&partition) == Some(&member.id) {
+                owners.remove(&partition);
+            }
+        }
         for partition in partitions(member) {
-            if self
-                .specific
-                .owners
-                .get(&partition)
-                .is_some_and(|owner| **owner == *id)
-            {
-                self.specific.owners.remove(&partition);
+            if owners.get(&partition) != Some(&member.id) {
+                owners.insert(partition, member.id.clone());
             }
         }
     }
 
-    fn add_ownership(&mut self, id: &str) {
-        let Some(member) = self.members.get(id) else {
-            return;
-        };
-        for partition in partitions(member) {
-            self.specific.owners.insert(partition, member.id.clone());
-        }
-    }
-
-    /// Free the memory of members and partitions that the group no longer has.
+    /// Forget the instance ids that members had before they changed them, once nothing else is left of the members.
     pub(in crate::coordinator::group) fn release_unused(&mut self) {
-        if self.specific.owners.len() < self.specific.owners.capacity() / 2 {
-            self.specific.owners.shrink_to_fit();
-        }
-        if self.specific.regexes.is_empty() && self.release_empty_maps() {
-            self.specific.regexes.clear();
+        if self.is_empty() && self.target.is_empty() && self.specific.regexes.is_empty() {
+            self.static_members = SharedMap::default();
         }
     }
 
@@ -212,18 +234,13 @@ impl ConsumerGroup {
             let resolved = self.specific.regexes.get(regex);
             resolved.is_some_and(|resolved| resolved.topics.iter().any(|name| name == topic))
         };
-        (self.members.values()).any(|member| {
-            member.topics.iter().any(|name| **name == *topic)
-                || member.regex.as_ref().is_some_and(by_regex)
-        })
+        let counts = &self.specific.counts;
+        counts.topics.contains(topic) || counts.regexes.keys().any(by_regex)
     }
 
     /// Whether a member subscribes by a regular expression whose topics are not known yet.
     pub(in crate::coordinator::group) fn has_unresolved_regex(&self) -> bool {
-        let mut regexes = self
-            .members
-            .values()
-            .filter_map(|member| member.regex.as_ref());
+        let mut regexes = self.specific.counts.regexes.keys();
         regexes.any(|regex| !self.specific.regexes.contains_key(regex))
     }
 
@@ -275,12 +292,7 @@ impl ConsumerGroup {
 
     /// The assignor that most members prefer.
     pub(super) fn assignor(&self, shard: &ShardState) -> Assignor {
-        let votes = |assignor: &Assignor| {
-            let members = self.members.values();
-            members
-                .filter(|member| member.server_assignor.as_deref() == Some(assignor.name()))
-                .count()
-        };
+        let votes = |assignor: &Assignor| self.specific.counts.assignors.get(assignor.name());
         // `max_by_key` returns the last maximum, so the reversed order makes the default win ties.
         let assignors = shard.assignors.iter().copied().rev();
         assignors.max_by_key(votes).unwrap_or(Assignor::Uniform)
@@ -323,9 +335,8 @@ impl ConsumerGroup {
     }
 }
 
-fn partitions(member: &Member) -> Vec<(TopicId, i32)> {
+fn partitions(member: &Member) -> impl Iterator<Item = (TopicId, i32)> {
     (member.assigned.iter())
         .chain(&member.pending_revocation)
         .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
-        .collect()
 }

@@ -101,11 +101,11 @@ impl ConsumerGroup {
             return reject(ResponseError::GroupMaxSizeReached, message);
         }
         let owned = owned(request);
-        // Most heartbeats change nothing, and a group can be large: copy it only if needed.
         if let Some(response) = self.response_if_unchanged(shard, origin, request, owned.as_ref()) {
             return Ok((Vec::new(), response));
         }
-        computation::run_long(|| self.update(shard, origin, request, id, owned))
+        let is_long = subscribes(request) || self.is_member_large(&id);
+        computation::run(is_long, || self.update(shard, origin, request, id, owned))
     }
 
     /// A regular expression is validated when the member subscribes to it (`hasMemberSubscriptionChanged`).
@@ -151,7 +151,7 @@ impl ConsumerGroup {
             // The member missed the last response, so it is sent again. As this may also be a delayed request, its
             // owned partitions may be out of date, and the response to it may never be read. Kafka reconciles the
             // member nevertheless, and reassigns partitions that it still owns.
-            true => draft.member_or_new(&id),
+            true => draft.group.member_or_new(&id),
             false => draft.reconcile(&id, owned.as_ref()),
         };
         if member.epoch != epoch_before {
@@ -259,7 +259,7 @@ fn find_member(
     match draft.previous_instance(instance_id, id) {
         Some(previous_id) => draft.replace_static_member(&previous_id, id, false),
         // An existing member may rejoin with epoch 0; it then owns no partitions.
-        None => Ok(draft.member_or_new(id)),
+        None => Ok(draft.group.member_or_new(id)),
     }
 }
 
@@ -322,7 +322,9 @@ fn owned(request: &ConsumerGroupHeartbeatRequest) -> Option<Assignment> {
 
 /// Whether the request has all fields set, as after an error; the response then includes the assignment.
 fn is_full_request(request: &ConsumerGroupHeartbeatRequest) -> bool {
-    let subscribes =
-        request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-    request.rebalance_timeout_ms != -1 && subscribes && request.topic_partitions.is_some()
+    request.rebalance_timeout_ms != -1 && subscribes(request) && request.topic_partitions.is_some()
+}
+
+fn subscribes(request: &ConsumerGroupHeartbeatRequest) -> bool {
+    request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some()
 }

@@ -7,7 +7,7 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::consumer_group_describe_response as describe;
 
-use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::assignor::{Assignment, partition_count};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::ModernMember;
 use crate::coordinator::group::records::{
@@ -60,6 +60,10 @@ impl ModernMember for Member {
 
     fn state(&self) -> MemberState {
         self.state
+    }
+
+    fn size(&self) -> usize {
+        partition_count(&self.assigned) + partition_count(&self.pending_revocation)
     }
 
     fn check_epoch(&self, epoch: i32) -> Result<(), ResponseError> {

@@ -9,55 +9,29 @@ use std::sync::Arc;
 
 use super::draft::Draft;
 use super::group::ConsumerGroup;
-use super::member::Member;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
-use crate::coordinator::group::topics::{Topic, Topics, metadata_hash};
+use crate::coordinator::group::topics::{Topics, metadata_hash};
 
 impl ConsumerGroup {
-    /// The existing topics that a member subscribes to.
-    pub(super) fn topics_of(&self, member: &Member, topics: &dyn Topics) -> Vec<Topic> {
-        let by_regex = member
-            .regex
-            .as_ref()
-            .and_then(|regex| self.specific.regexes.get(regex));
-        let by_regex = by_regex
-            .into_iter()
-            .flat_map(|resolved| resolved.topics.iter().map(String::as_str));
-        let names: BTreeSet<&str> = member
-            .topics
-            .iter()
-            .map(|name| &**name)
-            .chain(by_regex)
-            .collect();
-        names
-            .into_iter()
-            .filter_map(|name| topics.by_name(name))
-            .collect()
+    /// The names of the topics that a regular expression was found to match.
+    pub(super) fn matched_by(&self, regex: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let resolved = self.specific.regexes.get(regex).into_iter();
+        resolved.flat_map(|resolved| resolved.topics.iter().map(String::as_str))
     }
 
     /// A hash that changes whenever a subscribed topic is created, deleted or gets more partitions; 0 if there are
     /// none.
     pub(super) fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        metadata_hash(self.subscribed_names(), topics)
+        (self.specific.hash).get(topics, || metadata_hash(self.subscribed_names(), topics))
     }
 
     /// The names of all topics that members subscribe to, whether or not they exist.
     pub(super) fn subscribed_names(&self) -> BTreeSet<&str> {
-        let mut names: BTreeSet<&str> = BTreeSet::new();
-        let mut regexes = BTreeSet::new();
-        for member in self.members.values() {
-            names.extend(member.topics.iter().map(|name| &**name));
-            let regex = member
-                .regex
-                .as_deref()
-                .filter(|regex| regexes.insert(*regex));
-            if let Some(resolved) = regex.and_then(|regex| self.specific.regexes.get(regex)) {
-                names.extend(resolved.topics.iter().map(String::as_str));
-            }
-        }
-        names
+        let counts = &self.specific.counts;
+        let by_regex = (counts.regexes.keys()).flat_map(|regex| self.matched_by(regex));
+        counts.topics.names().chain(by_regex).collect()
     }
 
     /// Schedule the resolution of regular expressions that are new or out of date.
@@ -67,7 +41,7 @@ impl ConsumerGroup {
             let resolved = self.specific.regexes.get(regex);
             resolved.is_none_or(|resolved| resolved.version != version)
         };
-        if self.subscribed_regexes().iter().any(is_stale) {
+        if self.subscribed_regexes().any(is_stale) {
             shard.set_timer(TimerKey::ConsumerExpressions(self.id.clone()), 0);
         }
     }
@@ -83,11 +57,8 @@ impl ConsumerGroup {
     }
 
     /// The regular expressions that members subscribe to.
-    pub(super) fn subscribed_regexes(&self) -> BTreeSet<Arc<str>> {
-        let members = self.members.values();
-        members
-            .filter_map(|member| member.regex.clone())
-            .filter(|regex| !regex.is_empty())
-            .collect()
+    pub(super) fn subscribed_regexes(&self) -> impl Iterator<Item = &Arc<str>> {
+        let regexes = self.specific.counts.regexes.keys();
+        regexes.filter(|regex| !regex.is_empty())
     }
 }

@@ -1,18 +1,19 @@
 //! The target assignment of a group epoch: runs the assignor and creates records for the members whose assignment
 //! changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashMap};
 
 use ottla_protocol::ids::TopicId;
 
 use super::group::ConsumerGroup;
-use crate::coordinator::group::assignor::{AssignorMember, AssignorMembers};
+use crate::coordinator::group::assignor::{GroupSpec, partition_count};
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::records::{
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
     GroupRecord, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::ShardState;
+use crate::coordinator::group::topics::Topic;
 
 impl ConsumerGroup {
     /// The records that update the target assignment to the group epoch.
@@ -23,28 +24,31 @@ impl ConsumerGroup {
         &self,
         shard: &mut ShardState,
     ) -> Result<Vec<GroupRecord>, HeartbeatError> {
-        let mut sizes: BTreeMap<TopicId, i32> = BTreeMap::new();
-        for name in self.subscribed_names() {
-            sizes.extend((shard.topics.by_name(name)).map(|topic| (topic.id, topic.partitions)));
-        }
+        // One view of each topic, whatever changes in the meantime.
+        let topics = self.subscribed_names().into_iter();
+        let topics: HashMap<&str, Topic> = topics
+            .filter_map(|name| Some((name, shard.topics.by_name(name)?)))
+            .collect();
+        let sizes = topics.values().map(|topic| (topic.id, topic.partitions));
+        let sizes: BTreeMap<TopicId, i32> = sizes.collect();
         self.admit_assignment(shard, &sizes)?;
-        let mut members = AssignorMembers::new();
-        for (id, member) in &self.members {
-            let subscribed = self.topics_of(member, &*shard.topics);
-            sizes.extend(subscribed.iter().map(|topic| (topic.id, topic.partitions)));
-            let member = AssignorMember {
-                topics: subscribed.iter().map(|topic| topic.id).collect(),
-                previous: self.target.get(id).cloned().unwrap_or_default(),
-            };
-            members.insert(id.clone(), member);
-        }
+        let members = self.members.iter().map(|(id, member)| {
+            let subscription = (&member.topics, member.regex.as_deref());
+            (subscription, self.target.get(id))
+        });
+        let spec = GroupSpec::new(members, |(names, regex)| {
+            let by_regex = regex.into_iter().flat_map(|regex| self.matched_by(regex));
+            let names = names.iter().map(|name| &**name).chain(by_regex);
+            (names.filter_map(|name| Some(topics.get(name)?.id))).collect()
+        });
+        let assigned = self.assignor(shard).assign_to(&spec, &sizes);
         let mut records = Vec::new();
-        for (id, assignment) in self.assignor(shard).assign(&members, &sizes) {
-            if self.target.get(&id) != Some(&assignment) {
+        for (id, assignment) in self.members.keys().zip(assigned) {
+            if self.target.get(id) != Some(&assignment) {
                 let value = ConsumerGroupTargetAssignmentMemberValue {
                     topic_partitions: TargetTopicPartitions::from_assignment(&assignment),
                 };
-                let key = self.member_key(&id);
+                let key = self.member_key(id);
                 records.push(GroupRecord::ConsumerGroupTargetAssignmentMember(
                     key,
                     Some(value),
@@ -63,8 +67,7 @@ impl ConsumerGroup {
         let sizes_of = sizes
             .values()
             .map(|size| usize::try_from(*size).unwrap_or(0));
-        let assigned = self.target.values().flat_map(BTreeMap::values);
-        let assigned: usize = assigned.map(BTreeSet::len).sum();
+        let assigned: usize = self.target.values().map(partition_count).sum();
         let more = sizes_of.sum::<usize>().saturating_sub(assigned);
         shard.check_assignment(&self.id, more, assigned == 0 && self.members.len() == 1)?;
         Ok(shard.memory.admit(&self.id, self.footprint_with(sizes))?)

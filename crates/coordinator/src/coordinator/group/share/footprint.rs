@@ -1,6 +1,7 @@
 //! The memory of a share group, with that of its progress in the share coordinator and in the leaders of its partitions.
 
 use super::group::ShareGroup;
+use super::member::ShareMember;
 use super::progress::Progress;
 use crate::coordinator::group::assignor::Assignment;
 use crate::coordinator::group::footprint::{
@@ -17,46 +18,50 @@ const PROGRESS_MAPS: usize = 2048;
 impl ShareGroup {
     /// The memory of the group.
     pub(in crate::coordinator::group) fn footprint(&self) -> Footprint {
-        self.footprint_with(&self.specific.progress)
+        self.footprint_with(self.specific.progress_bytes)
     }
 
-    /// The memory of the group if it had this progress.
-    pub(super) fn footprint_with(&self, progress: &Progress) -> Footprint {
-        let members = self.members.iter().map(|(id, member)| {
-            let target = self.target.get(id).map_or(0, assignment);
-            footprint::member(&self.id, id)
-                + texts(&member.rack_id)
-                + texts([&member.client_id, &member.client_host])
-                + texts(&member.topics)
-                + target.max(assignment(&member.assigned))
-        });
+    /// The memory of the group if its progress took this many bytes.
+    pub(super) fn footprint_with(&self, progress_bytes: usize) -> Footprint {
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        let members = maps + members.sum::<usize>() + texts(self.specific.subscribed.keys());
+        let members = maps + self.member_bytes + self.specific.subscribed.bytes();
         let mut footprint = Footprint::of(&self.id, members);
-        let mut partitions = 0;
-        for entry in progress.initialized.values() {
-            footprint.offsets += bytes(entry.name.len());
-            partitions += entry.partitions.len();
-        }
-        for (topic, entry) in &progress.initializing {
-            match progress.initialized.get(topic) {
-                Some(known) => partitions += entry.partitions.difference(&known.partitions).count(),
-                None => {
-                    footprint.offsets += bytes(entry.name.len());
-                    partitions += entry.partitions.len();
-                }
-            }
-        }
-        footprint.offsets += PROGRESS_MAPS + partitions * (PROGRESS + 4 * self.id.len());
+        footprint.offsets += PROGRESS_MAPS + progress_bytes;
         footprint
     }
+}
 
-    /// Free the nodes that empty maps keep.
-    pub(in crate::coordinator::group) fn release_unused(&mut self) {
-        if self.release_empty_maps() {
-            self.specific.subscribed.clear();
+/// The member `id` of `group`, with its partitions.
+pub(super) fn member_bytes(
+    group: &str,
+    id: &str,
+    member: &ShareMember,
+    target: Option<&Assignment>,
+) -> usize {
+    footprint::member(group, id)
+        + texts(&member.rack_id)
+        + texts([&member.client_id, &member.client_host])
+        + texts(&member.topics)
+        + (target.map_or(0, assignment)).max(assignment(&member.assigned))
+}
+
+/// The progress of `group`.
+pub(super) fn progress_bytes(group: &str, progress: &Progress) -> usize {
+    let (mut names, mut partitions) = (0, 0);
+    for entry in progress.initialized.values() {
+        names += bytes(entry.name.len());
+        partitions += entry.partitions.len();
+    }
+    for (topic, entry) in &progress.initializing {
+        match progress.initialized.get(topic) {
+            Some(known) => partitions += entry.partitions.difference(&known.partitions).count(),
+            None => {
+                names += bytes(entry.name.len());
+                partitions += entry.partitions.len();
+            }
         }
     }
+    names + partitions * (PROGRESS + 4 * group.len())
 }
 
 fn assignment(assignment: &Assignment) -> usize {

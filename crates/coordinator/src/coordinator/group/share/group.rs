@@ -1,23 +1,25 @@
 //! A share group: its epochs, members and assignments, and the records that store them.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_protocol::declared::share_group_describe::DescribedGroup;
 use ottla_protocol::ids::{Timestamp, TopicId};
 
+use super::footprint::{member_bytes, progress_bytes};
 use super::member::ShareMember;
 use super::progress::Progress;
-use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::assignor::{Assignment, partition_count};
 use crate::coordinator::group::modern_group::{GroupType, ModernGroup};
 use crate::coordinator::group::records::{
     GroupRecord, ShareGroupMetadataValue, ShareGroupTargetAssignmentMemberValue,
     ShareGroupTargetAssignmentMetadataValue, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::ShardState;
+use crate::coordinator::group::subscribed_topics::SubscribedTopics;
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::group::topics::{Topic, Topics, metadata_hash};
+use crate::coordinator::group::topics_cache::TopicsCache;
 
 /// The name of the only assignor.
 const ASSIGNOR: &str = "simple";
@@ -28,14 +30,17 @@ pub(in crate::coordinator::group) type ShareGroup = ModernGroup<Share>;
 /// The state that only share groups have.
 #[derive(Clone, Debug, Default)]
 pub(in crate::coordinator::group) struct Share {
-    /// Number of members by subscribed topic.
-    pub(super) subscribed: BTreeMap<Arc<str>, usize>,
+    pub(super) subscribed: SubscribedTopics,
     /// The partitions whose progress is stored.
-    pub(super) progress: Progress,
+    pub(super) progress: Arc<Progress>,
+    /// The memory of that.
+    pub(super) progress_bytes: usize,
     /// When [`Self::progress`] last changed; `None` if that was before the group was loaded.
     pub(super) progress_since: Option<Timestamp>,
-    /// Whether the target assignment contains all partitions that have state, once that was checked.
-    is_target_complete: Cell<Option<bool>>,
+    /// The hash of the subscribed topics as they are now.
+    hash: TopicsCache<i64>,
+    is_target_complete: TopicsCache<bool>,
+    has_all_state: TopicsCache<bool>,
 }
 
 /// The other fields are derived, or not in the log.
@@ -50,21 +55,19 @@ impl GroupType for Share {
     type Assignment = Assignment;
 
     fn replay(group: &mut ShareGroup, record: GroupRecord) {
-        group.specific.is_target_complete.set(None);
         match record {
             GroupRecord::ShareGroupMetadata(_, Some(value)) => {
                 group.epoch = value.epoch;
                 group.metadata_hash = value.metadata_hash;
             }
             GroupRecord::ShareGroupMemberMetadata(key, value) => {
-                group.subscribe(&key.member_id, -1);
-                match value {
-                    Some(value) => group.member(&key.member_id).replay_metadata(value),
-                    None => {
-                        group.members.remove(&*key.member_id);
-                    }
-                }
-                group.subscribe(&key.member_id, 1);
+                let member = value.map(|value| {
+                    let known = group.members.get(&*key.member_id);
+                    let mut member = known.cloned().unwrap_or_default();
+                    member.replay_metadata(value);
+                    member
+                });
+                group.set_member(key.member_id.into(), member);
             }
             GroupRecord::ShareGroupTargetAssignmentMetadata(_, value) => {
                 let value = value.map(|value| (value.assignment_epoch, value.assignment_timestamp));
@@ -75,16 +78,20 @@ impl GroupType for Share {
                     .map(|value| TargetTopicPartitions::into_assignment(value.topic_partitions));
                 group.replay_target(key.member_id, target);
             }
-            GroupRecord::ShareGroupCurrentMemberAssignment(key, Some(value)) => {
-                group.member(&key.member_id).replay_current(Some(value));
-            }
-            GroupRecord::ShareGroupCurrentMemberAssignment(key, None) => {
-                if let Some(member) = group.members.get_mut(&*key.member_id) {
-                    member.replay_current(None);
+            GroupRecord::ShareGroupCurrentMemberAssignment(key, value) => {
+                let known = group.members.get(&*key.member_id);
+                if known.is_some() || value.is_some() {
+                    let mut member = known.cloned().unwrap_or_default();
+                    member.replay_current(value);
+                    group.set_member(key.member_id.into(), Some(member));
                 }
             }
             GroupRecord::ShareGroupStatePartitionMetadata(_, value) => {
-                group.specific.progress = value.map(Progress::from_record).unwrap_or_default();
+                let progress = value.map(Progress::from_record).unwrap_or_default();
+                group.specific.progress_bytes = progress_bytes(&group.id, &progress);
+                group.specific.progress = Arc::new(progress);
+                group.specific.is_target_complete.reset();
+                group.specific.has_all_state.reset();
             }
             _ => {}
         }
@@ -97,6 +104,32 @@ impl GroupType for Share {
             GroupRecord::ShareGroupMemberMetadata(group.member_key(id), None),
         ]
     }
+
+    fn count_member(&mut self, before: Option<&ShareMember>, after: Option<&ShareMember>) {
+        let [before, after] = [before, after].map(|it| it.map_or(&[][..], |it| &it.topics));
+        if self.subscribed.replace(before, after) {
+            self.hash.reset();
+            self.is_target_complete.reset();
+            self.has_all_state.reset();
+        }
+    }
+
+    fn count_target(&mut self, _: Option<&Assignment>, _: Option<&Assignment>) {
+        self.is_target_complete.reset();
+    }
+
+    fn member_bytes(
+        group: &str,
+        id: &str,
+        member: &ShareMember,
+        target: Option<&Assignment>,
+    ) -> usize {
+        member_bytes(group, id, member, target)
+    }
+
+    fn size(assignment: &Assignment) -> usize {
+        partition_count(assignment)
+    }
 }
 
 impl ShareGroup {
@@ -108,62 +141,59 @@ impl ShareGroup {
         self.replay(record);
     }
 
-    fn member(&mut self, id: &str) -> &mut ShareMember {
-        self.members.entry(id.into()).or_default()
-    }
-
-    /// Count the member's subscriptions in, or out.
-    fn subscribe(&mut self, id: &str, change: isize) {
-        let Some(member) = self.members.get(id) else {
-            return;
-        };
-        for topic in &member.topics {
-            let count = self
-                .specific
-                .subscribed
-                .entry(Arc::clone(topic))
-                .or_default();
-            *count = count.saturating_add_signed(change);
-            if *count == 0 {
-                self.specific.subscribed.remove(topic);
-            }
-        }
-    }
-
     /// The existing topics that any member subscribes to.
     pub(super) fn topics(&self, topics: &dyn Topics) -> Vec<Topic> {
-        let names = self.specific.subscribed.keys();
+        let names = self.specific.subscribed.names();
         names.filter_map(|name| topics.by_name(name)).collect()
     }
 
     /// A hash that changes whenever a subscribed topic is created, deleted or gets more partitions; 0 if there are none.
     pub(super) fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        metadata_hash(self.specific.subscribed.keys().map(|name| &**name), topics)
+        let compute = || metadata_hash(self.specific.subscribed.names(), topics);
+        self.specific.hash.get(topics, compute)
     }
 
     /// Whether the target assignment contains exactly those partitions of the subscribed topics that have state. It does
     /// not while partitions are new. The state of a deleted topic may still be known here if the broker was killed.
     pub(super) fn is_target_complete(&self, topics: &dyn Topics) -> bool {
-        if let Some(known) = self.specific.is_target_complete.get() {
-            return known;
-        }
+        (self.specific.is_target_complete).get(topics, || self.compare_target(topics))
+    }
+
+    fn compare_target(&self, topics: &dyn Topics) -> bool {
         let mut assigned: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();
         for (topic, partitions) in self.target.values().flatten() {
             assigned.entry(*topic).or_default().extend(partitions);
         }
-        let is_complete = self.members.is_empty()
-            || self
-                .specific
-                .progress
-                .initialized
-                .iter()
-                .all(|(topic, entry)| {
-                    !self.specific.subscribed.contains_key(&entry.name)
-                        || assigned.get(topic) == Some(&entry.partitions)
-                        || topics.by_id(*topic).is_none()
-                });
-        self.specific.is_target_complete.set(Some(is_complete));
-        is_complete
+        (self.specific.progress.initialized.iter()).all(|(topic, entry)| {
+            !self.specific.subscribed.contains(&entry.name)
+                || assigned.get(topic) == Some(&entry.partitions)
+                || topics.by_id(*topic).is_none()
+        })
+    }
+
+    /// Whether all partitions of the subscribed topics have state.
+    pub(super) fn has_all_state(&self, topics: &dyn Topics) -> bool {
+        (self.specific.has_all_state).get(topics, || self.compare_state(topics))
+    }
+
+    fn compare_state(&self, topics: &dyn Topics) -> bool {
+        let subscribed = self.topics(topics).into_iter();
+        let progress = &self.specific.progress;
+        (progress.missing(subscribed, None, Timestamp::NONE)).is_empty()
+    }
+
+    /// Panic unless all that the group counts or caches is what a walk over its members finds.
+    #[cfg(test)]
+    pub(in crate::coordinator::group) fn recount(&self, topics: &dyn Topics) {
+        self.recount_members();
+        let specific = &self.specific;
+        (specific.subscribed).assert_counts(self.members.values().flat_map(|it| &it.topics));
+        let hash = metadata_hash(specific.subscribed.names(), topics);
+        assert_eq!(self.compute_metadata_hash(topics), hash);
+        assert_eq!(self.is_target_complete(topics), self.compare_target(topics));
+        assert_eq!(self.has_all_state(topics), self.compare_state(topics));
+        let bytes = progress_bytes(&self.id, &specific.progress);
+        assert_eq!(specific.progress_bytes, bytes);
     }
 
     /// Set the timers of a group that was loaded from the log.
@@ -196,7 +226,7 @@ impl ShareGroup {
 
     /// Whether a member subscribes to the topic.
     pub(in crate::coordinator::group) fn is_subscribed(&self, topic: &str) -> bool {
-        self.specific.subscribed.contains_key(topic)
+        self.specific.subscribed.contains(topic)
     }
 
     /// The group as returned by ShareGroupDescribe.

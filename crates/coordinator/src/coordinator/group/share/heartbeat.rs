@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat: members join, stay in the group, receive partitions, and leave.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
@@ -8,11 +8,12 @@ use ottla_protocol::declared::share_group_heartbeat::{
     self as message, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
 };
 
+use super::footprint::progress_bytes;
 use super::group::ShareGroup;
 use super::member::ShareMember;
-use super::progress::InitializeState;
+use super::progress::{InitializeState, Progress};
 use crate::computation;
-use crate::coordinator::group::assignor::{Assignment, AssignorMember, AssignorMembers, simple};
+use crate::coordinator::group::assignor::{Assignment, GroupSpec, simple};
 use crate::coordinator::group::draft::Draft;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::message::Origin;
@@ -108,12 +109,14 @@ impl ShareGroup {
             && self.is_target_complete(&*shard.topics)
             && self.metadata_hash == self.compute_metadata_hash(&*shard.topics);
         let (records, updated, initialize) = match is_unchanged {
-            // Most heartbeats change nothing, and a group can be large: it is only copied if needed.
             true => {
                 let (records, initialize) = self.initialize(shard, false)?;
                 (records, updated, initialize)
             }
-            false => computation::run_long(|| self.update(shard, &id, &member, updated))?,
+            false => {
+                let is_long = updated != member || self.is_member_large(&id);
+                computation::run(is_long, || self.update(shard, &id, &member, updated))?
+            }
         };
         let is_full = is_joining || request.subscribed_topic_names.is_some();
         let has_changed = updated.assigned != member.assigned;
@@ -153,9 +156,12 @@ impl ShareGroup {
         }
         let interval_ms = shard.dynamic.share(&self.id).assignment_interval_ms;
         if draft.group.needs_assignment() && draft.group.may_assign(shard, interval_ms) {
-            let records = draft.group.target_records(shard);
             let mut assigned = draft.group.clone();
-            (records.iter()).for_each(|record| assigned.replay(record.clone()));
+            let records = computation::run_long(|| {
+                let records = assigned.target_records(shard);
+                (records.iter()).for_each(|record| assigned.replay(record.clone()));
+                records
+            });
             match shard.memory.admit(&self.id, assigned.footprint()) {
                 Ok(()) => {
                     draft.group = assigned;
@@ -191,19 +197,16 @@ impl ShareGroup {
         let topics: HashMap<Arc<str>, _> = (self.topics(&*shard.topics).into_iter())
             .map(|topic| (topic.name, topic.id))
             .collect();
-        let members = self.members.iter().map(|(id, member)| {
-            let subscribed = member.topics.iter().filter_map(|name| topics.get(name));
-            let member = AssignorMember {
-                topics: subscribed.copied().collect(),
-                previous: self.target.get(id).cloned().unwrap_or_default(),
-            };
-            (Arc::clone(id), member)
+        let members = self.members.iter();
+        let members = members.map(|(id, member)| (&member.topics, self.target.get(id)));
+        let spec = GroupSpec::new(members, |names| {
+            let subscribed = names.iter().filter_map(|name| topics.get(name));
+            subscribed.copied().collect()
         });
-        let members: AssignorMembers = members.collect::<BTreeMap<_, _>>();
-        let assigned = simple::assign(&members, &self.specific.progress.initialized()).into_iter();
-        let mut records: Vec<_> = assigned
-            .filter(|(id, assignment)| self.target.get(id) != Some(assignment))
-            .map(|(id, assignment)| self.target_record(&id, &assignment))
+        let assigned = simple::assign_to(&spec, &self.specific.progress.initialized());
+        let mut records: Vec<_> = (self.members.keys().zip(assigned))
+            .filter(|(id, assignment)| self.target.get(*id) != Some(assignment))
+            .map(|(id, assignment)| self.target_record(id, &assignment))
             .collect();
         records.push(self.target_epoch_record(self.epoch, shard.now.wall.0));
         records
@@ -212,6 +215,17 @@ impl ShareGroup {
     /// Begin to initialize the partitions of subscribed topics that have no state. New partitions of a known topic are
     /// read from the start. If there is no memory for them, only the member that `is_first` is refused.
     fn initialize(
+        &self,
+        shard: &mut ShardState,
+        is_first: bool,
+    ) -> Result<(Vec<GroupRecord>, Option<InitializeState>), HeartbeatError> {
+        match self.has_all_state(&*shard.topics) {
+            true => Ok((Vec::new(), None)),
+            false => computation::run_long(|| self.initialize_missing(shard, is_first)),
+        }
+    }
+
+    fn initialize_missing(
         &self,
         shard: &mut ShardState,
         is_first: bool,
@@ -227,7 +241,7 @@ impl ShareGroup {
         }
         let count = missing.iter().map(|(_, indexes)| indexes.len()).sum();
         shard.check_assignment(&self.id, count, false)?;
-        let mut progress = self.specific.progress.clone();
+        let mut progress = Progress::clone(&self.specific.progress);
         let mut partitions = Vec::new();
         for (topic, indexes) in missing {
             let is_known = self.specific.progress.initialized.contains_key(&topic.id);
@@ -235,7 +249,8 @@ impl ShareGroup {
             partitions.extend(indexes.iter().map(|index| (topic.id, *index, start_offset)));
             progress.begin(&topic, indexes);
         }
-        if let Err(reached) = shard.memory.admit(&self.id, self.footprint_with(&progress)) {
+        let wanted = self.footprint_with(progress_bytes(&self.id, &progress));
+        if let Err(reached) = shard.memory.admit(&self.id, wanted) {
             HeartbeatError::from(reached).unless_deferrable(is_first)?;
             return Ok((Vec::new(), None));
         }

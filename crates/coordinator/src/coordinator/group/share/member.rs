@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_protocol::declared::share_group_describe as describe;
 
-use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::assignor::{Assignment, partition_count};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::{LEAVE, ModernMember};
 use crate::coordinator::group::records::{
@@ -43,6 +43,10 @@ impl ModernMember for ShareMember {
     fn state(&self) -> MemberState {
         // It has its whole target assignment at once.
         MemberState::Stable
+    }
+
+    fn size(&self) -> usize {
+        partition_count(&self.assigned)
     }
 }
 

@@ -12,8 +12,9 @@ use ottla_protocol::declared::alter_share_group_offsets::{
 use ottla_protocol::declared::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic;
 use ottla_protocol::ids::TopicId;
 
+use super::footprint::progress_bytes;
 use super::group::ShareGroup;
-use super::progress::InitializeState;
+use super::progress::{InitializeState, Progress};
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
@@ -50,7 +51,7 @@ impl ShareGroup {
         if !self.is_empty() {
             return Err(ResponseError::NonEmptyGroup);
         }
-        let mut progress = self.specific.progress.clone();
+        let mut progress = Progress::clone(&self.specific.progress);
         let mut partitions = Vec::new();
         let mut responses = Vec::new();
         for requested in &request.topics {
@@ -80,7 +81,8 @@ impl ShareGroup {
         let records = match partitions.is_empty() {
             true => Vec::new(),
             false => {
-                let admitted = shard.memory.admit(&self.id, self.footprint_with(&progress));
+                let wanted = self.footprint_with(progress_bytes(&self.id, &progress));
+                let admitted = shard.memory.admit(&self.id, wanted);
                 admitted.map_err(|_| ResponseError::GroupMaxSizeReached)?;
                 vec![self.progress_record(&progress)]
             }
@@ -136,7 +138,7 @@ impl ShareGroup {
                 }
             }
         }
-        let mut progress = self.specific.progress.clone();
+        let mut progress = Progress::clone(&self.specific.progress);
         for topic in chosen {
             let partitions = progress.begin_deletion(topic, topics);
             // The share coordinator deletes the state of deleted topics itself.
@@ -151,7 +153,7 @@ impl ShareGroup {
             });
             deleted.topics.insert(topic, (found.name, keys.collect()));
         }
-        let records = match progress == self.specific.progress {
+        let records = match progress == *self.specific.progress {
             true => Vec::new(),
             false => vec![self.progress_record(&progress)],
         };

@@ -11,7 +11,7 @@ use ottla_protocol::kafka_protocol::protocol::Message;
 
 use super::ShareGroup;
 use super::heartbeat::{Decision, check, error_response};
-use super::progress::StateChange;
+use super::progress::{Progress, StateChange};
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::group::heartbeat_error::HeartbeatError;
 use crate::coordinator::group::kind::Group;
@@ -131,9 +131,9 @@ impl GroupShard {
         let (mut records, mut epoch) = (Vec::new(), None);
         if let Some(Group::Share(group)) = self.groups.get(id) {
             epoch = Some(group.epoch);
-            let mut progress = group.specific.progress.clone();
+            let mut progress = Progress::clone(&group.specific.progress);
             progress.apply(change, group.epoch, &*self.shard.topics);
-            if progress != group.specific.progress {
+            if progress != *group.specific.progress {
                 records.push(group.progress_record(&progress));
             }
         }
@@ -215,7 +215,7 @@ impl GroupShard {
                 .map(|(topic, _)| *topic)
                 .collect();
             if !gone.is_empty() {
-                let mut progress = progress.clone();
+                let mut progress = Progress::clone(progress);
                 progress.forget(&gone);
                 records.push(group.progress_record(&progress));
             }

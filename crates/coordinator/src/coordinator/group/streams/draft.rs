@@ -14,6 +14,7 @@ use super::member::Member;
 use super::status::StatusCode;
 use super::tasks::{Tasks, without_epochs};
 use super::topology::{ConfiguredTopology, sources};
+use crate::computation;
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
 use crate::coordinator::group::modern_group::LEAVE_STATIC;
@@ -117,12 +118,14 @@ impl Draft {
             statuses.push(StatusCode::AssignmentDelayed.with(detail));
             return Ok(());
         }
-        if let Some(topology) = topology {
-            self.admit_assignment(shard, settings, topology)?;
-        }
-        self.assign(settings, topology);
-        self.push(self.group.target_epoch_record(shard.now.wall.0));
-        Ok(())
+        computation::run_long(|| {
+            if let Some(topology) = topology {
+                self.admit_assignment(shard, settings, topology)?;
+            }
+            self.assign(settings, topology);
+            self.push(self.group.target_epoch_record(shard.now.wall.0));
+            Ok(())
+        })
     }
 
     fn admit_assignment(

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use super::group::StreamsGroup;
 use super::member::Member;
-use super::tasks::TaskSet;
 use crate::coordinator::group::footprint::{self, Footprint, MEMBER_MAPS, bytes, texts};
-use crate::coordinator::group::records::Subtopology;
+use crate::coordinator::group::records::{StreamsGroupTopologyValue, Subtopology};
 
 /// A task in the target assignment and in the current one, with its holder.
 const TASK: usize = 288;
@@ -35,19 +34,8 @@ impl StreamsGroup {
 
     /// The memory of the group if it had these tasks. It stays the same while tasks move between members.
     pub(super) fn footprint_with(&self, wanted: TaskCounts<'_>) -> Footprint {
-        let (mut counts, mut target) = (TaskCounts::new(), TaskCounts::new());
-        for member in self.members.values() {
-            for tasks in [&member.assigned, &member.pending_revocation] {
-                for (id, partitions) in &tasks.active {
-                    *counts.entry(id).or_default() += partitions.len();
-                }
-                count(&mut counts, [&tasks.standby, &tasks.warmup]);
-            }
-        }
-        for tasks in self.target.values() {
-            count(&mut target, [&tasks.active, &tasks.standby, &tasks.warmup]);
-        }
-        for (id, tasks) in target.into_iter().chain(wanted) {
+        let mut counts: TaskCounts<'_> = wanted;
+        for (id, tasks) in self.specific.tasks.iter() {
             let most = counts.entry(id).or_default();
             *most = tasks.max(*most);
         }
@@ -56,39 +44,29 @@ impl StreamsGroup {
             let sets = tasks.min(2 * self.members.len());
             tasks * TASK + sets * (ASSIGNED_SUBTOPOLOGY + 3 * id.len())
         });
-        let members = self.members.values().map(|member| self.of_member(member));
-        let topology = self
-            .specific
-            .topology
-            .iter()
-            .flat_map(|of| &of.subtopologies);
-        let offsets = self.specific.volatile.offsets.values().map(|offsets| {
-            let tasks = offsets.current.keys().chain(offsets.end.keys());
-            task_offsets(tasks.map(|(id, _)| &**id))
-        });
-        let all = (members.chain(assignments))
-            .chain(topology.map(subtopology))
-            .chain(offsets);
+        let all = self.member_bytes
+            + assignments.sum::<usize>()
+            + self.specific.topology_bytes
+            + self.specific.volatile.offsets.bytes();
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        Footprint::of(&self.id, maps + all.sum::<usize>())
-    }
-
-    fn of_member(&self, member: &Member) -> usize {
-        let tags = member.client_tags.iter();
-        footprint::member(&self.id, &member.id)
-            // The first nodes of its tags and its changelog offsets.
-            + 1536
-            + texts(member.instance_id.iter().chain(&member.rack_id))
-            + texts([&member.client_id, &member.client_host, &member.process_id])
-            + texts(member.endpoint.iter().map(|endpoint| &endpoint.host))
-            + 2 * texts(tags.flat_map(|(key, value)| [key, value]))
+        Footprint::of(&self.id, maps + all)
     }
 }
 
-fn count<'a, const N: usize>(counts: &mut TaskCounts<'a>, sets: [&'a TaskSet; N]) {
-    for (id, partitions) in sets.into_iter().flatten() {
-        *counts.entry(id).or_default() += partitions.len();
-    }
+/// A member of `group`, without its tasks.
+pub(super) fn member_bytes(group: &str, member: &Member) -> usize {
+    let tags = member.client_tags.iter();
+    footprint::member(group, &member.id)
+        // The first nodes of its tags and its changelog offsets.
+        + 1536
+        + texts(member.instance_id.iter().chain(&member.rack_id))
+        + texts([&member.client_id, &member.client_host, &member.process_id])
+        + texts(member.endpoint.iter().map(|endpoint| &endpoint.host))
+        + 2 * texts(tags.flat_map(|(key, value)| [key, value]))
+}
+
+pub(super) fn topology_bytes(topology: &StreamsGroupTopologyValue) -> usize {
+    topology.subtopologies.iter().map(subtopology).sum()
 }
 
 fn subtopology(of: &Subtopology) -> usize {

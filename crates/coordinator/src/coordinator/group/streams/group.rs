@@ -1,14 +1,16 @@
 //! A streams group: its epochs, topology, members and assignments, and the records that store them.
 
-use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 
 use super::current_assignment::Holders;
-use super::member::{self, Member, TaskOffsets};
+use super::footprint::{member_bytes, topology_bytes};
+use super::member::{self, Member};
+use super::reported_offsets::ReportedOffsets;
 use super::tasks::{self, CurrentTasks, Tasks, each, each_active};
-use super::topology::sources;
+use super::topology::{required_topics, sources};
+use crate::coordinator::group::assigned_counts::{AssignedCounts, Side};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::{GroupType, LEAVE, ModernGroup};
 use crate::coordinator::group::records::{
@@ -16,7 +18,10 @@ use crate::coordinator::group::records::{
     StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
 };
 use crate::coordinator::group::shard_state::ShardState;
+use crate::coordinator::group::shared_map::SharedMap;
 use crate::coordinator::group::timer::TimerKey;
+use crate::coordinator::group::topics::{Topics, metadata_hash};
+use crate::coordinator::group::topics_cache::TopicsCache;
 
 /// A streams group.
 pub(in crate::coordinator::group) type StreamsGroup = ModernGroup<Streams>;
@@ -27,8 +32,14 @@ pub(in crate::coordinator::group) struct Streams {
     /// The record of the group epoch, which also says which topology and configs the epoch was validated with.
     pub(super) metadata: StreamsGroupMetadataValue,
     pub(super) topology: Option<Arc<StreamsGroupTopologyValue>>,
+    /// The memory of the topology.
+    pub(super) topology_bytes: usize,
+    /// The hash of its topics as they are now.
+    hash: TopicsCache<i64>,
     /// The members that have each task.
-    holders: HashMap<Arc<str>, BTreeMap<i32, Holders>>,
+    holders: SharedMap<Arc<str>, SharedMap<i32, Holders>>,
+    /// Numbers of tasks by subtopology, in all roles together.
+    pub(super) tasks: AssignedCounts<Arc<str>>,
     /// What only this broker knows; lost when another one takes over.
     pub(super) volatile: TransientState,
 }
@@ -45,7 +56,9 @@ impl GroupType for Streams {
                 group.specific.metadata = value;
             }
             GroupRecord::StreamsGroupTopology(_, value) => {
-                group.specific.topology = value.map(Arc::new)
+                group.specific.topology_bytes = value.as_ref().map_or(0, topology_bytes);
+                group.specific.topology = value.map(Arc::new);
+                group.specific.hash.reset();
             }
             GroupRecord::StreamsGroupMemberMetadata(key, Some(value)) => {
                 group.update_member(key.member_id.into(), |member| member.replay_metadata(value));
@@ -89,82 +102,147 @@ impl GroupType for Streams {
             GroupRecord::StreamsGroupMemberMetadata(group.streams_member_key(id), None),
         ]
     }
+
+    fn count_member(&mut self, before: Option<&Member>, after: Option<&Member>) {
+        let [old, new] = [before, after].map(|it| it.into_iter().flat_map(Member::sizes));
+        self.tasks.replace(Side::Current, old, new);
+        let [old, new] = [before, after].map(|member| member.into_iter().flat_map(held));
+        if !old.eq(new) {
+            before.into_iter().for_each(|it| self.remove_holder(it));
+            after.into_iter().for_each(|it| self.add_holder(it));
+        }
+    }
+
+    fn count_target(&mut self, before: Option<&Tasks>, after: Option<&Tasks>) {
+        let [old, new] = [before, after].map(|tasks| tasks.into_iter().flat_map(Tasks::sizes));
+        self.tasks.replace(Side::Target, old, new);
+    }
+
+    fn member_bytes(group: &str, _: &str, member: &Member, _: Option<&Tasks>) -> usize {
+        member_bytes(group, member)
+    }
+
+    fn size(tasks: &Tasks) -> usize {
+        tasks.sizes().map(|(_, size)| size).sum()
+    }
+}
+
+impl Streams {
+    fn add_holder(&mut self, member: &Member) {
+        for (role, subtopology, partition) in held(member) {
+            self.change_holders(subtopology, partition, |holders| {
+                holders.of(role).push(member.id.clone());
+            });
+        }
+    }
+
+    fn remove_holder(&mut self, member: &Member) {
+        for (role, subtopology, partition) in held(member) {
+            self.change_holders(subtopology, partition, |holders| {
+                let of_role = holders.of(role);
+                if let Some(at) = of_role.iter().position(|id| *id == member.id) {
+                    of_role.swap_remove(at);
+                }
+            });
+        }
+    }
+
+    fn change_holders(
+        &mut self,
+        subtopology: &Arc<str>,
+        partition: i32,
+        change: impl FnOnce(&mut Holders),
+    ) {
+        if !self.holders.contains_key(subtopology) {
+            (self.holders).insert(subtopology.clone(), SharedMap::default());
+        }
+        let Some(partitions) = self.holders.get_mut(subtopology) else {
+            return;
+        };
+        let mut holders = partitions.get(&partition).cloned().unwrap_or_default();
+        change(&mut holders);
+        partitions.set(
+            partition,
+            Some(holders).filter(|it| *it != Holders::default()),
+        );
+        if partitions.is_empty() {
+            self.holders.remove(subtopology);
+        }
+    }
 }
 
 /// State of a group that is not in the log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct TransientState {
     /// Increases whenever a member that answers interactive queries gets other tasks.
     pub(super) endpoint_epoch: i32,
     /// The member that asked all others to shut down.
     pub(super) shutdown_requested_by: Option<Arc<str>>,
-    pub(super) offsets: BTreeMap<Arc<str>, TaskOffsets>,
+    pub(super) offsets: ReportedOffsets,
 }
 
 impl StreamsGroup {
     fn update_member(&mut self, id: Arc<str>, update: impl FnOnce(&mut Member)) {
-        let before = self.members.remove(&id);
-        if let Some(before) = &before {
-            self.remove_holder(before);
-            self.release_instance(before.instance_id.as_deref(), &id);
-        }
-        let mut member = before.unwrap_or_else(|| Member::new(id.clone()));
+        let known = self.members.get(&id).cloned();
+        let mut member = known.unwrap_or_else(|| Member::new(id));
+        self.release_instance(member.instance_id.as_deref(), &member.id);
         update(&mut member);
-        for (role, subtopology, partition) in held(&member) {
-            let partitions = self
-                .specific
-                .holders
-                .entry(subtopology.clone())
-                .or_default();
-            let holders = partitions.entry(partition).or_default();
-            holders.of(role).push(id.clone());
+        if let Some(instance_id) = member.instance_id.clone() {
+            self.static_members.insert(instance_id, member.id.clone());
         }
-        if let Some(instance_id) = &member.instance_id {
-            self.static_members.insert(instance_id.clone(), id.clone());
-        }
-        self.members.insert(id, member);
+        self.set_member(member.id.clone(), Some(member));
     }
 
     fn remove_member(&mut self, id: &str) {
-        if let Some(member) = self.members.remove(id) {
-            self.remove_holder(&member);
-            self.release_instance(member.instance_id.as_deref(), id);
-        }
+        let instance_id = self.members.get(id).and_then(|it| it.instance_id.clone());
+        self.release_instance(instance_id.as_deref(), id);
+        self.set_member(id.into(), None);
         self.specific.volatile.offsets.remove(id);
         if self.members.is_empty() {
             self.specific.volatile.shutdown_requested_by = None;
         }
     }
 
-    fn remove_holder(&mut self, member: &Member) {
-        for (role, subtopology, partition) in held(member) {
-            let Some(partitions) = self.specific.holders.get_mut(subtopology) else {
-                continue;
-            };
-            let Some(holders) = partitions.get_mut(&partition) else {
-                continue;
-            };
-            let of_role = holders.of(role);
-            if let Some(at) = of_role.iter().position(|id| *id == member.id) {
-                of_role.swap_remove(at);
-            }
-            if *holders == Holders::default() {
-                partitions.remove(&partition);
-            }
-            if partitions.is_empty() {
-                self.specific.holders.remove(subtopology);
-            }
-        }
+    /// Forget the offsets of a member whose join could not be stored.
+    pub(in crate::coordinator::group) fn release_unused(&mut self) {
+        (self.specific.volatile.offsets).forget_stranger(|id| self.members.contains_key(id));
     }
 
-    /// Free the memory of members and tasks that the group no longer has.
-    pub(in crate::coordinator::group) fn release_unused(&mut self) {
-        let members = &self.members;
-        (self.specific.volatile.offsets).retain(|id, _| members.contains_key(id));
-        if self.release_empty_maps() {
-            self.specific.holders.shrink_to_fit();
-            self.specific.volatile.offsets.clear();
+    /// A hash that changes whenever a topic of the topology is created, deleted or gets more partitions.
+    pub(super) fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
+        (self.specific.hash).get(topics, || self.hash_topics(topics))
+    }
+
+    fn hash_topics(&self, topics: &dyn Topics) -> i64 {
+        let names = self.specific.topology.as_deref().map(required_topics);
+        metadata_hash(names.into_iter().flatten(), topics)
+    }
+
+    /// Panic unless all that the group counts or caches is what a walk over its members finds.
+    #[cfg(test)]
+    pub(in crate::coordinator::group) fn recount(&self, topics: &dyn Topics) {
+        self.recount_members();
+        let (specific, members) = (&self.specific, || self.members.values());
+        let target = self.target.values().flat_map(Tasks::sizes);
+        (specific.tasks).assert_counts(members().flat_map(Member::sizes), target);
+        (specific.volatile.offsets).recount(|id| self.has_member(id));
+        let bytes = specific.topology.as_deref().map_or(0, topology_bytes);
+        assert_eq!(specific.topology_bytes, bytes);
+        assert_eq!(self.compute_metadata_hash(topics), self.hash_topics(topics));
+        let (mut expected, mut listed) = (Vec::new(), Vec::new());
+        for member in members() {
+            expected.extend(held(member).map(|(role, of, at)| (role as usize, of, at, &member.id)));
         }
+        for (of, partitions) in specific.holders.iter() {
+            for (at, holders) in partitions.iter() {
+                for (role, ids) in (0..).zip([&holders.active, &holders.standby, &holders.warmup]) {
+                    listed.extend(ids.iter().map(|id| (role, of, *at, id)));
+                }
+            }
+        }
+        expected.sort();
+        listed.sort();
+        assert_eq!(listed, expected);
     }
 
     /// The group without what only this broker knows.
@@ -331,7 +409,7 @@ impl StreamsGroup {
 }
 
 /// The role that a member has a task in.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Role {
     Active,
     Standby,

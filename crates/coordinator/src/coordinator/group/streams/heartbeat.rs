@@ -14,8 +14,9 @@ use super::group::StreamsGroup;
 use super::member::Member;
 use super::status::{StatusCode, of_topology};
 use super::tasks::{self, Tasks, to_response};
-use super::topology::{ConfiguredTopology, TopologyError, configure, required_topics, summarize};
+use super::topology::{ConfiguredTopology, TopologyError, configure, summarize};
 use crate::computation;
+use crate::coordinator::group::admission::MANY_PARTITIONS;
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{self, HeartbeatError, reject};
 use crate::coordinator::group::message::{Origin, StreamsHeartbeat};
@@ -23,7 +24,7 @@ use crate::coordinator::group::modern_group::{LEAVE, LEAVE_STATIC};
 use crate::coordinator::group::records::{GroupRecord, StreamsEndpoint, StreamsKeyValue};
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::timer::TimerKey;
-use crate::coordinator::group::topics::{Topics, metadata_hash};
+use crate::coordinator::group::topics::Topics;
 
 /// First version whose clients understand MISSING_CLIENT_TAGS.
 const CLIENT_TAGS_FROM: i16 = 1;
@@ -31,6 +32,9 @@ const CLIENT_TAGS_FROM: i16 = 1;
 /// Maximum number of subtopologies, since the partitions of each can depend on those of all others. Applications have a
 /// few dozen at most.
 const MAX_SUBTOPOLOGIES: usize = 1_000;
+
+/// From this memory on, comparing a topology with the topics is a long computation, bytes.
+const LARGE_TOPOLOGY: usize = 64 * 1024;
 
 type Decision = (Vec<GroupRecord>, StreamsHeartbeat);
 
@@ -164,7 +168,14 @@ impl StreamsGroup {
             };
             return Ok((Vec::new(), heartbeat));
         }
-        computation::run_long(|| self.update(shard, origin, request, &settings, owned))
+        let reported = request.task_offsets.iter().chain(&request.task_end_offsets);
+        let is_long = is_joining
+            || self.specific.topology_bytes >= LARGE_TOPOLOGY
+            || reported.map(Vec::len).sum::<usize>() >= MANY_PARTITIONS
+            || self.is_member_large(&id);
+        computation::run(is_long, || {
+            self.update(shard, origin, request, &settings, owned)
+        })
     }
 
     /// Handle a heartbeat that changes the member or the group.
@@ -281,8 +292,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether neither the member nor the group needs an update. Most heartbeats change nothing, and a group can be
-    /// large: it is copied only if needed.
+    /// Whether neither the member nor the group needs an update.
     fn is_unchanged(
         &self,
         shard: &ShardState,
@@ -307,11 +317,6 @@ impl StreamsGroup {
             && self.metadata_hash == self.compute_metadata_hash(&*shard.topics)
     }
 
-    fn compute_metadata_hash(&self, topics: &dyn Topics) -> i64 {
-        let names = self.specific.topology.as_deref().map(required_topics);
-        metadata_hash(names.into_iter().flatten(), topics)
-    }
-
     /// Store the changelog offsets that the member reports for tasks of the topology.
     fn update_offsets(
         &mut self,
@@ -328,15 +333,12 @@ impl StreamsGroup {
         let end = of_tasks(&request.task_end_offsets)?;
         if current.is_some() || end.is_some() {
             let id: Arc<str> = Arc::from(&*request.member_id);
-            // A member whose join could not be stored does not exist.
-            let members = &self.members;
-            self.specific
-                .volatile
-                .offsets
-                .retain(|id, _| members.contains_key(id));
-            let offsets = self.specific.volatile.offsets.entry(id).or_default();
-            offsets.current = current.unwrap_or_else(|| std::mem::take(&mut offsets.current));
-            offsets.end = end.unwrap_or_else(|| std::mem::take(&mut offsets.end));
+            self.release_unused();
+            let reported = &mut self.specific.volatile.offsets;
+            let mut offsets = reported.get(&id).cloned().unwrap_or_default();
+            offsets.current = current.unwrap_or(offsets.current);
+            offsets.end = end.unwrap_or(offsets.end);
+            reported.insert(id, offsets);
         }
         Ok(())
     }
@@ -409,7 +411,8 @@ impl StreamsGroup {
         topics: &dyn Topics,
     ) {
         if self.specific.volatile.endpoint_epoch != request.endpoint_information_epoch {
-            response.partitions_by_user_endpoint = Some(self.partitions_by_endpoint(topics));
+            let list = || self.partitions_by_endpoint(topics);
+            response.partitions_by_user_endpoint = Some(computation::run_long(list));
         }
     }
 

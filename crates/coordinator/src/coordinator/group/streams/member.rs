@@ -65,6 +65,10 @@ impl ModernMember for Member {
     fn state(&self) -> MemberState {
         self.state
     }
+
+    fn size(&self) -> usize {
+        self.sizes().map(|(_, size)| size).sum()
+    }
 }
 
 impl Member {
@@ -76,6 +80,11 @@ impl Member {
             topology_epoch: -1,
             ..Self::default()
         }
+    }
+
+    /// The numbers of tasks that it has or still has to revoke, for each role and subtopology.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&Arc<str>, usize)> + Clone {
+        self.assigned.sizes().chain(self.pending_revocation.sizes())
     }
 
     /// The member's identity as a record.

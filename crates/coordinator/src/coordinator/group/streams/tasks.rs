@@ -89,7 +89,24 @@ pub(super) fn without_epochs(tasks: &ActiveTasks) -> TaskSet {
         .collect::<BTreeMap<_, _>>()
 }
 
+fn sizes(tasks: &TaskSet) -> impl Iterator<Item = (&Arc<str>, usize)> + Clone {
+    (tasks.iter()).map(|(subtopology, partitions)| (subtopology, partitions.len()))
+}
+
+impl Tasks {
+    /// The number of tasks for each role and subtopology.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&Arc<str>, usize)> + Clone {
+        (sizes(&self.active).chain(sizes(&self.standby))).chain(sizes(&self.warmup))
+    }
+}
+
 impl CurrentTasks {
+    /// The number of tasks for each role and subtopology.
+    pub(super) fn sizes(&self) -> impl Iterator<Item = (&Arc<str>, usize)> + Clone {
+        let active = self.active.iter().map(|(id, tasks)| (id, tasks.len()));
+        (active.chain(sizes(&self.standby))).chain(sizes(&self.warmup))
+    }
+
     /// Whether there is no task.
     pub(super) fn is_empty(&self) -> bool {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()

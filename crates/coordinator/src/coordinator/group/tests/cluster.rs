@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::coordinator::group::config::{
     ConsumerTimings, DynamicConfigs, ShareTimings, StreamsSettings,
 };
+use crate::coordinator::group::steps::step;
 use crate::coordinator::group::topics::{Topic, Topics};
 
 /// Configs of individual consumer groups, and Kafka's defaults for all others. All streams groups have the same.
@@ -67,9 +68,9 @@ impl DynamicConfigs for TestConfigs {
     }
 }
 
-/// The topics of the cluster: version, and partition counts by name.
+/// The topics of the cluster: version, partition counts by name, and number of deletions.
 #[derive(Debug, Default)]
-pub(super) struct TestTopics(Mutex<(i64, BTreeMap<String, i32>)>);
+pub(super) struct TestTopics(Mutex<(i64, BTreeMap<String, i32>, u64)>);
 
 impl TestTopics {
     /// Create a topic or change its number of partitions.
@@ -81,7 +82,9 @@ impl TestTopics {
 
     /// Delete a topic.
     pub(super) fn remove(&self, name: &str) {
-        self.0.lock().unwrap().1.remove(name);
+        let mut topics = self.0.lock().unwrap();
+        topics.1.remove(name);
+        topics.2 += 1;
     }
 
     /// The id of a topic is derived from its name.
@@ -95,6 +98,7 @@ impl TestTopics {
 
 impl Topics for TestTopics {
     fn by_name(&self, name: &str) -> Option<Topic> {
+        step();
         let partitions = *self.0.lock().unwrap().1.get(name)?;
         Some(Topic {
             id: Self::id(name),
@@ -116,5 +120,10 @@ impl Topics for TestTopics {
 
     fn version(&self) -> i64 {
         self.0.lock().unwrap().0
+    }
+
+    fn changes(&self) -> Option<u64> {
+        let topics = self.0.lock().unwrap();
+        Some(topics.0.unsigned_abs() + topics.2)
     }
 }

@@ -1,5 +1,5 @@
 //! A shard with its log and a manual clock. After every step the shard is compared with a second one that only replays
-//! the log.
+//! the log, and what its groups count is counted again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::memory::GroupLimits;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::group::records::{EncodedRecord, GroupMetadataValue, GroupRecord};
+use crate::coordinator::group::steps::STEPS;
 use crate::coordinator::record::CoordinatorRecord;
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard,
@@ -162,7 +163,9 @@ impl Harness {
         if !self.hold_commits {
             self.commit();
         }
+        let steps = STEPS.get();
         self.check_reload();
+        STEPS.set(steps);
     }
 
     fn append(&mut self, records: &[GroupRecord]) -> Result<(), AppendFailure> {
@@ -204,6 +207,7 @@ impl Harness {
         let (mut members, mut offsets) = (0, self.shard.offsets.bytes());
         for (id, live) in &self.shard.groups {
             assert_same_state(live, &reloaded.groups[id]);
+            live.recount(&*self.topics);
             members += live.footprint().members;
             offsets += live.footprint().offsets;
         }

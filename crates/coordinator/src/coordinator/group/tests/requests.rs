@@ -221,7 +221,8 @@ impl Harness {
     /// Create a stable group of `count` dynamic members. Returns their ids, the leader's first, and the generation.
     pub(super) fn stable_group(&mut self, count: usize) -> (Vec<String>, i32) {
         let joins: Vec<_> = (0..count).map(|_| self.join_new()).collect();
-        self.sleep(3_000 * (count as u64 + 1));
+        // The initial delay is over by then, and no session has timed out.
+        self.sleep(3_000 * (count.min(3) as u64 + 1));
         let mut ids = Vec::new();
         let mut generation = 0;
         for (id, ticket) in joins {
