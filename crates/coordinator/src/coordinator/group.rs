@@ -38,6 +38,7 @@ mod modern_group;
 mod offset_commit;
 mod offset_expiration;
 mod offsets_topic;
+mod open_transactions;
 mod partition_for;
 mod rebalances;
 mod shard_state;

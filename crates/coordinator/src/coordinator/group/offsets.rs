@@ -3,6 +3,7 @@
 //! Offsets committed in a transaction stay pending until its marker is written. They then become visible, unless a
 //! later commit of the same partition is already in the log (`OffsetMetadataManager`).
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use ottla_protocol::messages::offset_fetch_response::{
 use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicName};
 
 use super::config::GroupConfig;
+use super::open_transactions::OpenTransactions;
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::shard_state::text;
 use crate::response_budget::ResponseBudget;
@@ -85,6 +87,8 @@ pub struct Offsets {
     by_group: HashMap<Arc<str>, TopicOffsets>,
     /// Offsets of open transactions, by producer and group.
     pending: BTreeMap<i64, HashMap<Arc<str>, TopicOffsets>>,
+    /// The same by partition.
+    open: OpenTransactions,
     /// The memory of all of them.
     bytes: usize,
 }
@@ -122,10 +126,8 @@ impl Offsets {
         topic: &str,
         partition: i32,
     ) -> impl Iterator<Item = ProducerId> {
-        self.pending.iter().filter_map(move |(producer, groups)| {
-            let partitions = groups.get(group)?.get(topic)?;
-            (partitions.contains_key(&partition)).then_some(ProducerId(*producer))
-        })
+        let producers = self.open.producers((group, topic, partition));
+        producers.map(ProducerId)
     }
 
     /// The committed offsets of a group.
@@ -156,20 +158,15 @@ impl Offsets {
 
     /// Whether an open transaction has committed an offset for the group.
     pub fn has_open_transaction(&self, group: &str) -> bool {
-        self.pending
-            .values()
-            .any(|groups| groups.contains_key(group))
+        self.open.partitions(group).next().is_some()
     }
 
     /// The partitions for which the group has a committed or pending offset.
     pub fn partitions(&self, group: &str) -> BTreeSet<(Arc<str>, i32)> {
-        let committed = self.by_group.get(group);
-        let pending = self.pending.values().filter_map(|groups| groups.get(group));
-        committed
-            .into_iter()
-            .chain(pending)
-            .flatten()
-            .flat_map(|(topic, partitions)| partitions.keys().map(|index| (topic.clone(), *index)))
+        (self.by_group.get(group).into_iter().flatten())
+            .flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index)))
+            .chain(self.open.partitions(group))
+            .map(|(topic, index)| (Arc::clone(topic), index))
             .collect()
     }
 
@@ -202,21 +199,33 @@ impl Offsets {
             topic_id: value.topic_id,
             position,
         };
+        let at = (&*key.group, &*key.topic, key.partition);
         let groups = match producer_id {
             ProducerId::NONE => &mut self.by_group,
             ProducerId(id) => self.pending.entry(id).or_default(),
         };
-        let at = (&*key.group, &*key.topic, key.partition);
         put(groups, at, committed, &mut self.bytes);
+        if producer_id != ProducerId::NONE
+            && let Some((group, topics)) = groups.get_key_value(&*key.group)
+            && let Some((topic, _)) = topics.get_key_value(&*key.topic)
+        {
+            self.open.insert(group, topic, key.partition, producer_id.0);
+        }
     }
 
     /// Apply a tombstone from the log, which also deletes pending offsets of open transactions.
     pub fn replay_tombstone(&mut self, key: &OffsetCommitKey) {
         self.bytes -= remove(&mut self.by_group, key);
-        for groups in self.pending.values_mut() {
-            self.bytes -= remove(groups, key);
+        let at = (&*key.group, &*key.topic, key.partition);
+        for producer in Vec::from_iter(self.open.producers(at)) {
+            self.open.remove(at, producer);
+            if let Entry::Occupied(mut groups) = self.pending.entry(producer) {
+                self.bytes -= remove(groups.get_mut(), key);
+                if groups.get().is_empty() {
+                    groups.remove();
+                }
+            }
         }
-        self.pending.retain(|_, groups| !groups.is_empty());
     }
 
     /// Apply a transaction marker from the log.
@@ -230,10 +239,11 @@ impl Offsets {
                 self.bytes -= topic_bytes(&topic);
                 for (partition, offset) in partitions {
                     self.bytes -= offset_bytes(&group, &topic, &offset.metadata);
+                    let at = (&*group, &*topic, partition);
+                    self.open.remove(at, producer_id.0);
                     let current = self.get(&group, &topic, partition);
                     if committed && current.is_none_or(|current| current.position < offset.position)
                     {
-                        let at = (&*group, &*topic, partition);
                         put(&mut self.by_group, at, offset, &mut self.bytes);
                     }
                 }
