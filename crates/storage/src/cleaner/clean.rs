@@ -149,14 +149,7 @@ impl Run<'_> {
     /// The aborted transactions that overlap a range of offsets.
     fn aborted(&self, from: Offset, below: Offset) -> Result<Vec<AbortedTxn>, CleanError> {
         let mut found = Vec::new();
-        for segment in self.set.from(from) {
-            if segment
-                .txn_index
-                .collect(from, below, &mut found, Source::Disk)?
-            {
-                break;
-            }
-        }
+        (self.set).collect_aborted(Source::Disk, (from, below), &mut found)?;
         Ok(found)
     }
 

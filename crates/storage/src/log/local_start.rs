@@ -79,11 +79,7 @@ impl LogReader {
         found: &mut Vec<AbortedTxn>,
     ) -> Result<Offset, ReadError> {
         let set = self.segments.load_full();
-        for segment in set.from(from) {
-            if segment.txn_index.collect(from, to, found, source)? {
-                break;
-            }
-        }
+        set.collect_aborted(source, (from, to), found)?;
         Ok(set.first().base())
     }
 }

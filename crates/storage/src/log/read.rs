@@ -369,13 +369,8 @@ impl LogReader {
         let Some(set) = slice.segments.as_ref().filter(|_| slice.len > 0) else {
             return Ok(Vec::new());
         };
-        for segment in set.from(slice.first_batch_base_offset) {
-            let index = &segment.txn_index;
-            let (from, to) = (slice.first_batch_base_offset, slice.next_offset);
-            if index.collect(from, to, &mut found, source)? {
-                break;
-            }
-        }
+        let offsets = (slice.first_batch_base_offset, slice.next_offset);
+        set.collect_aborted(source, offsets, &mut found)?;
         let transactions = found.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id,
             first_offset: txn.first_offset,

@@ -78,7 +78,8 @@ impl TransactionIndex {
         source: Source,
     ) -> io::Result<bool> {
         let mut complete = false;
-        self.for_each(source, |txn| {
+        self.for_each_slot(source, self.skip_below(from, source)?, |entry| {
+            let Some(txn) = entry else { return true };
             if txn.last_offset >= from && txn.first_offset < to {
                 found.push(txn);
             }
@@ -88,11 +89,31 @@ impl TransactionIndex {
         Ok(complete)
     }
 
+    /// A position before which all markers are below `offset`. A whole block has to show that, so that one damaged entry
+    /// cannot hide others.
+    fn skip_below(&self, offset: Offset, source: Source) -> io::Result<u64> {
+        const BYTES: u64 = (BLOCK * ENTRY_SIZE) as u64;
+        let (mut low, mut high) = (0, self.len(source)? / BYTES);
+        while low < high {
+            let (middle, mut below) = (low.midpoint(high), 0);
+            self.for_each_slot(source, middle * BYTES, |entry| {
+                let is_below = entry.is_some_and(|txn| txn.last_offset < offset);
+                below += usize::from(is_below);
+                is_below && below < BLOCK
+            })?;
+            match below == BLOCK {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low * BYTES)
+    }
+
     /// Remove the entries whose marker is at or above `offset`. If there are any, the file is synced: a power cut must not
     /// bring them back after other batches have taken their offsets.
     pub(crate) fn truncate(&self, offset: Offset) -> io::Result<()> {
         let (mut slots, mut len) = (0, 0);
-        self.for_each_slot(Source::Disk, |entry| {
+        self.for_each_slot(Source::Disk, 0, |entry| {
             slots += 1;
             match entry {
                 Some(txn) if txn.last_offset >= offset => return false,
@@ -124,13 +145,14 @@ impl TransactionIndex {
         source: Source,
         mut visit: impl FnMut(AbortedTxn) -> bool,
     ) -> io::Result<()> {
-        self.for_each_slot(source, |entry| entry.is_none_or(&mut visit))
+        self.for_each_slot(source, 0, |entry| entry.is_none_or(&mut visit))
     }
 
-    /// Visit all entries in order until `visit` returns false. An invalid one is `None`.
+    /// Visit all entries from position `at` on until `visit` returns false. An invalid one is `None`.
     fn for_each_slot(
         &self,
         source: Source,
+        mut at: u64,
         mut visit: impl FnMut(Option<AbortedTxn>) -> bool,
     ) -> io::Result<()> {
         let len = self.len(source)?;
@@ -139,7 +161,6 @@ impl TransactionIndex {
         }
         let file = self.file.get_via(source)?;
         let mut block = [0; BLOCK * ENTRY_SIZE];
-        let mut at = 0;
         while at < len {
             let want = block.len().min((len - at) as usize);
             let read = read_up_to_via(source, &*file, &mut block[..want], at)?;
@@ -167,7 +188,11 @@ impl TransactionIndex {
     }
 
     pub(crate) fn is_empty(&self) -> io::Result<bool> {
-        Ok(self.len(Source::Disk)? == 0)
+        self.is_empty_via(Source::Disk)
+    }
+
+    pub(crate) fn is_empty_via(&self, source: Source) -> io::Result<bool> {
+        Ok(self.len(source)? == 0)
     }
 
     pub(crate) fn file(&self) -> &LazyFile {
