@@ -27,10 +27,10 @@
 //!
 //! # Compaction
 //!
-//! The broker's `housekeeping/cleaner.rs` runs the module `cleaner`. In it, `manager` selects the log with the highest
-//! dirty ratio, `offset_map` collects the keys of its dirty part, `filter` decides which records of each batch to keep,
-//! `output` writes them to a new segment, and `swap` replaces the old segments. Only the swap locks the log, and not
-//! while it waits for the disk; readers continue to use the old files.
+//! The broker's `housekeeping/cleaner.rs` runs the module `cleaner`. In it, `manager` lists the logs that are due by
+//! their dirty ratio, `offset_map` collects the keys of a log's dirty part, `filter` decides which records of each
+//! batch to keep, `output` writes them to a new segment, and `swap` replaces the old segments. Only the swap locks the
+//! log, and not while it waits for the disk; readers continue to use the old files.
 //!
 //! # Where to look
 //!

@@ -29,6 +29,7 @@ pub use mend::{Mended, mend};
 use crate::checkpoint::{CLEANER_FILE, Offsets};
 use crate::error::ReadError;
 use crate::fs::{File, Source};
+use crate::lock::lock;
 use crate::log::recovery::files::is_removed;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
@@ -145,6 +146,9 @@ fn damage_in(walk: &mut Walk<'_>, compacted_below: Offset) -> io::Result<Vec<Dam
 
 /// The offset up to which this broker has compacted a log. The topic may have another policy by now.
 fn compacted_below(logs: &LogManager, log: &PartitionLog) -> Offset {
+    if let Some(unsaved) = *lock(&log.unsaved_compaction) {
+        return unsaved;
+    }
     let dir = logs.dirs().nth(log.dir_index());
     let offsets = dir.and_then(|dir| dir.read_checkpoint(CLEANER_FILE).ok());
     let offset = offsets.and_then(|offsets| offsets.get(log.topic_partition()).copied());

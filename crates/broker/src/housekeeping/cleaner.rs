@@ -1,16 +1,17 @@
 //! Schedules log compaction on this broker (`LogCleaner.java`): intervals, threads and I/O rate.
 //!
 //! A pass starts `log.cleaner.backoff.ms` after the end of the previous one. In a pass, `log.cleaner.threads` threads
-//! of the blocking pool repeatedly clean the dirtiest log that is due, until none is left. They share the memory for
-//! deduplication and the I/O rate. All settings except `log.cleaner.enable` are read again for each pass; the log
-//! itself reads those of its topic.
+//! of the blocking pool list the logs that are due and clean them, the dirtiest first, until none is left. They share the
+//! memory for deduplication and the I/O rate. All settings except `log.cleaner.enable` are read again for each pass; the
+//! log itself reads those of its topic.
 
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use ottla_protocol::ids::Timestamp;
+use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::fs::Source;
-use ottla_storage::{CleanError, CleanStats, CleanerLimits, LogCleaner, LogToClean};
+use ottla_storage::{CleanError, CleanStats, CleanerLimits, LogCleaner, LogToClean, PartitionLog};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -20,6 +21,7 @@ use crate::computation::spawn;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::broker_config;
 use crate::lock::lock;
+use crate::partition::Partition;
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::manager::PartitionManager;
 use crate::telemetry::{Collect, Name, Page};
@@ -28,6 +30,12 @@ use crate::telemetry::{Collect, Name, Page};
 const MIN_THROTTLE: Duration = Duration::from_millis(20);
 /// The configuration is read at least this often, even if the backoff is longer.
 const MAX_SLEEP: Duration = Duration::from_secs(15);
+/// The logs that are due are listed anew after this time, so that one that fills quickly does not wait for all others.
+const MAX_LIST_AGE: Duration = Duration::from_secs(15);
+/// Number of logs that share the writes of checkpoints, which have a line for every log.
+const BATCH: usize = 64;
+/// Before a log of this size is cleaned, earlier runs are checkpointed, so that they do not wait for it. Bytes.
+const LARGE_LOG: u64 = 16 << 20;
 /// Maximum number of cleaner threads.
 const MAX_THREADS: usize = 64;
 /// Minimum size of an I/O buffer, bytes.
@@ -146,54 +154,91 @@ struct Worker {
 
 impl Worker {
     fn run(&self) {
-        while !self.broker.shutdown().is_requested() {
-            let Some(target) = self.next() else { return };
-            let began = self.broker.clock().monotonic();
-            let outcome = self.cleaner.clean(
-                self.broker.partitions().logs(),
-                &target,
-                &self.limits,
-                self.now(),
-                &|bytes| self.pace(bytes),
-            );
-            match outcome {
-                Ok(cleaned) => {
-                    let took = self.broker.clock().monotonic().saturating_sub(began);
-                    log_stats(&target, &cleaned.stats, took);
-                    if cleaned.upto <= target.cleanable.first_dirty {
-                        return;
-                    }
+        // An earlier pass may have failed to.
+        self.save();
+        while self.clean_due() {}
+    }
+
+    /// Lists the logs that are due, and cleans them. True if that has to be repeated.
+    fn clean_due(&self) -> bool {
+        let (partitions, clock) = (self.broker.partitions(), self.broker.clock());
+        let (topics, now) = (partitions.compacted_topics(), self.now());
+        let all = topics.iter().flat_map(|topic| topic.partitions());
+        let due = (self.cleaner).due(all.filter_map(|it| with_stable_offset(it, now)), now);
+        drop(topics);
+        let (listed, mut has_tried) = (clock.monotonic(), false);
+        for batch in due.chunks(BATCH) {
+            self.cleaner.prepare(partitions.logs(), batch);
+            let flow = batch.iter().try_for_each(|log| {
+                if self.broker.shutdown().is_requested() {
+                    return ControlFlow::Break(false);
                 }
-                Err(error) if error.is_transient() => {
-                    if !matches!(error, CleanError::GivenUp | CleanError::Offline(_)) {
-                        tracing::warn!(partition = %target.log.topic_partition(), %error, "cannot compact the partition now, will retry");
-                    }
-                    // Otherwise the same log would be selected again.
-                    return;
+                if has_tried && clock.monotonic() >= listed + MAX_LIST_AGE {
+                    return ControlFlow::Break(true);
                 }
-                Err(error) => {
-                    tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is mended, or the broker is restarted");
-                    (self.broker.partitions()).scrub_log(target.log.topic_partition());
+                let target = self.reserve(log);
+                has_tried |= target.is_some();
+                match target.is_none_or(|target| self.clean(&target)) {
+                    true => ControlFlow::Continue(()),
+                    false => ControlFlow::Break(false),
                 }
+            });
+            self.save();
+            if let ControlFlow::Break(goes_on) = flow {
+                return goes_on;
+            }
+        }
+        has_tried
+    }
+
+    fn save(&self) {
+        if let Err(error) = self.cleaner.save(self.broker.partitions().logs()) {
+            tracing::warn!(%error, "cannot checkpoint compaction, will retry");
+        }
+    }
+
+    /// Reserves a log if it is still due, and no other thread has it.
+    fn reserve(&self, log: &PartitionLog) -> Option<LogToClean> {
+        let partition = self.broker.partitions().replica(log.topic_partition())?;
+        let now = self.now();
+        (self.cleaner).next(with_stable_offset(&partition, now).into_iter(), now)
+    }
+
+    /// Cleans a log. False if the pass has to end, because the log would be selected again.
+    fn clean(&self, target: &LogToClean) -> bool {
+        if target.cleanable.bytes() >= LARGE_LOG {
+            self.save();
+        }
+        let began = self.broker.clock().monotonic();
+        let outcome = self.cleaner.clean_unsaved(
+            self.broker.partitions().logs(),
+            target,
+            &self.limits,
+            self.now(),
+            &|bytes| self.pace(bytes),
+        );
+        match outcome {
+            Ok(cleaned) => {
+                let took = self.broker.clock().monotonic().saturating_sub(began);
+                log_stats(target, &cleaned.stats, took);
+                cleaned.upto > target.cleanable.first_dirty
+            }
+            Err(error) if error.is_transient() => {
+                if !matches!(error, CleanError::GivenUp | CleanError::Offline(_)) {
+                    tracing::warn!(partition = %target.log.topic_partition(), %error, "cannot compact the partition now, will retry");
+                }
+                false
+            }
+            Err(error) => {
+                tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is mended, or the broker is restarted");
+                (self.broker.partitions()).scrub_log(target.log.topic_partition());
+                true
             }
         }
     }
 
     fn now(&self) -> Timestamp {
         self.broker.partitions().cluster_clock().deletion_time()
-    }
-
-    /// The dirtiest log that is due.
-    fn next(&self) -> Option<LogToClean> {
-        let topics = self.broker.partitions().compacted_topics();
-        let partitions = topics.iter().flat_map(|topic| topic.partitions());
-        let now = self.now();
-        let logs = partitions.filter_map(|partition| {
-            // A record is not removed before consumers see the one that replaces it.
-            let visible = partition.visible_via(Source::Disk, now).ok()?;
-            Some((Arc::clone(partition.log()), visible.offsets.last_stable))
-        });
-        self.cleaner.next(logs, now)
     }
 
     /// Waits as long as the I/O rate requires. Returns false if the broker shuts down.
@@ -207,6 +252,16 @@ impl Worker {
         }
         !shutdown.is_requested()
     }
+}
+
+/// The log of a partition, and the offset below which it may be compacted.
+fn with_stable_offset(
+    partition: &Partition,
+    now: Timestamp,
+) -> Option<(Arc<PartitionLog>, Offset)> {
+    // A record is not removed before consumers see the one that replaces it.
+    let visible = partition.visible_via(Source::Disk, now).ok()?;
+    Some((Arc::clone(partition.log()), visible.offsets.last_stable))
 }
 
 fn log_stats(target: &LogToClean, stats: &CleanStats, took: Duration) {

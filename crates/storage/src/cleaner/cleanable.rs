@@ -43,9 +43,14 @@ pub struct Cleanable {
 }
 
 impl Cleanable {
+    /// Size of everything that a run would process, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.clean_bytes + self.dirty_bytes
+    }
+
     /// The dirty ratio: size of the dirty part divided by the size of everything that a run would process.
     pub fn ratio(&self) -> f64 {
-        match self.clean_bytes + self.dirty_bytes {
+        match self.bytes() {
             0 => 0.0,
             total => self.dirty_bytes as f64 / total as f64,
         }

@@ -33,6 +33,8 @@ struct State {
     /// Logs that cannot be cleaned until they are mended or opened again, each with its number of mends so far.
     uncleanable: HashMap<TopicPartition, (Weak<PartitionLog>, u64)>,
     last_run: Option<Timestamp>,
+    /// The data directories whose checkpoint lacks a run.
+    unsaved: BTreeSet<usize>,
 }
 
 /// End of the last run on a log. It does not apply to a new log with the same name, nor after a mend: a copy from another
@@ -91,28 +93,53 @@ impl LogCleaner {
         logs: impl Iterator<Item = (Arc<PartitionLog>, Offset)>,
         now: Timestamp,
     ) -> Option<LogToClean> {
-        self.state().last_run = Some(now);
-        let mut dirtiest: Option<LogToClean> = None;
-        for (log, stable) in logs {
-            if self.is_excluded(&log) {
-                continue;
-            }
-            let Some(found) = self.find_cleanable(&log, stable, now) else {
-                continue;
-            };
-            if dirtiest
-                .as_ref()
-                .is_none_or(|most| found.ratio() > most.cleanable.ratio())
-            {
-                let cleanable = found;
-                dirtiest = Some(LogToClean { log, cleanable });
-            }
-        }
+        let dirtiest = self.find_due(logs, now).into_iter().next();
         // Another thread may have reserved the log in the meantime.
         dirtiest.filter(|found| {
             let partition = found.log.topic_partition().clone();
             self.state().in_progress.insert(partition)
         })
+    }
+
+    /// All logs that [`Self::next`] could select, the dirtiest first. None of them is reserved.
+    pub fn due(
+        &self,
+        logs: impl Iterator<Item = (Arc<PartitionLog>, Offset)>,
+        now: Timestamp,
+    ) -> Vec<Arc<PartitionLog>> {
+        let due = self.find_due(logs, now).into_iter();
+        due.map(|found| found.log).collect()
+    }
+
+    fn find_due(
+        &self,
+        logs: impl Iterator<Item = (Arc<PartitionLog>, Offset)>,
+        now: Timestamp,
+    ) -> Vec<LogToClean> {
+        self.state().last_run = Some(now);
+        let logs = logs.filter(|(log, _)| !self.is_excluded(log));
+        let mut due = Vec::from_iter(logs.filter_map(|(log, stable)| {
+            let cleanable = self.find_cleanable(&log, stable, now)?;
+            Some(LogToClean { log, cleanable })
+        }));
+        due.sort_by(|a, b| b.cleanable.ratio().total_cmp(&a.cleanable.ratio()));
+        due
+    }
+
+    /// Flush logs that are about to be cleaned, and checkpoint their recovery points together. Otherwise each run writes
+    /// that checkpoint, which has a line for every log. If anything fails, the runs do so, and report it.
+    pub fn prepare(&self, logs: &LogManager, due: &[Arc<PartitionLog>]) {
+        let active = |log: &PartitionLog| log.reader().segment_set().active().base();
+        let behind = due
+            .iter()
+            .filter(|it| !logs.is_checkpointed(it, active(it)));
+        let behind = Vec::from_iter(behind);
+        if behind.len() > 1 {
+            let flushed = behind.into_iter().filter(|log| log.flush().is_ok());
+            for dir in BTreeSet::from_iter(flushed.map(|log| log.dir_index())) {
+                let _ = logs.write_checkpoints(dir);
+            }
+        }
     }
 
     /// Clean a log returned by [`Self::next`]: flush it, compact it, and checkpoint the cleaned offset. `pace` is
@@ -129,6 +156,21 @@ impl LogCleaner {
         now: Timestamp,
         pace: &dyn Fn(u64) -> bool,
     ) -> Result<Cleaned, CleanError> {
+        let cleaned = self.clean_unsaved(logs, target, limits, now, pace)?;
+        self.save(logs)?;
+        Ok(cleaned)
+    }
+
+    /// As [`Self::clean`], but leaves the checkpoint to [`Self::save`], so that many runs can share one write. After a
+    /// crash before that, the log is cleaned again.
+    pub fn clean_unsaved(
+        &self,
+        logs: &LogManager,
+        target: &LogToClean,
+        limits: &CleanerLimits,
+        now: Timestamp,
+        pace: &dyn Fn(u64) -> bool,
+    ) -> Result<Cleaned, CleanError> {
         let pace = |bytes| match pace(bytes) {
             true => Ok(()),
             false => Err(CleanError::GivenUp),
@@ -136,12 +178,15 @@ impl LogCleaner {
         let log = &target.log;
         let _no_mend = log.hold_rewrites();
         let dir = log.dir_index();
-        let outcome = flush(logs, log)
+        let outcome = flush_below(logs, log, target.cleanable.first_uncleanable)
             .and_then(|()| clean(log, target.cleanable, limits, now, &pace))
             .and_then(|cleaned| {
-                self.checkpoint(logs, log, cleaned.upto)?;
-                let (fs, path) = dirty_mark(log);
-                remove_if_exists(&*fs, &path)?;
+                self.note_run(log, cleaned.upto);
+                if is_marked_as_dirty(log) {
+                    self.state().write(logs, dir)?;
+                    let (fs, path) = dirty_mark(log);
+                    remove_if_exists(&*fs, &path)?;
+                }
                 Ok(cleaned)
             });
         log.restore_segment_list();
@@ -190,7 +235,7 @@ impl LogCleaner {
             .collect()
     }
 
-    /// When [`Self::next`] was last called.
+    /// When [`Self::next`] or [`Self::due`] was last called.
     pub fn last_run(&self) -> Option<Timestamp> {
         self.state().last_run
     }
@@ -243,15 +288,8 @@ impl LogCleaner {
         }
     }
 
-    /// Store the end of a run, and write the checkpoint file of the data directory.
-    fn checkpoint(
-        &self,
-        logs: &LogManager,
-        log: &Arc<PartitionLog>,
-        upto: Offset,
-    ) -> io::Result<()> {
-        let mut state = self.state();
-        let dir = log.dir_index();
+    fn note_run(&self, log: &Arc<PartitionLog>, upto: Offset) {
+        let (mut state, dir) = (self.state(), log.dir_index());
         let cleaned = CleanedLog {
             log: Arc::downgrade(log),
             mends: log.mends(),
@@ -259,21 +297,37 @@ impl LogCleaner {
             upto,
         };
         state.cleaned.insert(log.topic_partition().clone(), cleaned);
-        let mut changed_dirs = BTreeSet::new();
+        state.unsaved.insert(dir);
+        *lock(&log.unsaved_compaction) = Some(upto);
+    }
+
+    /// Write the checkpoints that lack a run. They then have no deleted logs either.
+    ///
+    /// # Errors
+    /// A checkpoint cannot be written. The next call tries again, unless the data directory has failed.
+    pub fn save(&self, logs: &LogManager) -> io::Result<()> {
+        let mut state = self.state();
+        let mut dirs = std::mem::take(&mut state.unsaved);
+        if dirs.is_empty() {
+            return Ok(());
+        }
         state.cleaned.retain(|_, cleaned| {
-            let current = cleaned
-                .log
-                .upgrade()
-                .is_some_and(|log| is_current(logs, &log));
+            let current = (cleaned.log.upgrade()).is_some_and(|log| is_current(logs, &log));
             if !current {
-                changed_dirs.insert(cleaned.dir);
+                dirs.insert(cleaned.dir);
             }
             current
         });
-        changed_dirs.insert(dir);
-        changed_dirs
-            .into_iter()
-            .try_for_each(|dir| state.write(logs, dir))
+        let mut outcome = Ok(());
+        for dir in dirs {
+            if let Err(error) = state.write(logs, dir) {
+                if (logs.dir_failures().nth(dir)).is_some_and(|it| it.error().is_none()) {
+                    state.unsaved.insert(dir);
+                }
+                outcome = Err(error);
+            }
+        }
+        outcome
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -287,13 +341,16 @@ impl State {
             .cleaned
             .iter()
             .filter(|(_, cleaned)| cleaned.dir == dir);
-        let offsets: Offsets = here
+        let offsets: Offsets = (here.clone())
             .map(|(tp, cleaned)| (tp.clone(), cleaned.upto))
             .collect();
-        let log_dir = logs.dirs().nth(dir);
-        log_dir.map_or(Ok(()), |log_dir| {
-            log_dir.write_checkpoint(CLEANER_FILE, &offsets)
-        })
+        if let Some(log_dir) = logs.dirs().nth(dir) {
+            log_dir.write_checkpoint(CLEANER_FILE, &offsets)?;
+        }
+        for log in here.filter_map(|(_, cleaned)| cleaned.log.upgrade()) {
+            *lock(&log.unsaved_compaction) = None;
+        }
+        Ok(())
     }
 }
 
@@ -319,6 +376,14 @@ pub(crate) fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
 pub(crate) fn flush(logs: &LogManager, log: &Arc<PartitionLog>) -> Result<(), CleanError> {
     log.flush()?;
     Ok(logs.checkpoint_log(log)?)
+}
+
+/// As [`flush`] for a compaction that ends at `end`. A checkpoint that is beyond it already stays as it is.
+fn flush_below(logs: &LogManager, log: &Arc<PartitionLog>, end: Offset) -> Result<(), CleanError> {
+    match logs.is_checkpointed(log, end) {
+        true => Ok(log.flush().map(drop)?),
+        false => flush(logs, log),
+    }
 }
 
 /// Whether this is still the current log of its partition.

@@ -85,6 +85,8 @@ pub struct PartitionLog {
     rewriting: Mutex<()>,
     /// Number of segments that were mended.
     mends: AtomicU64,
+    /// Where the last compaction ended, while the cleaner's checkpoint lacks it.
+    pub(crate) unsaved_compaction: Mutex<Option<Offset>>,
     /// Not held during I/O.
     segment_list: Mutex<SegmentList>,
     /// The log is being copied to another data directory, so it is not compacted.
@@ -112,6 +114,7 @@ impl PartitionLog {
             swapping: Mutex::new(()),
             rewriting: Mutex::new(()),
             mends: AtomicU64::new(0),
+            unsaved_compaction: Mutex::new(None),
             segment_list: Mutex::default(),
             is_moving: AtomicBool::new(false),
         }

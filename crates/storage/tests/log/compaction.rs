@@ -15,6 +15,7 @@ use ottla_storage::{Fs, LogConfig};
 use oracle::{Bench, LIMITS, config, view};
 
 mod crash;
+mod many_logs;
 mod oracle;
 mod speed;
 

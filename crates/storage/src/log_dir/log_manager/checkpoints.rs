@@ -150,6 +150,17 @@ impl LogManager {
         discard_below(std::slice::from_ref(log), &checkpoints.starts)
     }
 
+    /// Whether the checkpoints have the start of the log, and a recovery point that is not below `offset`.
+    pub(crate) fn is_checkpointed(&self, log: &PartitionLog, offset: Offset) -> bool {
+        let checkpoints = lock(&self.dirs[log.dir_index()].checkpoints);
+        let point = checkpoints.recovery_points.get(log.topic_partition());
+        let start = checkpoints.starts.get(log.topic_partition());
+        let log = log.lock();
+        point.is_some_and(|point| (offset..=log.recovery_point()).contains(point))
+            && log.log_start_offset() == start.copied().unwrap_or(Offset(0))
+            && !log.has_segments_below_start()
+    }
+
     /// False if the log was deleted, even if a new log has the same name.
     pub(super) fn is_current(&self, log: &Arc<PartitionLog>) -> bool {
         let current = self.get(log.topic_partition());
@@ -158,7 +169,7 @@ impl LogManager {
 
     /// Checkpoint recovery points and log start offsets of all logs in a data directory, and delete segments below the
     /// log start offsets.
-    pub(super) fn write_checkpoints(&self, dir: usize) -> io::Result<()> {
+    pub(crate) fn write_checkpoints(&self, dir: usize) -> io::Result<()> {
         let written = self.try_write_checkpoints(dir);
         written.map_err(|error| self.dirs[dir].failure.report_error(error))
     }
