@@ -172,15 +172,12 @@ impl Controller<'_> {
     /// The changes that `change` makes to any partitions.
     pub(super) fn changes_by(&self, change: Change<'_>) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
-        // Most topics have no configs of their own, and there can be many topics.
-        let default_rules = self.rules_for_configs(&BTreeMap::new());
+        // There can be many topics, and most have the same configs as others.
+        let mut by_configs = BTreeMap::new();
         for topic in self.image.topics.iter() {
             let configs = self.image.configs.topic(topic.name());
-            let rules = if configs.is_empty() {
-                default_rules
-            } else {
-                self.rules_for_configs(configs)
-            };
+            let rules =
+                *(by_configs.entry(configs)).or_insert_with(|| self.rules_for_configs(configs));
             records.extend(topic.partitions().filter_map(|(index, partition)| {
                 change((topic.id(), index), partition, rules).map(MetadataRecord::from)
             }));
