@@ -337,6 +337,7 @@ impl Log {
         tracing::error!(dir = %self.dir.get().display(), %error, "log taken offline");
         self.failure.get_or_init(|| Arc::clone(&error));
         self.dir_failure.report(&error);
+        self.dir_failure.count_log();
         AppendError::Storage(error)
     }
 
@@ -345,6 +346,7 @@ impl Log {
         let error = Arc::new(error);
         tracing::error!(dir = %self.dir.get().display(), %error, "log taken offline");
         self.failure.get_or_init(|| Arc::clone(&error));
+        self.dir_failure.count_log();
         AppendError::Storage(error)
     }
 
@@ -352,6 +354,7 @@ impl Log {
     pub(crate) fn retire(&mut self) {
         let deleted = || Arc::new(io::Error::other("the partition was deleted"));
         self.failure.get_or_init(deleted);
+        self.dir_failure.count_log();
         self.mark = None;
     }
 

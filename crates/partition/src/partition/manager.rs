@@ -115,7 +115,7 @@ struct Topics {
     by_id: HashMap<TopicId, Arc<Topic>>,
     /// Topics with `flush.ms`, usually none. They are checked every second.
     flushed_by_time: HashMap<TopicId, Arc<Topic>>,
-    /// Compacted topics. The log cleaner iterates over them for each log that it cleans.
+    /// Compacted topics, for the log cleaner.
     compacted: HashMap<TopicId, Arc<Topic>>,
     /// Topics with a partition without a leader, usually none. They are reported several times a second.
     leaderless: HashMap<TopicId, Arc<Topic>>,
@@ -413,6 +413,10 @@ impl PartitionManager {
             self.write().put(&topic);
             changed.push(after.id());
         }
+        if !changed.is_empty() || !configs.is_empty() {
+            // A replica that cannot be written may be new, or may have other replicas now.
+            self.replicas.request_check();
+        }
         // A lower `min.insync.replicas` may commit records for which no follower is going to ask.
         for topic in self.reconfigured(delta) {
             (topic.with_other_replicas()).for_each(|partition| partition.commit_replicated());
@@ -466,8 +470,11 @@ impl PartitionManager {
                     self.open_slot(topic, index, registration, &rules, had_replica)
                 }
                 Some(known) if known.has_replica() == (assignment.role != Role::None) => {
-                    let broker = self.config.node_id();
-                    known.apply(assignment, with_other_replicas(registration, broker));
+                    // Otherwise each change of an ISR would lock all logs of the topic, and wake their fetches.
+                    if !known.has(assignment, registration) {
+                        let broker = self.config.node_id();
+                        known.apply(assignment, with_other_replicas(registration, broker));
+                    }
                     Arc::clone(known)
                 }
                 known => {

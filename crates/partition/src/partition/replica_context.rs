@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering::{Equal, Greater, Less};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
@@ -47,6 +47,10 @@ pub struct ReplicaContext {
     pub slow_brokers: SlowBrokers,
     /// How often the leader of a replica on this broker was seen to delete records.
     pub deletions: AtomicU64,
+    /// A replica may be one that cannot be written.
+    needs_check: AtomicBool,
+    /// The count of failures in the data directories at the last check.
+    checked_failures: AtomicU64,
 }
 
 /// What the partitions want from other brokers.
@@ -98,6 +102,8 @@ impl ReplicaContext {
             mended_segments: AtomicU64::new(0),
             slow_brokers: SlowBrokers::default(),
             deletions: AtomicU64::new(0),
+            needs_check: AtomicBool::new(true),
+            checked_failures: AtomicU64::new(0),
         };
         (context, received)
     }
@@ -146,6 +152,17 @@ impl ReplicaContext {
             Equal => return,
         };
         counter.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Have the next periodic check look at all replicas. Call this after the change that it has to see.
+    pub(super) fn request_check(&self) {
+        self.needs_check.store(true, Ordering::Release);
+    }
+
+    /// Whether a check was requested, or the count of `failures` has changed, since the last call.
+    pub(super) fn take_check(&self, failures: u64) -> bool {
+        let has_failed = self.checked_failures.swap(failures, Ordering::Relaxed) != failures;
+        self.needs_check.swap(false, Ordering::AcqRel) || has_failed
     }
 
     pub(super) fn add_suspect(&self, partition: &TopicPartition) {

@@ -254,6 +254,11 @@ impl Slot {
         self.registration.load().is_some()
     }
 
+    /// Whether this is a replica among several, to which [`Self::apply`] has given just these.
+    pub(super) fn has(&self, assignment: Assignment, registration: &PartitionRegistration) -> bool {
+        self.assignment() == assignment && self.registration.load().as_deref() == Some(registration)
+    }
+
     /// Change the role of this broker, or the other replicas.
     pub(super) fn apply(
         &self,

@@ -163,6 +163,7 @@ impl Partition {
                 .or(before.and_then(|before| before.confirmed_at)),
             left_at: before.and_then(|before| before.left_at),
         });
+        self.context().request_check();
     }
 
     fn write_position(&self) -> (LeaderEpoch, Offset) {

@@ -2,6 +2,7 @@
 //! offline until the next start, because the state of the others is unknown.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::OpenError;
@@ -9,25 +10,38 @@ use crate::fs::{is_no_space, is_out_of_descriptors};
 
 /// Failure state of one data directory, shared by its logs.
 #[derive(Debug, Default)]
-pub struct LogDirFailure(OnceLock<Arc<io::Error>>);
+pub struct LogDirFailure {
+    error: OnceLock<Arc<io::Error>>,
+    failed_logs: AtomicU64,
+}
 
 impl LogDirFailure {
     /// The error that took the directory offline, if one did.
     pub fn error(&self) -> Option<&Arc<io::Error>> {
-        self.0.get()
+        self.error.get()
+    }
+
+    /// A number that rises after the directory or any of its logs has gone offline.
+    pub fn count(&self) -> u64 {
+        self.failed_logs.load(Ordering::Acquire) + u64::from(self.error().is_some())
+    }
+
+    /// One of its logs has gone offline.
+    pub(crate) fn count_log(&self) {
+        self.failed_logs.fetch_add(1, Ordering::Release);
     }
 
     /// Take the directory offline if `error` is a disk error.
     pub(crate) fn report(&self, error: &Arc<io::Error>) {
         if is_disk_error(error) {
-            let _ = self.0.set(Arc::clone(error));
+            let _ = self.error.set(Arc::clone(error));
         }
     }
 
     /// Take the directory offline, because it is no longer at its path.
     pub(crate) fn report_gone(&self) {
         let error = io::Error::new(io::ErrorKind::NotFound, "it was removed or unmounted");
-        let _ = self.0.set(Arc::new(error));
+        let _ = self.error.set(Arc::new(error));
     }
 
     /// As [`Self::report`], and returns the error.

@@ -262,6 +262,7 @@ impl PartitionManager {
                 }
             }
         }
+        self.replicas.request_check();
     }
 }
 

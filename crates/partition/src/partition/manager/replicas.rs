@@ -54,7 +54,7 @@ impl PartitionManager {
     }
 
     /// Have replicas that cannot be written reported to the controller, and those that can be written again. Slow ones
-    /// give way. To be called every second.
+    /// give way. To be called every second. While all is well, it looks at no replica.
     pub fn check_replicas(&self) {
         self.note_lost_records();
         self.save_incomplete_replicas();
@@ -62,6 +62,10 @@ impl PartitionManager {
         let slow = &self.replicas.slow_brokers;
         let (have_changed, slow) = (slow.check(self.clock.monotonic()), slow.ids().to_vec());
         let is_slow = slow.contains(&self.config.node_id());
+        let failures = self.logs.dir_failures().map(|dir| dir.count()).sum();
+        if !self.replicas.take_check(failures) && !have_changed && slow.is_empty() {
+            return;
+        }
         for topic in self.topics() {
             let mut is_due = topic.has_offline_replica() || have_changed || is_slow;
             for partition in topic.with_other_replicas() {
@@ -82,7 +86,26 @@ impl PartitionManager {
             }
             if is_due {
                 self.check_directories([topic.id]);
+                self.replicas.request_check();
             }
+        }
+    }
+
+    /// Panic if the next [`Self::check_replicas`] would pass over a replica that cannot be written.
+    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)]
+    pub fn assert_no_replica_is_missed(&self) {
+        let failures = self.logs.dir_failures().map(|dir| dir.count()).sum();
+        if self.replicas.take_check(failures) {
+            return self.replicas.request_check();
+        }
+        for topic in self.topics() {
+            assert!(!topic.has_offline_replica());
+            assert!(
+                !topic
+                    .with_other_replicas()
+                    .any(|it| it.check_write_health())
+            );
         }
     }
 

@@ -1,4 +1,5 @@
 mod directories;
+mod many_replicas;
 mod refusal;
 mod retention;
 mod roles;

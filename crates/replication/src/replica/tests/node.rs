@@ -173,6 +173,7 @@ impl Node {
     /// Run the periodic checks of disk and logs. Returns the reports for the controller.
     pub(super) fn check_disk(&mut self) -> Vec<ReplicaDirectory> {
         self.manager.check_dirs().unwrap();
+        self.manager.assert_no_replica_is_missed();
         self.manager.check_replicas();
         self.manager.retry_offline();
         self.handle_events();
