@@ -18,8 +18,8 @@ use crate::sample::{Sample, Target};
 use crate::testbed::{Testbed, timestamp_ms};
 
 const BATCH_LEN: usize = 16 << 10;
-/// Number of producers. Each sends one request at a time, to one partition after the other.
-const CONNECTIONS: usize = 16;
+/// Numbers of partitions and of producers. Each producer sends one request at a time, to one partition after the other.
+const LOADS: [(usize, usize); 6] = [(1, 2), (1, 4), (1, 16), (16, 16), (64, 16), (1000, 16)];
 /// Duration of a measurement in slices. Longer than for others, because disk performance varies more slowly than that
 /// of the CPU.
 const SLICES: u32 = 5;
@@ -27,28 +27,28 @@ const SLICES: u32 = 5;
 const ACKS_ALL: i16 = -1;
 const ACKS_LEADER: i16 = 1;
 
-/// Cases with 1, 16, 64 and 1000 partitions.
+/// One case for each of [`LOADS`].
 pub(crate) fn cases<'a>(testbed: &'a Testbed, broker_name: &'static str) -> Result<Vec<Case<'a>>> {
     let batch = batch::sized(BATCH_LEN, timestamp_ms())?;
-    [1, 16, 64, 1000]
+    LOADS
         .into_iter()
-        .filter(|partitions| !testbed.settings.quick || *partitions <= 64)
-        .map(|partitions| {
+        .filter(|(partitions, _)| !testbed.settings.quick || *partitions <= 64)
+        .map(|load @ (partitions, connections)| {
             let broker = |acks| -> Result<Measure<'a>> {
-                let name = format!("bench-durability-{partitions}-{acks}");
+                let name = format!("bench-durability-{partitions}-{connections}-{acks}");
                 let (topic, batch) = (testbed.create_topic(&name, partitions)?, batch.clone());
                 Ok(Box::new(move || {
-                    produce(testbed, &topic, partitions, &batch, acks)
+                    produce(testbed, &topic, load, &batch, acks)
                 }))
             };
             let batch = batch.clone();
             Ok(Case {
                 path: Path::Durability,
-                label: format!("{broker_name}, {partitions} part., {CONNECTIONS} conn."),
+                label: format!("{broker_name}, {partitions} part., {connections} conn."),
                 sides: vec![
                     (
                         "raw group commit",
-                        Box::new(move || commit(testbed, partitions, &batch)),
+                        Box::new(move || commit(testbed, load, &batch)),
                     ),
                     ("acks=all", broker(ACKS_ALL)?),
                     ("acks=1", broker(ACKS_LEADER)?),
@@ -65,11 +65,11 @@ pub(crate) fn cases<'a>(testbed: &'a Testbed, broker_name: &'static str) -> Resu
 fn produce(
     testbed: &Testbed,
     topic: &str,
-    partitions: usize,
+    (partitions, connections): (usize, usize),
     batch: &Bytes,
     acks: i16,
 ) -> Result<Sample> {
-    let conversations = (0..CONNECTIONS)
+    let conversations = (0..connections)
         .map(|first| {
             Ok(Box::new(RoundRobinProducer::new(
                 testbed, topic, partitions, first, batch, acks,
@@ -79,13 +79,17 @@ fn produce(
     measure(testbed, testbed.broker.clock, conversations)
 }
 
-fn commit(testbed: &Testbed, files: usize, batch: &Bytes) -> Result<Sample> {
+fn commit(
+    testbed: &Testbed,
+    (files, connections): (usize, usize),
+    batch: &Bytes,
+) -> Result<Sample> {
     let template = Template::produce("bench-durability", 1, batch)?;
     let conversation = |connection| -> Result<Box<dyn Conversation>> {
         let file = |index| {
             testbed
                 .scratch
-                .join(format!("bench-durability-{files}-{index}"))
+                .join(format!("bench-durability-{files}-{connections}-{index}"))
         };
         let files: Vec<_> = round(connection, files).map(file).collect();
         let job = Job::Commit(Writing {
@@ -103,7 +107,7 @@ fn commit(testbed: &Testbed, files: usize, batch: &Bytes) -> Result<Sample> {
             batch.len(),
         )?))
     };
-    let conversations = (0..CONNECTIONS).map(conversation).collect::<Result<_>>()?;
+    let conversations = (0..connections).map(conversation).collect::<Result<_>>()?;
     measure(testbed, testbed.raw.clock, conversations)
 }
 
