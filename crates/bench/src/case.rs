@@ -39,6 +39,9 @@ pub(crate) enum Path {
     Recovery,
     /// 10,000 connections, 10,000 groups and 100,000 partitions, against a tenth of each; only if it is named.
     Scale,
+    /// What heartbeats, compaction, fetches, scrapes and waiting cost with N and with 10 N members, partitions or
+    /// segments, with `--kafka` also on Apache Kafka; only if it is named.
+    Costs,
     /// A scrape of `/metrics` with 20,000 partitions; only if it is named.
     Scrape,
     /// Tiered storage, with `--kafka` also beside Apache Kafka's, and with `--seaweed` on S3; only if it is named.

@@ -15,6 +15,7 @@ mod client;
 mod clock;
 mod cold;
 mod consume;
+mod costs;
 mod counts;
 mod drive;
 mod durability;
@@ -181,6 +182,10 @@ struct RunArgs {
     strict: bool,
     #[command(flatten)]
     operators: operators::Options,
+    /// With `--only costs`: N, the number of members of the smaller group. There are ten times as many partitions,
+    /// segments and groups
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(2..=100))]
+    size: u16,
 }
 
 impl RunArgs {
@@ -211,6 +216,7 @@ impl RunArgs {
             | Path::VersusStart => self.kafka.is_some(),
             Path::Journal => true,
             Path::Scale
+            | Path::Costs
             | Path::Scrape
             | Path::Operators
             | Path::Tiering
@@ -275,7 +281,7 @@ fn run(args: &RunArgs) -> Result<usize> {
     for stage in Stage::ALL {
         let mut paths = Path::value_variants()
             .iter()
-            .filter(|path| **path != Path::Operators);
+            .filter(|path| ![Path::Operators, Path::Costs].contains(path));
         if paths.any(|path| args.wants(*path) && Stage::of(*path) == stage) {
             let pinning = args.pin.unwrap_or(stage.pinning());
             stages.push((stage, Placement::choose(pinning)?));
@@ -285,7 +291,7 @@ fn run(args: &RunArgs) -> Result<usize> {
     let tools = jars.map(|jars| ToolHost::new(jars, scratch.path()));
     let (mut outcomes, mut placements) = (Vec::new(), Vec::new());
     let caveats = Caveats::default();
-    if args.wants(Path::Operators) {
+    if args.wants(Path::Operators) || args.wants(Path::Costs) {
         let site = operators::Site {
             program: &find_broker(args.ottla.clone())?,
             jars,
@@ -294,13 +300,16 @@ fn run(args: &RunArgs) -> Result<usize> {
         };
         placements.push(site.placement.to_string());
         let is_chosen = |name: &str| args.chooses(name);
-        outcomes.push(operators::run(
-            &args.operators,
-            &site,
-            args.quick,
-            is_chosen,
-            &caveats,
-        )?);
+        if args.wants(Path::Costs) {
+            let (size, baseline) = (args.size.into(), args.baseline.as_deref());
+            costs::run(&site, baseline, size, &settings, is_chosen, &caveats);
+        }
+        if args.wants(Path::Operators) {
+            let options = &args.operators;
+            outcomes.push(operators::run(
+                options, &site, args.quick, is_chosen, &caveats,
+            )?);
+        }
     }
     for (stage, placement) in stages {
         println!("\n{placement}");

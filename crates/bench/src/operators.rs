@@ -31,7 +31,7 @@ mod syncs;
 mod upkeep;
 mod wide_writes;
 
-use cluster::Cluster;
+pub(crate) use cluster::Cluster;
 use measurement::Measured;
 use schedule::Schedule;
 

@@ -189,8 +189,8 @@ impl<'a> Plan<'a> {
                 self.subject.mirror_maker,
                 self.subject.chosen,
             )?,
-            // It runs before the stages, without repeats.
-            (Path::Operators, _) => Vec::new(),
+            // They run before the stages.
+            (Path::Operators | Path::Costs, _) => Vec::new(),
             (Path::Librdkafka, _) => librdkafka::cases(testbed, name)?,
             (Path::Versus, _) => self.versus.as_ref().map(Versus::cases).unwrap_or_default(),
             (Path::VersusGroups, _) => match self.subject.kafka.zip(self.subject.jars) {

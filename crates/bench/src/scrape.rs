@@ -81,7 +81,7 @@ pub(crate) fn counter(http: SocketAddr, name: &str) -> Result<u64> {
 }
 
 /// Returns the size of the response.
-fn scrape(http: SocketAddr) -> Result<u64> {
+pub(crate) fn scrape(http: SocketAddr) -> Result<u64> {
     std::io::copy(&mut ask(http, "1.1")?, &mut std::io::sink()).context("reading /metrics")
 }
 

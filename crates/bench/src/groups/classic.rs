@@ -10,8 +10,8 @@ use ottla_protocol::messages::offset_commit_request::{
 };
 use ottla_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use ottla_protocol::messages::{
-    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest,
-    SyncGroupRequest,
+    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    OffsetCommitRequest, SyncGroupRequest,
 };
 
 use super::{LARGE, TOPIC, await_coordinator, is_starting};
@@ -32,19 +32,58 @@ const METADATA: &[u8] = &[7; 120];
 
 /// Adds a member to a stable group. Returns the time from its join until all members have their assignment.
 pub(super) fn rebalance(server: &Server) -> Result<(Vec<Client>, Duration)> {
-    let mut members = join(server, "bench-large", LARGE - 1)?;
-    complete_rebalance(&mut members)?;
-    let mut last = Member::connect(server, "bench-large")?;
+    let mut group = Group::of(server, LARGE - 1)?;
+    let last = Member::connect(server, Group::ID)?;
     let start = now();
-    last.send_join()?;
-    for member in &mut members {
-        while member.heartbeat()? != REBALANCE_IN_PROGRESS {}
-        member.send_join()?;
-    }
-    members.push(last);
-    complete_rebalance(&mut members)?;
+    group.add(last)?;
     let took = now() - start;
-    Ok((connections(members), took))
+    Ok((connections(group.0), took))
+}
+
+/// A stable group.
+pub(crate) struct Group(Vec<Member>);
+
+impl Group {
+    const ID: &str = "bench-large";
+
+    /// The broker must have an initial rebalance delay, so that all members join the first generation.
+    pub(crate) fn of(server: &Server, size: usize) -> Result<Self> {
+        let mut members = join(server, Self::ID, size)?;
+        complete_rebalance(&mut members)?;
+        Ok(Self(members))
+    }
+
+    /// Has one more member join, and all others rejoin.
+    pub(crate) fn grow(&mut self, server: &Server) -> Result<()> {
+        self.add(Member::connect(server, Self::ID)?)
+    }
+
+    /// Has the last member leave, and all others rejoin.
+    pub(crate) fn shrink(&mut self) -> Result<()> {
+        if let Some(mut last) = self.0.pop() {
+            let request = LeaveGroupRequest::default()
+                .with_group_id(last.group.clone())
+                .with_member_id(last.id.clone());
+            check_error_code("LeaveGroup", last.client.call(2, &request)?.error_code)?;
+        }
+        self.rejoin()?;
+        complete_rebalance(&mut self.0)
+    }
+
+    fn add(&mut self, mut last: Member) -> Result<()> {
+        last.send_join()?;
+        self.rejoin()?;
+        self.0.push(last);
+        complete_rebalance(&mut self.0)
+    }
+
+    fn rejoin(&mut self) -> Result<()> {
+        for member in &mut self.0 {
+            while member.heartbeat()? != REBALANCE_IN_PROGRESS {}
+            member.send_join()?;
+        }
+        Ok(())
+    }
 }
 
 /// Creates many small groups, with a committed offset for each member.

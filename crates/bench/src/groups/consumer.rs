@@ -18,6 +18,7 @@ use crate::clock::now;
 use crate::error::{BenchError, Result};
 use crate::request::topic_name;
 use crate::server::Server;
+use crate::versus::groups::idle;
 
 const VERSION: i16 = 1;
 const COMMIT_VERSION: i16 = 9;
@@ -63,7 +64,8 @@ fn complete_rebalance(members: &mut [Member]) -> Result<()> {
 /// A member with its connection to the coordinator.
 pub(crate) struct Member {
     group: GroupId,
-    topic: TopicName,
+    /// At least one. It commits offsets of the first.
+    topics: Vec<TopicName>,
     client: Client,
     id: StrBytes,
     epoch: i32,
@@ -87,13 +89,8 @@ impl Member {
         number: usize,
     ) -> Result<Self> {
         let mut member = Self {
-            group: GroupId(StrBytes::from_string(group.into())),
-            topic: topic_name(topic),
-            client,
             id: StrBytes::from_string(Uuid::from_u128(number as u128 + 1).to_string()),
-            epoch: 0,
-            assigned: Vec::new(),
-            reported: None,
+            ..idle::Member::new(client, group, &[topic.to_owned()])
         };
         while member.epoch == 0 {
             member.heartbeat()?;
@@ -116,7 +113,7 @@ impl Member {
                 .with_committed_offset(offset_of(index))
         });
         let topic = OffsetCommitRequestTopic::default()
-            .with_name(self.topic.clone())
+            .with_name(self.topics[0].clone())
             .with_partitions(offsets.collect());
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group.clone())
@@ -142,7 +139,7 @@ impl Member {
         if self.epoch == 0 {
             request = request
                 .with_rebalance_timeout_ms(60_000)
-                .with_subscribed_topic_names(Some(vec![self.topic.clone()]))
+                .with_subscribed_topic_names(Some(self.topics.clone()))
                 .with_topic_partitions(Some(Vec::new()));
         } else if self.reported.as_ref() != Some(&self.assigned) {
             let owned = self.assigned.iter().map(|(topic, list)| {
@@ -167,5 +164,37 @@ impl Member {
                 .collect();
         }
         Ok(())
+    }
+}
+
+impl idle::Member for Member {
+    const KIND: &'static str = "consumer";
+
+    fn new(client: Client, group: &str, topics: &[String]) -> Self {
+        Self {
+            group: GroupId(StrBytes::from_string(group.into())),
+            topics: topics.iter().map(|name| topic_name(name)).collect(),
+            client,
+            id: StrBytes::from_string(Uuid::new_v4().to_string()),
+            epoch: 0,
+            assigned: Vec::new(),
+            reported: None,
+        }
+    }
+
+    fn heartbeat(&mut self) -> Result<bool> {
+        let epoch = self.epoch;
+        Member::heartbeat(self)?;
+        let is_reported = self.reported.as_ref() == Some(&self.assigned);
+        Ok(epoch == self.epoch && is_reported && self.owned() > 0)
+    }
+
+    fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    fn leave(mut self) -> Result<()> {
+        self.epoch = -1;
+        Member::heartbeat(&mut self)
     }
 }

@@ -20,8 +20,8 @@ use crate::versus::{KAFKA, eventually};
 
 pub(super) const NODES: usize = 3;
 
-pub(super) struct Cluster {
-    pub(super) nodes: Vec<Server>,
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Server>,
     dir: PathBuf,
     start: Start,
 }
@@ -29,7 +29,7 @@ pub(super) struct Cluster {
 /// Starts the node with an index, for the first time or again.
 type Start = Box<dyn Fn(usize) -> Result<Server> + Sync>;
 
-pub(super) struct Topic {
+pub(crate) struct Topic {
     pub(super) name: String,
     /// The node that leads each partition. The clients do not follow a change, which fails the measurement.
     pub(super) leaders: Vec<usize>,
@@ -43,11 +43,23 @@ impl Cluster {
         dir: &Path,
         schedule: Schedule,
     ) -> Result<Self> {
+        let interval = (schedule.measured / 10).as_millis();
+        let retention = format!("log.retention.check.interval.ms={interval}");
+        Self::start_with(name, site, dir, &[retention])
+    }
+
+    /// The same with `more` properties, and without a schedule.
+    pub(crate) fn start_with(
+        name: &str,
+        site: &Site<'_>,
+        dir: &Path,
+        more: &[String],
+    ) -> Result<Self> {
         let (voters, brokers) = (addresses()?, addresses()?);
+        let more = more.to_vec();
         let properties = move |index: usize| {
             let mut properties = properties(index, voters, Some(brokers));
-            let interval = (schedule.measured / 10).as_millis();
-            properties.push(format!("log.retention.check.interval.ms={interval}"));
+            properties.extend_from_slice(&more);
             properties
         };
         let homes: [_; NODES] = std::array::from_fn(|index| dir.join(index.to_string()));
@@ -121,7 +133,7 @@ impl Cluster {
     }
 
     /// Creates a topic with a replica on each node, and waits until its leaders serve it.
-    pub(super) fn create_topic(
+    pub(crate) fn create_topic(
         &self,
         name: &str,
         partitions: usize,

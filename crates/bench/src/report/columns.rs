@@ -258,8 +258,8 @@ pub(super) fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
-        // It prints a table of its own.
-        Path::Operators => ("", Vec::new()),
+        // They print tables of their own.
+        Path::Operators | Path::Costs => ("", Vec::new()),
         Path::Librdkafka => (
             "LIBRDKAFKA PRODUCER",
             vec![
@@ -449,7 +449,7 @@ pub(super) fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec
         .into(),
         Path::Mirroring => mirroring_figures(first, side, samples),
         Path::VersusFailOver => vec![format!("{:.0}", figure(Metric::Millis))],
-        Path::Operators => Vec::new(),
+        Path::Operators | Path::Costs => Vec::new(),
         Path::Librdkafka => {
             let each: Vec<f64> = samples
                 .iter()

@@ -13,7 +13,7 @@ use crate::testbed::Testbed;
 
 use super::{KAFKA, eventually};
 
-mod idle;
+pub(crate) mod idle;
 mod share;
 
 /// Maximum CPU time as a multiple of Apache Kafka's.
@@ -61,7 +61,7 @@ pub(crate) fn cases<'a>(ottla: &'a Testbed, kafka: &'a Testbed) -> Vec<Case<'a>>
 }
 
 /// Enables the groups, unless the cluster has them already.
-fn enable(client: &mut Client) -> Result<()> {
+pub(crate) fn enable(client: &mut Client) -> Result<()> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name("ottla-bench".into())
         .with_client_software_version("1".into());

@@ -55,7 +55,11 @@ fn connect<M: Member>(testbed: &Testbed) -> Result<Vec<M>> {
         let group = format!("bench-idle-{}-{group}", M::KIND);
         await_coordinator(&mut testbed.client()?, &group)?;
         for _ in 0..group_size {
-            members.push(M::new(testbed.client()?, &group, &topic));
+            members.push(M::new(
+                testbed.client()?,
+                &group,
+                std::slice::from_ref(&topic),
+            ));
         }
     }
     Ok(members)
@@ -75,29 +79,35 @@ impl<M: Member> Conversation for InTurn<'_, M> {
 }
 
 /// A member of a group.
-pub(super) trait Member: Send {
+pub(crate) trait Member: Send {
     /// The kind of group, for names.
     const KIND: &'static str;
 
     /// A member that has not joined yet.
-    fn new(client: Client, group: &str, topic: &str) -> Self;
+    fn new(client: Client, group: &str, topics: &[String]) -> Self;
 
     /// Sends a heartbeat. True if the member has an assignment, and nothing has changed.
     fn heartbeat(&mut self) -> Result<bool>;
+
+    /// Its member epoch.
+    fn epoch(&self) -> i32;
+
+    /// Leaves the group.
+    fn leave(self) -> Result<()>;
 }
 
 /// A member of a share group.
-pub(super) struct ShareMember {
+pub(crate) struct ShareMember {
     client: Client,
     request: ShareGroupHeartbeatRequest,
-    topic: String,
+    topics: Vec<String>,
     has_partitions: bool,
 }
 
 impl Member for ShareMember {
     const KIND: &'static str = "share";
 
-    fn new(client: Client, group: &str, topic: &str) -> Self {
+    fn new(client: Client, group: &str, topics: &[String]) -> Self {
         Self {
             client,
             request: ShareGroupHeartbeatRequest {
@@ -105,7 +115,7 @@ impl Member for ShareMember {
                 member_id: Uuid::new_v4().to_string(),
                 ..Default::default()
             },
-            topic: topic.to_owned(),
+            topics: topics.to_vec(),
             has_partitions: false,
         }
     }
@@ -113,7 +123,7 @@ impl Member for ShareMember {
     fn heartbeat(&mut self) -> Result<bool> {
         let request = &mut self.request;
         let is_joining = request.member_epoch == 0;
-        request.subscribed_topic_names = is_joining.then(|| vec![self.topic.clone()]);
+        request.subscribed_topic_names = is_joining.then(|| self.topics.clone());
         let response = self.client.call(1, request)?;
         if is_starting(response.error_code) || REJOIN.contains(&response.error_code) {
             request.member_epoch = 0;
@@ -127,13 +137,23 @@ impl Member for ShareMember {
         }
         Ok(is_same && self.has_partitions)
     }
+
+    fn epoch(&self) -> i32 {
+        self.request.member_epoch
+    }
+
+    fn leave(mut self) -> Result<()> {
+        self.request.member_epoch = -1;
+        let response = self.client.call(1, &self.request)?;
+        check_error_code("ShareGroupHeartbeat", response.error_code)
+    }
 }
 
-/// A member of a streams group, with one subtopology.
-pub(super) struct StreamsMember {
+/// A member of a streams group, with one subtopology for each topic.
+pub(crate) struct StreamsMember {
     client: Client,
     request: StreamsGroupHeartbeatRequest,
-    topic: String,
+    topics: Vec<String>,
     tasks: Vec<TaskIds>,
     /// The member has to report its tasks.
     is_changed: bool,
@@ -142,7 +162,7 @@ pub(super) struct StreamsMember {
 impl Member for StreamsMember {
     const KIND: &'static str = "streams";
 
-    fn new(client: Client, group: &str, topic: &str) -> Self {
+    fn new(client: Client, group: &str, topics: &[String]) -> Self {
         let id = Uuid::new_v4().to_string();
         Self {
             client,
@@ -152,7 +172,7 @@ impl Member for StreamsMember {
                 member_id: id,
                 ..Default::default()
             },
-            topic: topic.to_owned(),
+            topics: topics.to_vec(),
             tasks: Vec::new(),
             is_changed: false,
         }
@@ -166,7 +186,7 @@ impl Member for StreamsMember {
         let reports = is_joining || self.is_changed;
         let request = &mut self.request;
         request.rebalance_timeout_ms = if is_joining { 60_000 } else { -1 };
-        request.topology = is_joining.then(|| topology(&self.topic));
+        request.topology = is_joining.then(|| topology(&self.topics));
         request.active_tasks = reports.then(|| self.tasks.clone());
         request.standby_tasks = reports.then(Vec::new);
         request.warmup_tasks = reports.then(Vec::new);
@@ -186,15 +206,26 @@ impl Member for StreamsMember {
             .unwrap_or(std::mem::take(&mut self.tasks));
         Ok(is_same && !self.is_changed && !self.tasks.is_empty())
     }
+
+    fn epoch(&self) -> i32 {
+        self.request.member_epoch
+    }
+
+    fn leave(mut self) -> Result<()> {
+        (self.request.member_epoch, self.request.topology) = (-1, None);
+        let response = self.client.call(0, &self.request)?;
+        check_error_code("StreamsGroupHeartbeat", response.error_code)
+    }
 }
 
-fn topology(topic: &str) -> Topology {
+fn topology(topics: &[String]) -> Topology {
+    let subtopologies = topics.iter().enumerate().map(|(id, topic)| Subtopology {
+        subtopology_id: id.to_string(),
+        source_topics: vec![topic.clone()],
+        ..Default::default()
+    });
     Topology {
         epoch: 0,
-        subtopologies: vec![Subtopology {
-            subtopology_id: "0".to_owned(),
-            source_topics: vec![topic.to_owned()],
-            ..Default::default()
-        }],
+        subtopologies: subtopologies.collect(),
     }
 }
