@@ -40,8 +40,14 @@ impl LogManager {
             }
             let unopened = lock(&dir.checkpoints).unopened.clone();
             let mut known = lock(&dir.high_watermarks);
-            let here = here.filter(|(log, _)| self.is_current(log));
             let known = known.get_or_insert_with(|| dir.read_high_watermarks());
+            let mut listed = here.clone();
+            if known.len() == here.clone().count()
+                && listed.all(|(log, offset)| known.get(log.topic_partition()) == Some(offset))
+            {
+                continue;
+            }
+            let here = here.filter(|(log, _)| self.is_current(log));
             // Logs that are being opened are not listed yet.
             let kept =
                 (known.iter()).filter(|(tp, _)| unopened.contains(*tp) || self.get(tp).is_some());
