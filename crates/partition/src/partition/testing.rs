@@ -46,6 +46,12 @@ pub struct Node {
     pub image: Arc<MetadataImage>,
 }
 
+impl Default for Node {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Node {
     pub fn new() -> Self {
         let disk = CrashFs::default();
