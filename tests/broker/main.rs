@@ -26,6 +26,7 @@ mod kill;
 mod layout;
 mod list_config_resources;
 mod long_poll;
+mod memory;
 mod moves;
 mod offline_partitions;
 mod offsets;

@@ -151,6 +151,10 @@ pub trait File: Send + Sync {
     fn write_vectored_at(&self, bufs: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
     /// Sync the written data and the length.
     fn sync_data(&self) -> io::Result<()>;
+    /// False if nothing was written through this descriptor since its last sync.
+    fn may_have_unsynced_writes(&self) -> bool {
+        true
+    }
     /// Truncate the file, or extend it with zeros. Space preallocated after the end is released.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Length in bytes.

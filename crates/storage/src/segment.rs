@@ -11,6 +11,7 @@ mod index_check;
 pub(crate) mod lazy_file;
 mod marker_index;
 pub(crate) mod offset_index;
+pub(crate) mod open_files;
 pub(crate) mod segment_set;
 mod sparse_index;
 pub(crate) mod time_index;

@@ -24,6 +24,7 @@ use crate::log_dir::log_manager::PartitionLog;
 use crate::segment::Segment;
 use crate::segment::batch_scan::FoundBatch;
 use crate::segment::lazy_file::LogPath;
+use crate::segment::open_files::descriptor_limit;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::transaction_index::AbortedTxn;
 
@@ -235,7 +236,10 @@ impl Run<'_> {
         };
         let mut transactions = Transactions::default();
         for range in group(&sizes, &limits, self.target.first_uncleanable) {
-            self.copy_group(&segments[range], map, &mut transactions)?;
+            // All files of a group are open while it is replaced: up to four for each segment.
+            for part in segments[range].chunks((descriptor_limit() / 32).max(2)) {
+                self.copy_group(part, map, &mut transactions)?;
+            }
         }
         Ok(())
     }

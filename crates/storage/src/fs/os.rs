@@ -8,6 +8,7 @@ use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -39,6 +40,7 @@ fn open_direct(options: &fs::OpenOptions, path: &Path) -> io::Result<Option<Arc<
         Arc::new(OsFile {
             file,
             without_nowait,
+            has_unsynced_writes: AtomicBool::new(false),
         }) as _
     }))
 }
@@ -213,6 +215,7 @@ pub fn from_std(file: fs::File) -> Arc<dyn File> {
     Arc::new(OsFile {
         file,
         without_nowait: OnceLock::new(),
+        has_unsynced_writes: AtomicBool::new(false),
     })
 }
 
@@ -250,9 +253,16 @@ struct OsFile {
     /// Set if reads from the page cache only are not supported, as on overlayfs, tmpfs and macOS: whether it is an
     /// in-memory file system.
     without_nowait: OnceLock<bool>,
+    has_unsynced_writes: AtomicBool,
 }
 
 impl OsFile {
+    /// A write is noted when it has ended, because a sync that has begun meanwhile may not cover it.
+    fn after_write<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        self.has_unsynced_writes.store(true, Ordering::Relaxed);
+        result
+    }
+
     fn read_without_nowait(
         &self,
         in_memory: bool,
@@ -305,17 +315,22 @@ impl File for OsFile {
         loop {
             match rustix::io::pwritev(&self.file, bufs, at) {
                 Err(Errno::INTR) => {}
-                result => return Ok(result?),
+                result => return self.after_write(result.map_err(io::Error::from)),
             }
         }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        platform::sync_data(&self.file)
+        self.has_unsynced_writes.store(false, Ordering::Relaxed);
+        platform::sync_data(&self.file).or_else(|error| self.after_write(Err(error)))
+    }
+
+    fn may_have_unsynced_writes(&self) -> bool {
+        self.has_unsynced_writes.load(Ordering::Relaxed)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+        self.after_write(self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {

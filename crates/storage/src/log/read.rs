@@ -214,7 +214,8 @@ impl LogReader {
     /// Find whole batches, starting with the one that contains offset `from`, or with the next one if compaction
     /// removed it. They all end below offset `below` and have at most `max_bytes` bytes. With `whole_first_batch`, the
     /// first batch is returned even if it is larger than `max_bytes`. The slice may be up to an eighth smaller than
-    /// `max_bytes` even if the next batch would fit.
+    /// `max_bytes` even if the next batch would fit. When descriptors are scarce, no segment is opened but that of a whole
+    /// first batch.
     ///
     /// If `from` is the log end offset, the slice is empty. Below [`Self::local_start_offset`] it is out of range.
     pub fn read(
@@ -300,7 +301,8 @@ impl LogReader {
         }
         let below = self.before_withheld(from, wanted.below.min(end))?;
         let mut slice = LogSlice::empty(from);
-        if from >= below || (wanted.room == 0 && !wanted.whole_first) {
+        let has_no_room = || wanted.room == 0 || set.from(from)[0].log.needs_scarce_descriptor();
+        if from >= below || (!wanted.whole_first && has_no_room()) {
             return Ok(slice);
         }
         let Some(mut at) = self.start(set, from, source)? else {
@@ -341,9 +343,11 @@ impl LogReader {
             // read looks up the batch after it.
             (at.position, at.base_offset) = (0, cut.next_offset);
             let next = set.from(cut.next_offset).first();
-            if next
-                .is_none_or(|next| next.base() != cut.next_offset || next.base() == segment.base())
-            {
+            if next.is_none_or(|next| {
+                next.base() != cut.next_offset
+                    || next.base() == segment.base()
+                    || (!slice.is_empty() && next.log.needs_scarce_descriptor())
+            }) {
                 self.cursors.remember(cut.boundary(segment), generation);
                 break;
             }

@@ -4,12 +4,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
 use ottla_protocol::ids::Timestamp;
 
 use crate::fs::{File, Fs, OpenMode, Source, write_atomically};
+use crate::segment::open_files::{Slot, are_descriptors_scarce};
 
 /// The directory of one log, shared by its segments. It changes when the directory is renamed for deletion.
 pub(crate) struct LogPath(ArcSwap<PathBuf>);
@@ -37,9 +37,7 @@ pub(crate) struct LazyFile {
     fs: Arc<dyn Fs>,
     dir: Arc<LogPath>,
     name: String,
-    open: ArcSwapOption<Arc<dyn File>>,
-    /// The file must stay open, because its name refers to another file or soon will.
-    pinned: AtomicBool,
+    slot: Arc<Slot>,
 }
 
 impl LazyFile {
@@ -48,8 +46,7 @@ impl LazyFile {
             fs,
             dir,
             name,
-            open: ArcSwapOption::empty(),
-            pinned: AtomicBool::new(false),
+            slot: Arc::default(),
         }
     }
 
@@ -65,11 +62,16 @@ impl LazyFile {
 
     /// As [`Self::get`], but opens the file only if `source` allows disk access.
     pub(crate) fn get_via(&self, source: Source) -> io::Result<Arc<dyn File>> {
-        if let Some(file) = &*self.open.load() {
-            return Ok(Arc::clone(file));
+        if let Some(file) = self.slot.get() {
+            return Ok(file);
         }
         source.needs_disk()?;
         self.get()
+    }
+
+    /// Whether the file is closed, and should stay so unless it is really needed.
+    pub(crate) fn needs_scarce_descriptor(&self) -> bool {
+        self.slot.open.load().is_none() && are_descriptors_scarce()
     }
 
     /// As [`Self::get`], but creates the file if it does not exist.
@@ -79,44 +81,43 @@ impl LazyFile {
 
     /// As [`Self::get`], but a file that was closed stays open only for the caller.
     pub(crate) fn get_once(&self) -> io::Result<Arc<dyn File>> {
-        let shared = || self.open.load().as_deref().map(Arc::clone);
-        if let Some(file) = shared() {
+        if let Some(file) = self.slot.get() {
             return Ok(file);
         }
         let file = self.fs.open(&self.path(), OpenMode::Read)?;
         // As in `get_or_open`, the file may have been pinned in the meantime.
-        Ok(shared().unwrap_or(file))
+        Ok(self.slot.get().unwrap_or(file))
     }
 
     fn get_or_open(&self, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if let Some(file) = &*self.open.load() {
-            return Ok(Arc::clone(file));
+        if let Some(file) = self.slot.get() {
+            return Ok(file);
         }
         let file = self.fs.open(&self.path(), mode)?;
         // If another thread has pinned the file in the meantime, use that one: the name may now refer to another file.
-        if let Some(earlier) = &*self.open.load() {
-            return Ok(Arc::clone(earlier));
+        if let Some(earlier) = self.slot.get() {
+            return Ok(earlier);
         }
-        self.open.store(Some(Arc::new(Arc::clone(&file))));
+        self.slot.keep(&file);
         Ok(file)
     }
 
     /// Use `file`, which has another name, until [`Self::unpin`].
     pub(crate) fn install(&self, file: Arc<dyn File>) {
-        self.pinned.store(true, Ordering::SeqCst);
-        self.open.store(Some(Arc::new(file)));
+        self.slot.set_pinned(true);
+        self.slot.keep(&file);
     }
 
     /// Keep the file open until [`Self::unpin`], or forever, because another file is about to get its name. The caller
     /// ensures that it is not closed concurrently.
     pub(crate) fn pin(&self) -> io::Result<()> {
-        self.pinned.store(true, Ordering::SeqCst);
+        self.slot.set_pinned(true);
         self.get().map(drop)
     }
 
     /// Allow the file to be closed again, because it can be reopened by name.
     pub(crate) fn unpin(&self) {
-        self.pinned.store(false, Ordering::SeqCst);
+        self.slot.set_pinned(false);
     }
 
     /// Replace the file atomically by one with this content. A backup that shares the old file keeps it. The file must not
@@ -129,12 +130,12 @@ impl LazyFile {
 
     /// Whether it is open, and `file` is its descriptor.
     pub(crate) fn is(&self, file: &Arc<dyn File>) -> bool {
-        (self.open.load().as_deref()).is_some_and(|open| Arc::ptr_eq(open, file))
+        (self.slot.open.load().as_deref()).is_some_and(|open| Arc::ptr_eq(open, file))
     }
 
     /// Length of the file, without opening it; 0 if it does not exist.
     pub(crate) fn len(&self) -> io::Result<u64> {
-        match &*self.open.load() {
+        match &*self.slot.open.load() {
             Some(file) => file.len(),
             None => Ok(self.fs.stat(&self.path())?.map_or(0, |stat| stat.len)),
         }
@@ -149,8 +150,8 @@ impl LazyFile {
 
     /// Close the file unless it is pinned. The next use reopens it.
     pub(crate) fn close(&self) {
-        if self.open.load().is_some() && !self.pinned.load(Ordering::SeqCst) {
-            self.open.store(None);
+        if self.slot.open.load().is_some() && !self.slot.is_pinned() {
+            self.slot.open.store(None);
         }
     }
 }
