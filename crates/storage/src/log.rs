@@ -17,6 +17,7 @@ mod follower_append;
 mod inherited;
 mod invariants;
 pub(crate) mod journal_mark;
+mod kept_memory;
 pub(crate) mod kept_tail;
 pub mod leader_epoch;
 pub(crate) mod local_start;

@@ -31,6 +31,7 @@ use uuid::Uuid;
 use crate::error::AppendError;
 use crate::fs::{File, Fs, OpenMode, remove_if_exists};
 use crate::log::Log;
+use crate::log::kept_memory::KeptMemory;
 use crate::segment::Segment;
 use crate::segment::lazy_file::LogPath;
 
@@ -128,6 +129,7 @@ struct Kept {
     segment: Offset,
     positions: Range<u32>,
     batches: Vec<ValidBatch>,
+    memory: KeptMemory,
 }
 
 impl Mark {
@@ -302,8 +304,12 @@ impl Log {
         let (segment, end) = (self.active.base(), self.active.size());
         let position = end - batch.size() as u32;
         if (kept.segment, kept.positions.end) != (segment, position) {
-            kept.batches.clear();
+            *kept = Kept::default();
             (kept.segment, kept.positions.start) = (segment, position);
+        }
+        if !kept.memory.add(batch.size()) {
+            *kept = Kept::default();
+            return;
         }
         kept.positions.end = end;
         kept.batches.push(batch);
