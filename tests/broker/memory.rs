@@ -3,13 +3,119 @@
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
 use std::path::Path;
+use std::time::Duration;
 
-use ottla_tests::client::{Client, fetch_request, produce_request};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ottla_protocol::messages::{
+    BrokerId, CreateTopicsRequest, DescribeGroupsRequest, GroupId, JoinGroupRequest,
+};
+use ottla_tests::client::{Client, fetch_request, produce_request, topic_name};
+use ottla_tests::groups::GroupMember;
 use ottla_tests::process::BrokerProcess;
+use ottla_tests::quorum::{Node, eventually};
 use ottla_tests::{TestBroker, records};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 const MAX_TIMESTAMP: i64 = -3;
+
+#[tokio::test]
+async fn requests_that_wait_for_a_follower_leave_the_memory_to_others() {
+    let mut controllers = Node::voters(OTTLA, 1);
+    controllers[0].only_controller();
+    let mut brokers = [2, 3].map(|id| Node::new(OTTLA, id));
+    for broker in &mut brokers {
+        broker.only_broker(&controllers);
+    }
+    for node in controllers.iter_mut().chain(&mut brokers) {
+        node.set("broker.session.timeout.ms=600000");
+        node.set("replica.lag.time.max.ms=600000");
+        node.set("ottla.receive.memory.bytes=1MiB");
+        node.start();
+    }
+    brokers.iter().for_each(Node::ready);
+    let [leader, follower] = &brokers;
+    let connect = || Client::connect(leader.address.parse().unwrap());
+    let (mut waiting, mut other) = (connect().await, connect().await);
+    let replicas =
+        CreatableReplicaAssignment::default().with_broker_ids(vec![BrokerId(2), BrokerId(3)]);
+    let topic = CreatableTopic::default()
+        .with_name(topic_name("t"))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(vec![replicas]);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic]);
+    let created = other.call(7, &create.with_timeout_ms(30_000)).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    eventually(|| leader.ask("produce t", "first\n"));
+
+    follower.signal("STOP");
+    let batch = records::batch(&[&"x".repeat(400_000)]);
+    let request = |acks| produce_request("t", 0, batch.clone(), acks).with_timeout_ms(600_000);
+    let writes = async {
+        for _ in 0..8 {
+            waiting.send(9, &request(-1)).await;
+        }
+        // Until all of those are in the log.
+        for own in 0.. {
+            let response = other.call(9, &request(1)).await;
+            let written = &response.responses[0].partition_responses[0];
+            assert_eq!(written.error_code, 0);
+            if written.base_offset >= 9 + own {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let limit = Duration::from_secs(60);
+    tokio::time::timeout(limit, writes).await.unwrap();
+}
+
+#[tokio::test]
+async fn members_that_wait_for_a_rebalance_leave_the_memory_to_others() {
+    const WAITING: usize = 8;
+    let broker = TestBroker::start_with(&[("ottla.receive.memory.bytes", "1MiB")]).await;
+    let mut late = GroupMember::new(broker.client().await, "g", 600_000).await;
+    assert_eq!(late.join().await.error_code, 0);
+    let group = GroupId(StrBytes::from_static_str("g"));
+    let protocol = JoinGroupRequestProtocol::default()
+        .with_name(StrBytes::from_static_str("range"))
+        .with_metadata(vec![0; 400_000].into());
+    let join = JoinGroupRequest::default()
+        .with_group_id(group.clone())
+        .with_session_timeout_ms(600_000)
+        .with_rebalance_timeout_ms(600_000)
+        .with_protocol_type(StrBytes::from_static_str("consumer"))
+        .with_protocols(vec![protocol]);
+    let describe = DescribeGroupsRequest::default().with_groups(vec![group]);
+    let joins = async {
+        let (mut clients, mut admin) = (Vec::new(), broker.client().await);
+        for _ in 0..WAITING {
+            let mut client = broker.client().await;
+            client.send(3, &join).await;
+            clients.push(client);
+        }
+        while admin.call(5, &describe).await.groups[0].members.len() <= WAITING {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let limit = Duration::from_secs(60);
+    tokio::time::timeout(limit, joins).await.unwrap();
+    assert_eq!(late.join().await.members.len(), WAITING + 1);
+}
+
+#[tokio::test]
+async fn a_long_fetch_request_does_not_hold_its_memory_for_as_long_as_it_likes() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[]).await;
+    let mut fetch = fetch_request("t", &[(0, 0)], 1 << 20);
+    (fetch.max_wait_ms, fetch.min_bytes) = (i32::MAX, 1);
+    (fetch.unknown_tagged_fields).insert(99, vec![0; 100_000].into());
+    let response = client.call(12, &fetch).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+}
 
 #[tokio::test]
 async fn no_search_or_read_uses_up_the_descriptors() {

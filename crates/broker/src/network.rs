@@ -73,9 +73,10 @@ impl NetworkLimits {
             queued @ 1.. => queued.min(ottla.ottla_receive_memory_bytes),
             _ => ottla.ottla_receive_memory_bytes,
         };
+        let memory = usize::try_from(memory).unwrap_or(usize::MAX);
         Self {
             max_request_bytes: count(network.socket_request_max_bytes),
-            request_memory: RequestMemory::new(usize::try_from(memory).unwrap_or(usize::MAX)),
+            request_memory: RequestMemory::new(memory.max(request_memory::LEAST)),
             receive_stall: limit(ottla.ottla_receive_stall_ms),
             handshake: limit(ottla.ottla_handshake_timeout_ms),
             max_idle: limit(network.connections_max_idle_ms),

@@ -122,6 +122,17 @@ impl Waited {
 }
 
 impl RequestContext<'_> {
+    /// How long a fetch with this `max_wait_ms` waits for records. A request above 64 KiB holds memory meanwhile, which the
+    /// fetches of followers may need.
+    pub(crate) fn max_wait(&self, max_wait_ms: i32) -> Duration {
+        const OF_LONG_REQUEST: Duration = Duration::from_secs(5);
+        let asked = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
+        match self.size > 64 << 10 {
+            true => asked.min(OF_LONG_REQUEST),
+            false => asked,
+        }
+    }
+
     /// The client id for log lines, or `-` if there is none.
     pub fn client(&self) -> &str {
         self.client_id.as_deref().unwrap_or("-")

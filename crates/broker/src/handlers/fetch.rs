@@ -155,7 +155,7 @@ impl<'a> Fetch<'a> {
                 Fetcher::Follower(_) => max_bytes::of_follower(broker, request.max_bytes),
             },
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
-            max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
+            max_wait: context.max_wait(request.max_wait_ms),
         }
     }
 

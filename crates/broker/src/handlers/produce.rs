@@ -145,8 +145,10 @@ async fn handle(
         _ => None,
     };
     for (in_request, data) in request.topic_data.into_iter().enumerate() {
+        // A copy, because a response that waits for its commit would keep the whole request in memory.
+        let name = StrBytes::from_string(data.name.as_str().to_owned());
         let mut response = TopicProduceResponse::default()
-            .with_name(data.name.clone())
+            .with_name(name.into())
             .with_topic_id(data.topic_id);
         let topic = match (&refused, &transaction) {
             (Some((error, message)), _) => Err((*error, message.clone())),

@@ -198,7 +198,7 @@ async fn session(
             let opened = sessions.open(member, connection, wanted);
             if opened.is_err() {
                 // The client tries again at once, so that it must not be answered at once.
-                wait(broker, context, max_wait(request)).await;
+                wait(broker, context, context.max_wait(request.max_wait_ms)).await;
             }
             opened.map_err(refusal)
         }
@@ -217,10 +217,6 @@ async fn session(
             continued.map_err(refusal)
         }
     }
-}
-
-fn max_wait(request: &ShareFetchRequest) -> Duration {
-    Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
 }
 
 async fn wait(broker: &Broker, context: &RequestContext<'_>, time: Duration) {
@@ -283,7 +279,7 @@ async fn acquire(
             .unwrap_or(0)
             .min(max_bytes.into()),
         max_bytes,
-        max_wait: max_wait(request),
+        max_wait: context.max_wait(request.max_wait_ms),
     };
     if targets.is_empty() || request.max_records <= 0 || max_bytes == 0 {
         return (topics, refused);

@@ -32,6 +32,7 @@ use crate::network::drop_behind::{DropBehind, Stale};
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
+use crate::network::request_memory::SharedCharge;
 use crate::network::send::{Sender, Unreadable};
 use crate::network::transport::Transport;
 use crate::platform;
@@ -55,6 +56,9 @@ const MAX_PARKED: usize = 16;
 
 /// A client that always has its next request ready yields to other connections after this many bytes of requests.
 const TURN_BYTES: usize = 64 << 10;
+
+/// A JoinGroup request up to this size is not charged while it waits for the rebalance.
+const USUAL_JOIN_BYTES: usize = 1 << 20;
 
 /// Rate-limits log lines about client errors.
 static REFUSALS: RepeatsByPeer = RepeatsByPeer::new();
@@ -137,7 +141,7 @@ pub struct Connection {
     refused_client: Option<String>,
 }
 
-/// A Produce request that waits for the flush. It keeps its frame, whose memory stays charged until the response is sent.
+/// A Produce request that waits for the flush. Its batches are in the logs, so a slow follower holds up no memory.
 #[derive(Debug)]
 struct Parked {
     pending: Box<dyn DeferredReply>,
@@ -147,7 +151,9 @@ struct Parked {
 /// Data for the metrics of a request, recorded once it is answered.
 #[derive(Debug)]
 struct Request {
-    frame: Frame,
+    size: usize,
+    /// For batches that a log keeps until its next flush.
+    _charge: Option<SharedCharge>,
     prefix: RequestPrefix,
     api: &'static Api,
     received: Instant,
@@ -383,7 +389,7 @@ impl Connection {
         }
     }
 
-    async fn answer(&mut self, frame: Frame) -> Result<(), Closed> {
+    async fn answer(&mut self, mut frame: Frame) -> Result<(), Closed> {
         let received = Instant::now();
         self.handle.used(received);
         let prefix = RequestPrefix::read(&frame.bytes).ok_or(RequestError::NoHeader)?;
@@ -399,6 +405,10 @@ impl Connection {
             self.answer_all_parked().await?;
             relay::return_to_runtime().await;
         }
+        if api.key == ApiKey::JoinGroup as i16 && frame.bytes.len() <= USUAL_JOIN_BYTES {
+            // It waits for the requests of the other members, which need memory too. Members have a limit of their own.
+            frame.discharge();
+        }
         self.just_answered = None;
         let handled = self.dispatch(api, prefix, &frame).await?;
         let Handled {
@@ -412,8 +422,12 @@ impl Connection {
         if !throttle.is_zero() {
             self.muted_until = Some(handled + throttle);
         }
+        // A part of the frame would keep all of it in memory, while the client takes its time to read.
+        let client_id = (client_id.filter(|_| self.broker.quotas().is_set(QuotaKind::Request)))
+            .map(|id| StrBytes::from_string(id.to_string()));
         let request = Request {
-            frame,
+            size: frame.bytes.len(),
+            _charge: frame.into_charge(),
             prefix,
             api,
             received,
@@ -426,8 +440,7 @@ impl Connection {
             Reply::Deferred(pending) => {
                 self.broker.telemetry().waiting.produce_begun();
                 let flushes = || self.broker.partitions().flusher().requests();
-                self.flush_share
-                    .count(request.frame.bytes.len(), received, flushes);
+                self.flush_share.count(request.size, received, flushes);
                 self.parked.push_back(Parked { pending, request });
             }
             Reply::None => self.count(&request, Duration::ZERO),
@@ -501,7 +514,7 @@ impl Connection {
             ..RequestTimes::default()
         };
         let metrics = &self.broker.telemetry().requests;
-        let (version, bytes) = (request.prefix.api_version, request.frame.bytes.len());
+        let (version, bytes) = (request.prefix.api_version, request.size);
         metrics.request_done(request.api.key, request.api.name, version, bytes, &times);
         if let Some(fetcher) = request.fetched_by {
             metrics.fetch_done(fetcher, version, bytes, &times);

@@ -27,7 +27,7 @@ use crate::network::connection_handle::ConnectionHandle;
 use crate::network::expected_bytes::ExpectedBytes;
 use crate::network::foreign_protocol::ForeignProtocol;
 use crate::network::receive_rate::PROGRESS_BYTES;
-use crate::network::request_memory::{Charge, RequestMemory};
+use crate::network::request_memory::{RequestMemory, SharedCharge};
 use crate::network::transport::Transport;
 
 pub(super) mod direct_read;
@@ -53,7 +53,19 @@ const API_KEY_BYTES: usize = 2;
 pub struct Frame {
     /// Header and body.
     pub bytes: Bytes,
-    _charge: Option<Charge>,
+    charge: Option<SharedCharge>,
+}
+
+impl Frame {
+    /// Give the memory back to the budget, although the bytes are still in use.
+    pub(super) fn discharge(&mut self) {
+        self.charge = None;
+    }
+
+    /// Let go of the bytes. What others keep of them stays charged, but no longer than the result exists.
+    pub(super) fn into_charge(self) -> Option<SharedCharge> {
+        self.charge
+    }
 }
 
 /// Reads requests from a connection.
@@ -142,7 +154,7 @@ impl FrameReader {
                 Some(length) if LENGTH_BYTES + length > BUFFER_BYTES => match self.api_key() {
                     Some(api_key) => {
                         self.check_length(api_key, length)?;
-                        self.begin_long(length)?;
+                        self.begin_long(api_key, length)?;
                         continue;
                     }
                     None => LENGTH_BYTES + API_KEY_BYTES,
@@ -217,13 +229,13 @@ impl FrameReader {
         self.was_long = self.latest > BUFFER_BYTES;
         Frame {
             bytes,
-            _charge: None,
+            charge: None,
         }
     }
 
-    fn begin_long(&mut self, length: usize) -> io::Result<()> {
+    fn begin_long(&mut self, api_key: i16, length: usize) -> io::Result<()> {
         let now = Instant::now();
-        let charge = self.memory.begin(&self.connection, now);
+        let charge = self.memory.begin(api_key, &self.connection, now);
         let start = std::mem::take(&mut self.buffer);
         self.waiting_since = None;
         self.was_long = true;

@@ -1,7 +1,10 @@
-//! The memory budget shared by long requests of all connections (`ottla.receive.memory.bytes`).
+//! The memory budgets shared by long requests of all connections (`ottla.receive.memory.bytes`).
 //!
-//! A request is charged for the bytes that have arrived, not for the length it announces, and holds them until it has
-//! been handled. Its first 64 KiB are not charged, because every connection may use a read buffer of that size. Once the
+//! Produce requests, Fetch requests and all others have separate budgets, so that followers never wait for the producers
+//! that wait for them. Short requests, such as heartbeats, need no budget.
+//!
+//! A request is charged for the bytes that have arrived, not for the length it announces, and holds them until nothing
+//! refers to them. Its first 64 KiB are not charged, because every connection may use a read buffer of that size. Once a
 //! budget is exhausted, requests with more bytes to read wait in a queue, oldest first. Two rules keep the queue moving:
 //!
 //! * Slow requests may hold half of the budget. While they hold more and others wait, the connections of the slowest are
@@ -9,13 +12,17 @@
 //! * When unfinished requests hold more than half and none of them can be closed, they may be waiting for each other. The
 //!   first in the queue may then exceed the limit; no other request may until usage is back within it.
 //!
-//! Total usage never exceeds the limit plus one request (`socket.request.max.bytes`).
+//! The usage of a budget never exceeds its limit plus one request (`socket.request.max.bytes`).
+//!
+//! A buffer for the whole request saves copies. Its empty part may be resident as well, if the allocator has used it
+//! before. So only as many requests get such a buffer as the limit has room for.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
+use ottla_protocol::messages::ApiKey;
 use tokio::time::Instant;
 
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
@@ -28,40 +35,64 @@ const MAX_READ: usize = 1 << 20;
 /// retries after this long, as other requests may have become slow by then.
 pub(super) const SEARCH_EVERY: Duration = Duration::from_millis(10);
 
-/// The memory budget, shared by all connections.
+/// With a smaller budget, no read could be granted.
+pub(super) const LEAST: usize = 4 * PROGRESS_BYTES;
+
+/// The memory budgets, shared by all connections.
 #[derive(Clone, Debug)]
-pub struct RequestMemory(Arc<Mutex<Ledger>>);
+pub struct RequestMemory(Arc<[Budget; 3]>);
 
 impl RequestMemory {
-    /// A budget of `limit` bytes.
+    /// A budget of `limit` bytes for Produce requests, and smaller ones for the others.
     pub fn new(limit: usize) -> Self {
-        Self(Arc::new(Mutex::new(Ledger::new(limit))))
+        let smaller = (limit / 4).max(limit.min(MAX_READ));
+        let budget = |limit| Budget(Arc::new(Mutex::new(Ledger::new(limit))));
+        Self(Arc::new([limit, smaller, smaller].map(budget)))
     }
 
     /// Register a request that begins to arrive on `connection`.
-    pub(super) fn begin(&self, connection: &Arc<ConnectionHandle>, now: Instant) -> Charge {
+    pub(super) fn begin(
+        &self,
+        api_key: i16,
+        connection: &Arc<ConnectionHandle>,
+        now: Instant,
+    ) -> Charge {
+        let [produce, fetch, others] = &*self.0;
+        let budget = match ApiKey::try_from(api_key) {
+            Ok(ApiKey::Produce) => produce,
+            Ok(ApiKey::Fetch) => fetch,
+            _ => others,
+        };
         Charge {
-            id: self.lock().begin(Arc::clone(connection), now),
-            memory: self.clone(),
+            id: budget.lock().begin(Arc::clone(connection), now),
+            memory: budget.clone(),
             held: 0,
         }
     }
 
-    /// The bytes in use, and the budget.
+    /// The bytes in use of the fullest budget, and its limit.
     pub(super) fn usage(&self) -> LimitUsage {
-        let ledger = self.lock();
-        LimitUsage {
-            used: ledger.used,
-            capacity: ledger.limit,
-        }
+        let [produce, fetch, others] = self.0.each_ref().map(|budget| {
+            let ledger = budget.lock();
+            (ledger.used, ledger.limit)
+        });
+        let share = |(used, limit): (usize, usize)| used as f64 / limit.max(1) as f64;
+        let fuller = |a, b| if share(b) > share(a) { b } else { a };
+        let (used, capacity) = fuller(fuller(produce, fetch), others);
+        LimitUsage { used, capacity }
     }
 
     /// Bytes in use.
     #[cfg(test)]
     pub(super) fn used(&self) -> usize {
-        self.lock().used
+        self.0.iter().map(|budget| budget.lock().used).sum()
     }
+}
 
+#[derive(Clone, Debug)]
+struct Budget(Arc<Mutex<Ledger>>);
+
+impl Budget {
     /// A poisoned lock is safe to use: the ledger is consistent between any two operations.
     fn lock(&self) -> MutexGuard<'_, Ledger> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -71,7 +102,7 @@ impl RequestMemory {
 /// The memory held by one request; released on drop.
 #[derive(Debug)]
 pub(super) struct Charge {
-    memory: RequestMemory,
+    memory: Budget,
     id: u64,
     held: usize,
 }
@@ -94,6 +125,11 @@ impl Charge {
         (self.memory.lock()).reserve(self.id, wanted, now, waker)
     }
 
+    /// Whether the request may have a buffer of `capacity` bytes before they have arrived.
+    pub(super) fn allocate(&self, capacity: usize) -> bool {
+        self.memory.lock().allocate(self.id, capacity)
+    }
+
     /// Record that `bytes` of the `reserved` bytes were read.
     pub(super) fn read(&mut self, reserved: usize, bytes: usize, pace: Pace) {
         self.held += bytes;
@@ -114,9 +150,26 @@ impl Charge {
     }
 }
 
+/// One of several references to the charge of a request that has arrived. The first one that is dropped releases it.
+#[derive(Clone, Debug)]
+pub(super) struct SharedCharge(Arc<Mutex<Option<Charge>>>);
+
+impl From<Charge> for SharedCharge {
+    fn from(charge: Charge) -> Self {
+        Self(Arc::new(Mutex::new(Some(charge))))
+    }
+}
+
+impl Drop for SharedCharge {
+    fn drop(&mut self) {
+        let charge = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        drop(charge);
+    }
+}
+
 /// See [`Charge::queue_guard`].
 pub(super) struct QueueGuard {
-    memory: RequestMemory,
+    memory: Budget,
     id: u64,
 }
 
@@ -138,6 +191,8 @@ struct Ledger {
     limit: usize,
     /// Bytes held by all requests, including those being handled.
     used: usize,
+    /// The sum of [`Unfinished::allocated`].
+    allocated: usize,
     next_id: u64,
     /// Requests that have not arrived completely, by age.
     unfinished: BTreeMap<u64, Unfinished>,
@@ -151,6 +206,8 @@ struct Ledger {
 #[derive(Debug)]
 struct Unfinished {
     held: usize,
+    /// The size of the buffer that it was allowed before the bytes had arrived.
+    allocated: usize,
     pace: Pace,
     connection: Arc<ConnectionHandle>,
 }
@@ -160,6 +217,7 @@ impl Ledger {
         Self {
             limit,
             used: 0,
+            allocated: 0,
             next_id: 0,
             unfinished: BTreeMap::new(),
             queue: BTreeMap::new(),
@@ -173,6 +231,7 @@ impl Ledger {
         self.next_id += 1;
         let request = Unfinished {
             held: 0,
+            allocated: 0,
             pace: Pace::new(now, 0),
             connection,
         };
@@ -183,7 +242,7 @@ impl Ledger {
     /// Reserve up to `wanted` bytes, or add the request to the queue.
     fn reserve(&mut self, id: u64, wanted: usize, now: Instant, waker: &Waker) -> Reserved {
         let wanted = wanted.min(MAX_READ);
-        let is_first = (self.queue.first_key_value()).is_none_or(|(first, _)| id <= *first);
+        let is_first = self.is_first(id);
         let free = self.limit.saturating_sub(self.used);
         // Reads of only a few bytes cost more than they gain.
         if is_first && free >= wanted.min(PROGRESS_BYTES) {
@@ -200,6 +259,23 @@ impl Ledger {
             true => self.grant(id, wanted),
             false => Reserved::FirstInQueue,
         }
+    }
+
+    fn is_first(&self, id: u64) -> bool {
+        (self.queue.first_key_value()).is_none_or(|(first, _)| id <= *first)
+    }
+
+    fn allocate(&mut self, id: u64, capacity: usize) -> bool {
+        let (is_first, is_exempt) = (self.is_first(id), self.exempt == Some(id));
+        let Some(request) = self.unfinished.get_mut(&id) else {
+            return false;
+        };
+        let total = self.allocated - request.allocated + capacity;
+        let is_allowed = is_exempt || (is_first && total <= self.limit);
+        if is_allowed {
+            (self.allocated, request.allocated) = (total, capacity);
+        }
+        is_allowed
     }
 
     fn grant(&mut self, id: u64, bytes: usize) -> Reserved {
@@ -226,7 +302,9 @@ impl Ledger {
     }
 
     fn arrived(&mut self, id: u64) {
-        self.unfinished.remove(&id);
+        if let Some(request) = self.unfinished.remove(&id) {
+            self.allocated -= request.allocated;
+        }
         if self.exempt == Some(id) {
             self.exempt = None;
         }

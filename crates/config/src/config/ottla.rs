@@ -42,7 +42,8 @@ config_keys! {
         /// Maximum size of a batch after decompression, in bytes. The default is 100 MiB or 64 times the compressed
         /// size, whichever is larger.
         ottla_max_decompressed_message_bytes: Option<i32>, "ottla.max.decompressed.message.bytes" = null, ReadOnly, AtLeast(1_024), Applied;
-        /// Maximum total memory for requests larger than 64 KiB while the broker receives and handles them, in bytes.
+        /// Maximum total memory for Produce requests larger than 64 KiB while the broker receives and handles them, in
+        /// bytes. Fetch requests have a further quarter of it, and so have all other requests together.
         /// One request may exceed the limit if no request could complete otherwise. Requests that arrive slowly may use
         /// half of the limit. If they use more while other requests wait, the broker closes the connections of the
         /// slowest ones.

@@ -6,14 +6,14 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep_until};
 
 use super::error::FrameError;
 use super::{Frame, HEAD_BYTES};
-use crate::network::receive_rate::Pace;
-use crate::network::request_memory::{Charge, Reserved, SEARCH_EVERY};
+use crate::network::receive_rate::{PROGRESS_BYTES, Pace};
+use crate::network::request_memory::{Charge, Reserved, SEARCH_EVERY, SharedCharge};
 use crate::network::transport::Transport;
 
 /// A request up to this long gets a buffer of its exact length at once.
@@ -32,6 +32,18 @@ pub(super) struct LongRequest {
     pace: Pace,
     /// No memory was available at the last attempt to read.
     waited: bool,
+}
+
+/// The bytes of a request, which are charged for as long as something refers to them.
+struct ChargedBytes {
+    bytes: Vec<u8>,
+    _charge: SharedCharge,
+}
+
+impl AsRef<[u8]> for ChargedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 /// The result of an attempt to read.
@@ -60,7 +72,7 @@ impl LongRequest {
             pace: Pace::new(now, start.len()),
             waited: false,
         };
-        request.make_room(start.len())?;
+        request.grow(start.len(), start.len())?;
         request.bytes.extend_from_slice(start);
         Ok(request)
     }
@@ -80,9 +92,13 @@ impl LongRequest {
         self.charge.arrived();
         let next = BytesMut::from(&self.bytes[self.length..]);
         self.bytes.truncate(self.length);
+        let charge = SharedCharge::from(self.charge);
         let frame = Frame {
-            bytes: self.bytes.into(),
-            _charge: Some(self.charge),
+            bytes: Bytes::from_owner(ChargedBytes {
+                bytes: self.bytes,
+                _charge: charge.clone(),
+            }),
+            charge: Some(charge),
         };
         (frame, next)
     }
@@ -166,22 +182,27 @@ impl LongRequest {
         stream: &mut Transport,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
-        self.make_room(limit)?;
+        let (len, capacity) = (self.bytes.len(), self.bytes.capacity());
+        if len == capacity {
+            self.grow(len + limit, len + len.max(PROGRESS_BYTES))?;
+        }
+        let limit = limit.min(self.bytes.capacity() - len);
         let mut room = (&mut self.bytes).limit(limit);
         // `read_buf` concludes from a short read that the socket is empty, which saves another read that would return
         // `WouldBlock`.
         pin!(stream.read_buf(&mut room)).poll(context)
     }
 
-    /// Ensure capacity for `more` bytes.
-    fn make_room(&mut self, more: usize) -> io::Result<()> {
-        let wanted = self.bytes.len() + more;
-        if self.bytes.capacity() < wanted {
-            let most = self.length + HEAD_BYTES;
-            let capacity = most.min(EXACT_BYTES.max(wanted * GROWTH));
-            (self.bytes.try_reserve_exact(capacity - self.bytes.len()))
-                .map_err(io::Error::other)?;
-        }
-        Ok(())
+    /// Enlarge the buffer: generously for `wanted` bytes if the budget allows it, and otherwise to `modest` bytes.
+    fn grow(&mut self, wanted: usize, modest: usize) -> io::Result<()> {
+        let most = self.length + HEAD_BYTES;
+        let generous = most.min(EXACT_BYTES.max(wanted * GROWTH));
+        let capacity = match self.charge.allocate(generous) {
+            true => generous,
+            // The last step is larger, so that a few bytes do not cause another copy.
+            false if modest >= most / 4 * 3 => most,
+            false => modest,
+        };
+        (self.bytes.try_reserve_exact(capacity - self.bytes.len())).map_err(io::Error::other)
     }
 }

@@ -261,3 +261,23 @@ async fn a_direct_read_needs_no_turn_of_the_runtime_and_leaves_the_rest_to_it() 
     assert_eq!(second.bytes[..], [2; 9000]);
     assert!(reader.next(&mut server).await.unwrap().is_none());
 }
+
+#[tokio::test]
+async fn a_request_is_charged_while_its_bytes_are_in_use_but_not_beyond_its_response() {
+    let (mut client, mut server) = pair().await;
+    let limits = limits(1 << 20, 1 << 20);
+    let mut reader = reader(&limits);
+    let bytes = frame(200_000, 0);
+    for ends_with_response in [false, true] {
+        let (written, read) = tokio::join!(client.write_all(&bytes), reader.next(&mut server));
+        written.unwrap();
+        let read = read.unwrap().unwrap();
+        let (mut batch, mut charge) = (Some(read.bytes.slice(..10)), read.into_charge());
+        assert!(limits.request_memory.used() > 0);
+        match ends_with_response {
+            true => drop(charge.take()),
+            false => drop(batch.take()),
+        }
+        assert_eq!(limits.request_memory.used(), 0);
+    }
+}

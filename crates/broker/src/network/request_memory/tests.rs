@@ -178,3 +178,37 @@ fn requests_wait_while_others_are_handled() {
     memory.ledger.leave_queue(older);
     assert!(memory.read(younger, MIB));
 }
+
+#[test]
+fn whole_buffers_are_limited_and_go_to_requests_that_do_not_wait() {
+    let mut memory = Memory::new(2 * MIB);
+    let [a, b, c, d] = [(); 4].map(|()| memory.begin());
+    let allowed = [a, b, c].map(|id| memory.ledger.allocate(id, MIB));
+    assert_eq!(allowed, [true, true, false]);
+    assert!(memory.read(a, MIB) && memory.read(b, MIB));
+    for id in [a, b] {
+        memory.ledger.arrived(id);
+    }
+    assert!(!memory.read(c, MIB));
+    assert!(!memory.ledger.allocate(d, MIB), "an older request waits");
+    assert!(memory.ledger.allocate(c, MIB));
+    memory.ledger.end(c, 0);
+    assert_eq!(memory.ledger.allocated, 0);
+}
+
+#[test]
+fn followers_and_groups_do_not_wait_for_producers_or_for_each_other() {
+    let (memory, now) = (RequestMemory::new(MIB), Instant::now());
+    let connection = Arc::new(ConnectionHandle::new(now));
+    let mut charges = Vec::new();
+    for api in [ApiKey::Produce, ApiKey::JoinGroup, ApiKey::Fetch] {
+        let [mut first, second] = [(); 2].map(|()| memory.begin(api as i16, &connection, now));
+        assert_eq!(first.reserve(MIB, now, Waker::noop()), Reserved::Bytes(MIB));
+        first.read(MIB, MIB, Pace::new(now, MIB));
+        first.arrived();
+        let waiting = second.reserve(MIB, now, Waker::noop());
+        assert_eq!(waiting, Reserved::FirstInQueue);
+        charges.extend([first, second]);
+    }
+    assert_eq!(memory.usage().used, MIB);
+}
