@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_ENCODING, ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING,
@@ -46,6 +46,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::log::Repeats;
+use super::page::Pieces;
 use super::{Telemetry, health};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, Endpoint, docs};
@@ -302,7 +303,10 @@ async fn serve_requests(
         async move {
             let response = match lack {
                 None => respond(&context, &request).await,
-                Some(lack) => refuse(&context.context, request.uri(), lack).await,
+                Some(lack) => {
+                    let refusal = refuse(&context.context, request.uri(), lack).await;
+                    refusal.map(Either::Left)
+                }
             };
             Ok::<_, Infallible>(response)
         }
@@ -361,8 +365,10 @@ async fn refuse(
     }
 }
 
-async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    let context = &shared.context;
+/// The body of a response: whole, or made while it is sent.
+type Body = Either<Full<Bytes>, Pieces>;
+
+async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Response<Body> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let mut response = text(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -371,13 +377,21 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
         response
             .headers_mut()
             .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return response;
+        return response.map(Either::Left);
     }
+    if request.uri().path() == "/metrics" {
+        let gzip = accepts_gzip(request.headers());
+        return metrics(shared, !has(request.uri(), "scope=broker"), gzip).await;
+    }
+    respond_whole(shared, request).await.map(Either::Left)
+}
+
+async fn respond_whole(
+    shared: &SharedContext,
+    request: &Request<Incoming>,
+) -> Response<Full<Bytes>> {
+    let context = &shared.context;
     match request.uri().path() {
-        "/metrics" => {
-            let gzip = accepts_gzip(request.headers());
-            metrics(shared, !has(request.uri(), "scope=broker"), gzip).await
-        }
         "/livez" => text(StatusCode::OK, "ok\n"),
         "/readyz" | "/healthz" => ready(context, request.uri()),
         "/v1/status/ready" => {
@@ -430,7 +444,7 @@ async fn respond(shared: &SharedContext, request: &Request<Incoming>) -> Respons
 }
 
 /// Renders the metrics on a blocking thread, because thousands of partitions take many milliseconds.
-async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Response<Full<Bytes>> {
+async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Response<Body> {
     let telemetry = Arc::clone(&shared.context.telemetry);
     let permit = Arc::clone(&shared.scrapes).acquire_owned().await;
     let rendering = tokio::task::spawn_blocking(move || {
@@ -438,17 +452,14 @@ async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Respon
         let _permit = permit;
         let page = telemetry.scrape(partitions);
         match gzip {
-            true => page.finish_gzip(),
-            false => Ok(page.finish().into_bytes()),
+            true => (page.finish_gzip()).map(|packed| Either::Left(Full::from(packed))),
+            false => Ok(Either::Right(page.into_pieces())),
         }
     });
     match rendering.await.map_err(io::Error::other).flatten() {
         Ok(page) => {
-            let mut response = content(
-                StatusCode::OK,
-                "text/plain; version=0.0.4; charset=utf-8",
-                page,
-            );
+            let content_type = "text/plain; version=0.0.4; charset=utf-8";
+            let mut response = content(StatusCode::OK, content_type, "").map(|_| page);
             let headers = response.headers_mut();
             headers.insert(VARY, HeaderValue::from_static("accept-encoding"));
             if gzip {
@@ -462,6 +473,7 @@ async fn metrics(shared: &SharedContext, partitions: bool, gzip: bool) -> Respon
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "cannot collect metrics, see the log\n",
             )
+            .map(Either::Left)
         }
     }
 }

@@ -2,26 +2,28 @@
 //!
 //! Metrics with a fixed number of series go to the exporter's registry (`page/registry.rs`). The series for each topic,
 //! partition, group or client stay out of it, as it would copy and hash the labels of each: with thousands of partitions
-//! they are the main cost of a scrape. They are appended to a buffer for each metric, in the exporter's formatting, and
-//! labels that several series share ([`Labels`]) are formatted once.
+//! they are the main cost of a scrape. They go to a compact table (`page/series.rs`), and labels that several series
+//! share ([`Labels`]) are formatted once. The text is then made in pieces (`page/pieces.rs`).
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use metrics::Label;
-use metrics_exporter_prometheus::formatting::{
-    sanitize_label_key, sanitize_label_value, write_help_line, write_type_line,
-};
+use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_label_value};
 use ottla_protocol::ids::Timestamp;
 
-use super::catalogue::{CATALOGUE, Kind, Metric, Name, PrivateName};
+use super::catalogue::{Kind, Metric, Name, PrivateName};
 use super::histogram::Quantiles;
+pub(crate) use pieces::Pieces;
 use registry::{Registry, Sample};
+use series::SeriesTable;
 
+mod pieces;
 mod registry;
+mod series;
 
 /// The labels with which the number of series grows with the topics, groups or clients.
 const GROWING_LABELS: [&str; 9] = [
@@ -45,8 +47,8 @@ pub struct Page {
     pub now: Timestamp,
     partitions: bool,
     registry: Registry,
-    /// The lines of the metrics that are not in the registry, in the order of the table.
-    lines: Vec<String>,
+    /// The series that are not in the registry.
+    table: SeriesTable,
 }
 
 /// Labels with their values, already formatted.
@@ -85,7 +87,7 @@ impl Page {
             now,
             partitions,
             registry: Registry::new(),
-            lines: vec![String::new(); CATALOGUE.len()],
+            table: SeriesTable::new(),
         }
     }
 
@@ -100,12 +102,7 @@ impl Page {
         let metric = name.metric();
         debug_assert_eq!(labels.names, metric.labels, "labels of {}", metric.name);
         if self.wants(name) {
-            push_line(
-                &mut self.lines[name as usize],
-                metric.name,
-                &labels.text,
-                value,
-            );
+            self.table.add(name as usize, &labels.text, &value);
         }
     }
 
@@ -148,12 +145,7 @@ impl Page {
     #[doc(hidden)]
     pub fn labelled(&mut self, name: PrivateName, labels: &[&str], value: i64) {
         let labels = Labels::of_metric(name.metric(), labels);
-        push_line(
-            &mut self.lines[name.index()],
-            name.metric().name,
-            &labels.text,
-            value,
-        );
+        self.table.add(name.index(), &labels.text, &value);
     }
 
     /// Adds a gauge with a signed value.
@@ -205,12 +197,7 @@ impl Page {
 
     /// Adds the series without labels of a metric that has labels. As in JMX, it is the total for the broker.
     pub fn total(&mut self, name: Name, value: u64) {
-        push_line(
-            &mut self.lines[name as usize],
-            name.metric().name,
-            "",
-            value,
-        );
+        self.table.add(name as usize, "", &value);
     }
 
     /// Adds a summary.
@@ -219,13 +206,8 @@ impl Page {
         let mut labels = registry::labels(metric, values);
         (self.registry).record(metric, "_count", &labels, Sample::Counter(quantiles.count));
         // A counter with fractions, for which the registry has no type.
-        let sums = &mut self.lines[name as usize];
-        push_line(
-            sums,
-            metric.name,
-            &format!("_sum{}", Labels::of(name, values).text),
-            quantiles.sum,
-        );
+        let rest = format!("_sum{}", Labels::of(name, values).text);
+        self.table.add(name as usize, &rest, &quantiles.sum);
         for (quantile, value) in &quantiles.values {
             labels.push(Label::from_static_parts("quantile", quantile));
             self.registry
@@ -236,9 +218,7 @@ impl Page {
 
     /// Renders all metrics with samples, each with its help and type, under its name and aliases.
     pub fn finish(self) -> String {
-        let mut page = String::with_capacity(self.lines.iter().map(String::len).sum());
-        self.for_each_part(|part| page.push_str(part));
-        page
+        self.into_pieces().collect()
     }
 
     /// Renders the page and compresses it with gzip.
@@ -247,48 +227,16 @@ impl Page {
     /// None in practice, as it only writes to memory.
     pub fn finish_gzip(self) -> io::Result<Vec<u8>> {
         let mut page = GzEncoder::new(Vec::new(), Compression::fast());
-        let mut written = Ok(());
-        self.for_each_part(|part| {
-            if written.is_ok() {
-                written = page.write_all(part.as_bytes());
-            }
-        });
-        written.and_then(|()| page.finish())
-    }
-
-    /// Passes the page to `put` in large parts, and frees each metric after it has been passed on.
-    fn for_each_part(self, mut put: impl FnMut(&str)) {
-        put(&self.registry.render());
-        let families = CATALOGUE.iter().zip(self.lines);
-        for (metric, lines) in families.filter(|(_, lines)| !lines.is_empty()) {
-            let (suffix, kind) = match metric.kind {
-                Kind::Summary => ("_sum", Kind::Counter),
-                kind => ("", kind),
-            };
-            for name in metric.names() {
-                let (mut head, family) = (String::new(), format!("{name}{suffix}"));
-                write_help_line(&mut head, &family, None, None, metric.help);
-                write_type_line(&mut head, &family, None, None, kind.name());
-                put(&head);
-                if name == metric.name {
-                    put(&lines);
-                } else {
-                    put(&renamed(&lines, metric, name));
-                }
-                put("\n");
-            }
+        for piece in self.into_pieces() {
+            page.write_all(piece.as_bytes())?;
         }
+        page.finish()
     }
-}
 
-/// The lines of `metric` under another name.
-fn renamed(lines: &str, metric: &Metric, name: &str) -> String {
-    let mut renamed = String::with_capacity(lines.len());
-    for line in lines.split_inclusive('\n') {
-        renamed.push_str(name);
-        renamed.push_str(&line[metric.name.len()..]);
+    /// Renders the page while its pieces are taken.
+    pub(crate) fn into_pieces(self) -> Pieces {
+        Pieces::new(self.registry.render(), self.table)
     }
-    renamed
 }
 
 /// The names of the labels of `metric`, with their values.
@@ -303,13 +251,6 @@ fn pairs<'a>(
         metric.name
     );
     metric.labels.iter().copied().zip(values.iter().copied())
-}
-
-/// Appends a line. The exporter's function for this allocates for each label.
-fn push_line(lines: &mut String, name: &str, labels: &str, value: impl Display) {
-    lines.push_str(name);
-    lines.push_str(labels);
-    let _infallible = writeln!(lines, " {value}");
 }
 
 fn push_label(text: &mut String, name: &str, value: &str) {
@@ -339,6 +280,7 @@ fn label_name(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_protocol::testing::{Random, seeds};
     use std::io::Read;
 
     fn page(partitions: bool) -> Page {
@@ -453,13 +395,44 @@ mod tests {
     }
 
     #[test]
+    fn a_large_page_comes_in_pieces_whose_length_is_known_in_advance() {
+        for seed in seeds(5) {
+            let (mut random, mut page) = (Random(seed), page(true));
+            let mut expected = Vec::new();
+            page.integer(Name::LeaderCount, &[], 1);
+            for partition in 0..3000 {
+                let topic = "é".repeat(1 + random.below_i64(40) as usize);
+                let labels = Labels::of(Name::LogSize, &[&topic, &partition.to_string()]);
+                for name in [Name::LogSize, Name::LogEndOffset] {
+                    if random.chance(70) {
+                        page.put(name, &labels, partition);
+                        let names = name.metric().names();
+                        let line = |name| format!("{name}{} {partition}", labels.text);
+                        expected.extend(names.map(line));
+                    }
+                }
+            }
+            let pieces = page.into_pieces();
+            let length = hyper::body::Body::size_hint(&pieces).exact();
+            let pieces: Vec<_> = pieces.collect();
+            assert!(pieces.len() > 2 && pieces.iter().all(|piece| piece.len() < 64 << 10));
+            let text = pieces.concat();
+            assert_eq!(length, Some(text.len() as u64), "seed {seed}");
+            let mut lines: Vec<_> = text.lines().filter(|line| line.contains('é')).collect();
+            lines.sort_unstable();
+            expected.sort_unstable();
+            assert_eq!(lines, expected, "seed {seed}");
+        }
+    }
+
+    #[test]
     fn compressed_page_has_the_same_content() {
         let mut full = page(true);
         for partition in 0..1000 {
             full.integer(Name::LogSize, &["a", &partition.to_string()], 7);
         }
         let mut again = page(true);
-        again.lines = full.lines.clone();
+        again.table = full.table.clone();
         let (text, packed) = (full.finish(), again.finish_gzip().unwrap());
         let mut unpacked = String::new();
         let mut reader = flate2::read::GzDecoder::new(packed.as_slice());
