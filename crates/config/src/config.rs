@@ -417,6 +417,12 @@ impl BrokerConfig {
         }
     }
 
+    /// The value of a key for a size or a number, or else its default. `None` if there is neither.
+    #[doc(hidden)]
+    pub fn limit(&self, name: &str) -> Option<usize> {
+        self.get(name)?.parse().ok()
+    }
+
     /// The value of `name` for one listener, or else its default: a value with the prefix `listener.name.<listener>.`
     /// takes precedence over one without. `name` may have a SASL mechanism as its own prefix: `plain.sasl.jaas.config`.
     pub fn value_for_listener(&self, listener: &str, name: &str) -> Option<Value> {

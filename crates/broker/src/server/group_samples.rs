@@ -2,6 +2,8 @@
 //!
 //! Each broker reports the groups that it coordinates, with all their partitions. The groups of shards that do not respond in time
 //! are missing from the scrape, and their counters keep the previous values.
+//!
+//! Only `ottla.metrics.group.offsets.max` committed offsets have series of their own. The other groups have their sums.
 
 use std::sync::{Arc, Mutex, Weak};
 
@@ -14,7 +16,7 @@ use crate::coordinator::group::lag::{GroupLags, Leaders, sample_shards};
 use crate::coordinator::group::sample::{Counts, GroupView, ShardSample};
 use crate::lock::lock;
 use crate::telemetry::catalogue::PrivateName;
-use crate::telemetry::sample::group::{GroupTotals, OffsetSample, write_group};
+use crate::telemetry::sample::group::{GroupTotals, OffsetSample, write_group, write_sums};
 use crate::telemetry::{Collect, Name, Page};
 
 /// Collects group metrics at each scrape, on a thread that may block.
@@ -24,6 +26,7 @@ pub(super) struct GroupSamples {
     groups: Weak<GroupCoordinator>,
     leaders: Weak<Leaders>,
     counts: LastCounts,
+    max_offsets: usize,
 }
 
 impl GroupSamples {
@@ -34,6 +37,8 @@ impl GroupSamples {
             groups: Arc::downgrade(&broker.parts().groups),
             leaders: Arc::downgrade(broker.leaders()),
             counts: LastCounts::default(),
+            max_offsets: (broker.config().limit("ottla.metrics.group.offsets.max"))
+                .unwrap_or(usize::MAX),
         }
     }
 }
@@ -69,9 +74,12 @@ impl Collect for GroupSamples {
         let mut lags = GroupLags::new(&leaders);
         let counts = self.counts.update(&shards);
         let mut totals = GroupTotals::default();
-        for group in shards.iter().flatten().flat_map(|shard| &shard.groups) {
+        let views = shards.iter().flatten().flat_map(|shard| &shard.groups);
+        let mut omitted = 0;
+        for (group, is_detailed) in choose_detailed(views.collect(), self.max_offsets) {
+            omitted += if is_detailed { 0 } else { group.offsets.len() };
             totals.add(group.protocol, &group.state, group.offsets.len() as u64);
-            write_samples(group, &mut lags, page);
+            write_samples(group, is_detailed, &mut lags, page);
             for (topic, missed) in leaders.missed_by(group) {
                 page.labelled(
                     PrivateName::ConsumerGroupMissedOffsets,
@@ -81,6 +89,7 @@ impl Collect for GroupSamples {
             }
         }
         totals.write(page);
+        page.plain(PrivateName::GroupOffsetsOmitted.metric(), omitted as u64);
         let states = groups.shard_states();
         for (state, count) in ["loading", "active", "failed"].into_iter().zip(states) {
             page.integer(Name::CoordinatorPartitions, &[state], count as u64);
@@ -94,7 +103,20 @@ impl Collect for GroupSamples {
     }
 }
 
-fn write_samples(group: &GroupView, lags: &mut GroupLags<'_>, page: &mut Page) {
+/// Each group with whether its offsets are among the `max` that get series. Groups with members come first, and then the
+/// ids decide, so that each scrape has the same ones.
+fn choose_detailed(mut groups: Vec<&GroupView>, mut max: usize) -> Vec<(&GroupView, bool)> {
+    groups.sort_unstable_by_key(|&group| (group.members == 0, &group.id));
+    let choose = |group: &GroupView| {
+        let left = max.checked_sub(group.offsets.len());
+        max = left.unwrap_or(max);
+        left.is_some()
+    };
+    let chosen: Vec<_> = groups.iter().copied().map(choose).collect();
+    groups.into_iter().zip(chosen).collect()
+}
+
+fn write_samples(group: &GroupView, is_detailed: bool, lags: &mut GroupLags<'_>, page: &mut Page) {
     let offsets = group
         .offsets
         .iter()
@@ -104,7 +126,7 @@ fn write_samples(group: &GroupView, lags: &mut GroupLags<'_>, page: &mut Page) {
                 return None;
             }
             let lag_ms = (lag.as_ref())
-                .filter(|_| page.wants(Name::ConsumerGroupLagSeconds))
+                .filter(|_| is_detailed && page.wants(Name::ConsumerGroupLagSeconds))
                 .and_then(|lag| lag.age_ms(page.now));
             Some(OffsetSample {
                 topic,
@@ -115,12 +137,31 @@ fn write_samples(group: &GroupView, lags: &mut GroupLags<'_>, page: &mut Page) {
             })
         });
     let offsets: Vec<_> = offsets.collect();
-    write_group(&group.id, group.members as u64, &offsets, page);
+    let write = if is_detailed { write_group } else { write_sums };
+    write(&group.id, group.members as u64, &offsets, page);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn whole_groups_get_series_while_there_is_room_and_those_with_members_first() {
+        let group = |(id, members, offsets): (&str, usize, usize)| GroupView {
+            id: id.into(),
+            protocol: "classic",
+            state: String::new(),
+            members,
+            offsets: vec![("t".into(), 0, ottla_protocol::ids::Offset(1)); offsets],
+        };
+        let groups = [("c", 0, 2), ("b", 0, 2), ("a", 0, 5), ("z", 1, 3)].map(group);
+        let detailed = |max| -> String {
+            let chosen = choose_detailed(groups.iter().collect(), max).into_iter();
+            let chosen = chosen.filter(|(_, is_detailed)| *is_detailed);
+            chosen.map(|(group, _)| &*group.id).collect()
+        };
+        assert_eq!([0, 3, 6, 12].map(detailed), ["", "z", "zb", "zabc"]);
+    }
 
     #[test]
     fn counters_of_unresponsive_shards_are_kept() {

@@ -95,6 +95,9 @@ config_keys! {
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
     }
     without_field {
+        /// Maximum number of committed offsets that have their own metric series. Further groups have only their sums
+        /// for each topic. Groups with members come first.
+        Int "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;
         /// A broker leaves its cluster while a write to one of its disks has waited for this many ms. 0 turns this off.
         Long "ottla.disk.hang.ms" = 7000, ClusterWide, AtLeast(0), Applied;
         /// A disk counts as slow if a flush usually takes more than this many ms, and ten times as long as on most other

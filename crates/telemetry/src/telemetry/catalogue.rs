@@ -356,6 +356,7 @@ catalogue! {
 
     @private
     ConsumerGroupMissedOffsets Gauge "ottla_consumergroup_missed_offsets" ["consumergroup", "topic"] "Offsets that retention or DeleteRecords has deleted before the group committed them. The series is absent if there are none, and stays for a day after the group has moved on";
+    GroupOffsetsOmitted Gauge "ottla_metrics_group_offsets_omitted" [] "Committed offsets that have no series of their own, because ottla.metrics.group.offsets.max is reached. They still count in the sums of their groups";
     DamagedReplicas Gauge "ottla_replicas_damaged" [] "Replicas on this broker with records that are corrupt or missing, and not mended yet";
     MendedSegments Counter "ottla_segments_mended_total" [] "Damaged segments that this broker has written anew";
     LogDirSlow Gauge "ottla_log_dir_slow" ["path"] "1 while a broker of a cluster is avoided because the disk of this directory is far slower than the others, or recently was";

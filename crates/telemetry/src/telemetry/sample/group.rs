@@ -61,12 +61,16 @@ pub struct OffsetSample<'a> {
 
 /// Writes the series of a group. `offsets` must be grouped by topic. A topic has no sum of lags while one of them is unknown.
 pub fn write_group(group: &str, members: u64, offsets: &[OffsetSample<'_>], page: &mut Page) {
+    offsets.iter().for_each(|offset| offset.write(group, page));
+    write_sums(group, members, offsets, page);
+}
+
+/// As [`write_group`], without the series of the partitions.
+#[doc(hidden)]
+pub fn write_sums(group: &str, members: u64, offsets: &[OffsetSample<'_>], page: &mut Page) {
     page.integer(Name::ConsumerGroupMembers, &[group], members);
     for of_topic in offsets.chunk_by(|a, b| a.topic == b.topic) {
         let topic = of_topic[0].topic;
-        for offset in of_topic {
-            offset.write(group, page);
-        }
         let labels = [group, topic];
         let committed = of_topic.iter().map(|offset| offset.committed).sum();
         page.signed(Name::ConsumerGroupCurrentOffsetSum, &labels, committed);
