@@ -27,6 +27,7 @@ mod receive_rate;
 pub mod request_memory;
 pub(crate) mod samples;
 pub mod send;
+mod socket_memory;
 pub mod transport;
 
 /// Resources shared by the connections of all listeners.

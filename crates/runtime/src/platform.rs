@@ -52,6 +52,9 @@ pub trait Platform: Sync {
         Ok(())
     }
 
+    /// Have `socket` take no more bytes while this many wait to be sent, if the system can.
+    fn limit_unsent(&self, _socket: BorrowedFd<'_>, _bytes: u32) {}
+
     /// Bring `len` bytes at position `at` of `file` into the page cache. `null` is `/dev/null`.
     fn load(&self, file: BorrowedFd<'_>, mut at: u64, len: u64, _null: &File) -> io::Result<()> {
         let end = at + len;

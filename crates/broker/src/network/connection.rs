@@ -14,13 +14,13 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use ottla_protocol::api::{self, RequestPrefix};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::ApiKey;
-use socket2::SockRef;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
@@ -34,8 +34,8 @@ use crate::network::frame_reader::{Frame, FrameError, FrameReader};
 use crate::network::linger;
 use crate::network::request_memory::SharedCharge;
 use crate::network::send::{Sender, Unreadable};
+use crate::network::socket_memory::SendBuffer;
 use crate::network::transport::Transport;
-use crate::platform;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::response::{DeferredReply, Part, Reply, RequestError};
@@ -127,6 +127,7 @@ pub struct Connection {
     /// Set when the client has authenticated with SASL.
     session: Option<OpenSession>,
     reader: FrameReader,
+    send_buffer: SendBuffer,
     max_idle: Duration,
     metrics: Arc<ListenerMetrics>,
     parked: VecDeque<Parked>,
@@ -194,14 +195,10 @@ impl Connection {
         let metrics = broker.telemetry().network.listener(&context.listener);
         metrics.connection_opened();
         let limits = &network.limits;
-        let socket = SockRef::from(&stream);
-        if let Some(bytes) = limits.send_buffer_bytes {
-            platform::set_buffer_size(bytes, &|bytes| socket.set_send_buffer_size(bytes))?;
-        }
-        if let Some(bytes) = limits.receive_buffer_bytes {
-            platform::set_buffer_size(bytes, &|bytes| socket.set_recv_buffer_size(bytes))?;
-        }
-        let reader = FrameReader::new(Arc::clone(&handle), limits);
+        let sockets = &network.slots.socket_memory;
+        let (send_buffer, receive_buffer) = sockets.set_up(stream.as_fd(), limits)?;
+        let mut reader = FrameReader::new(Arc::clone(&handle), limits);
+        reader.receive_buffer = receive_buffer;
         Ok(Self {
             max_idle: limits.max_idle,
             metrics,
@@ -213,6 +210,7 @@ impl Connection {
             context,
             session: None,
             reader,
+            send_buffer,
             parked: VecDeque::new(),
             flush_share: FlushShare::default(),
             has_own_thread: false,
@@ -449,6 +447,7 @@ impl Connection {
                     self.answer_all_parked().await?;
                     handled = Instant::now();
                 }
+                self.send_buffer.fit(&self.stream, || size_of_reply(&reply));
                 self.send_within_quota(reply, api, client_id).await?;
                 let sent = Instant::now();
                 self.just_answered = Some(sent);
@@ -543,13 +542,14 @@ impl Connection {
     }
 
     async fn send(&self, reply: Reply) -> std::io::Result<()> {
-        let sender = Sender::new(
+        let mut sender = Sender::new(
             &self.stream,
             &self.network.cold_reads,
             &self.behind,
             &self.handle,
             self.max_idle,
         );
+        sender.has_large_buffer = self.send_buffer.is_large();
         match reply {
             Reply::None | Reply::Deferred(_) => Ok(()),
             Reply::Bytes(bytes) => sender.send_bytes(&bytes).await,
@@ -621,6 +621,14 @@ impl Connection {
             fetched_by: context.fetched_by.into_inner(),
             throttle,
         })
+    }
+}
+
+fn size_of_reply(reply: &Reply) -> u64 {
+    match reply {
+        Reply::None | Reply::Deferred(_) => 0,
+        Reply::Bytes(bytes) => bytes.len() as u64,
+        Reply::Parts(parts) => parts.iter().map(Part::size).sum(),
     }
 }
 

@@ -20,6 +20,7 @@ use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::network::connection_handle::{ConnectionHandle, Eviction};
 use crate::network::connection_rate::ConnectionRates;
+use crate::network::socket_memory::SocketMemory;
 use crate::quota::rate::Windows;
 use crate::telemetry::LimitUsage;
 
@@ -44,6 +45,8 @@ pub struct ConnectionSlots {
     changed: Notify,
     started: Instant,
     relay: OnceLock<Arc<Relay>>,
+    /// What the sockets of the connections share.
+    pub(super) socket_memory: SocketMemory,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +93,7 @@ impl ConnectionSlots {
             counts: Mutex::new(counts),
             changed: Notify::new(),
             relay: OnceLock::new(),
+            socket_memory: SocketMemory::new(config),
             started: Instant::now(),
         }
     }

@@ -28,6 +28,7 @@ use crate::network::expected_bytes::ExpectedBytes;
 use crate::network::foreign_protocol::ForeignProtocol;
 use crate::network::receive_rate::PROGRESS_BYTES;
 use crate::network::request_memory::{RequestMemory, SharedCharge};
+use crate::network::socket_memory::ReceiveBuffer;
 use crate::network::transport::Transport;
 
 pub(super) mod direct_read;
@@ -88,6 +89,7 @@ pub struct FrameReader {
     max_frame: usize,
     stall_limit: Duration,
     memory: RequestMemory,
+    pub(super) receive_buffer: ReceiveBuffer,
 }
 
 impl FrameReader {
@@ -105,6 +107,7 @@ impl FrameReader {
             max_frame: limits.max_request_bytes,
             stall_limit: limits.receive_stall,
             memory: limits.request_memory.clone(),
+            receive_buffer: ReceiveBuffer::default(),
         }
     }
 
@@ -140,7 +143,9 @@ impl FrameReader {
         loop {
             if let Some(long) = &mut self.long {
                 relay::return_to_runtime().await;
+                self.receive_buffer.expect_backlog(&*stream)?;
                 long.receive(stream, self.stall_limit).await?;
+                self.receive_buffer.fit(&*stream)?;
                 return Ok(self.long.take().map(|long| {
                     let (frame, next) = long.finish();
                     self.buffer = next;
@@ -177,7 +182,12 @@ impl FrameReader {
                         got: self.buffer.len(),
                     });
                 }
-                Ok(_) => self.expected.learn(self.buffer.len()),
+                Ok(_) => {
+                    self.expected.learn(self.buffer.len());
+                    if self.buffer.len() >= BUFFER_BYTES / 2 {
+                        self.receive_buffer.fit(&*stream)?;
+                    }
+                }
                 Err(FrameError::Io(error)) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

@@ -54,6 +54,8 @@ pub struct Sender<'a> {
     connection: &'a ConnectionHandle,
     /// The connection is closed when the client accepts no bytes for this long (`connections.max.idle.ms`).
     stall_limit: Duration,
+    /// Whether several TLS records may wait in memory for a client that does not read.
+    pub(super) has_large_buffer: bool,
 }
 
 impl<'a> Sender<'a> {
@@ -71,6 +73,7 @@ impl<'a> Sender<'a> {
             behind,
             connection,
             stall_limit,
+            has_large_buffer: true,
         }
     }
 

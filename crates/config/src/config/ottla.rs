@@ -95,6 +95,9 @@ config_keys! {
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
     }
     without_field {
+        /// Memory for socket buffers that are larger than Apache Kafka's, in bytes. When it is in use, further
+        /// connections that have a backlog get small buffers. By default there is no limit.
+        Long "ottla.socket.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
         /// Maximum number of committed offsets that have their own metric series. Further groups have only their sums
         /// for each topic. Groups with members come first.
         Int "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;

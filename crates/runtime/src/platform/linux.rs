@@ -40,6 +40,11 @@ impl Platform for Linux {
         SockRef::from(&socket).set_tcp_cork(is_corked)
     }
 
+    fn limit_unsent(&self, socket: BorrowedFd<'_>, bytes: u32) {
+        // Sandboxes such as gVisor may lack the option.
+        let _unlimited = SockRef::from(&socket).set_tcp_notsent_lowat(bytes);
+    }
+
     /// Sending to `/dev/null` copies nothing.
     fn load(&self, file: BorrowedFd<'_>, mut at: u64, len: u64, null: &File) -> io::Result<()> {
         let end = at + len;

@@ -14,10 +14,12 @@ use crate::request::response::Part;
 
 /// Number of full TLS records that are sent with one system call.
 const RECORDS: usize = 8;
+/// The same for a connection that has no large buffer.
+const FEW_RECORDS: usize = 2;
 
 impl Sender<'_> {
     pub(super) async fn encrypt_bytes(&self, stream: &TlsStream, bytes: &[u8]) -> io::Result<()> {
-        let mut unsent = Unsent::new(stream);
+        let mut unsent = Unsent::new(stream, self.has_large_buffer);
         self.encrypt(&mut unsent, bytes).await?;
         self.flush(unsent).await
     }
@@ -28,7 +30,7 @@ impl Sender<'_> {
         parts: Vec<Part>,
     ) -> io::Result<Sent> {
         let mut sent = Sent::default();
-        let mut unsent = Unsent::new(stream);
+        let mut unsent = Unsent::new(stream, self.has_large_buffer);
         for part in parts {
             match part {
                 Part::Bytes(bytes) => self.encrypt(&mut unsent, &bytes).await?,
@@ -108,7 +110,8 @@ impl Sender<'_> {
 
 thread_local! {
     /// The memory of a response that has been sent, for the next one: it is still in the CPU's cache.
-    static SPARE: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
+    /// There is one of each size, the small one first.
+    static SPARE: [Cell<Option<Box<[u8]>>>; 2] = const { [Cell::new(None), Cell::new(None)] };
 }
 
 /// TLS records that are sent together: encrypted ones, and one that is being filled.
@@ -126,14 +129,15 @@ struct Unsent<'a> {
 }
 
 impl<'a> Unsent<'a> {
-    fn new(stream: &'a TlsStream) -> Self {
-        let bytes = SPARE.take();
+    fn new(stream: &'a TlsStream, is_large: bool) -> Self {
+        let bytes = SPARE.with(|spare| spare[usize::from(is_large)].take());
+        let records = if is_large { RECORDS } else { FEW_RECORDS };
         let (content_at, full_record) = stream.record_layout();
         Self {
             stream,
             content_at,
             full_record,
-            bytes: bytes.unwrap_or_else(|| vec![0; RECORDS * RECORD_BYTES].into()),
+            bytes: bytes.unwrap_or_else(|| vec![0; records * RECORD_BYTES].into()),
             sealed: 0,
             content: 0,
         }
@@ -191,7 +195,8 @@ impl<'a> Unsent<'a> {
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
+        let size = usize::from(bytes.len() == RECORDS * RECORD_BYTES);
         // Fails only while the thread ends.
-        SPARE.try_with(|spare| spare.set(Some(bytes))).ok();
+        SPARE.try_with(|spare| spare[size].set(Some(bytes))).ok();
     }
 }
