@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -15,6 +16,7 @@ use ottla_tests::client::{Client, fetch_request, produce_request, topic_name};
 use ottla_tests::groups::GroupMember;
 use ottla_tests::process::BrokerProcess;
 use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::records::Codec;
 use ottla_tests::{TestBroker, records};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
@@ -115,6 +117,35 @@ async fn a_long_fetch_request_does_not_hold_its_memory_for_as_long_as_it_likes()
     (fetch.unknown_tagged_fields).insert(99, vec![0; 100_000].into());
     let response = client.call(12, &fetch).await;
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn with_little_memory_only_very_large_records_are_refused() {
+    let batch =
+        |count, bytes| records::compressed(Codec::Snappy, &vec![&*"x".repeat(bytes); count]);
+    let broker = TestBroker::start_with(&[("ottla.memory.bytes", "64MiB")]).await;
+    let mut client = broker.client().await;
+    let invalid = ResponseError::InvalidRecord.code();
+    for (topic, configs, of_largest) in [
+        ("usual", &[][..], invalid),
+        (
+            "records",
+            &[("max.decompressed.message.bytes", "9000000")],
+            0,
+        ),
+        ("batches", &[("max.message.bytes", "9000000")], 0),
+    ] {
+        client.create_topic(topic, 1, configs).await;
+        for (count, bytes, code) in [
+            (1, 1000, 0),
+            (1, 3 << 20, 0),
+            (50, 100_000, 0),
+            (1, 5 << 20, of_largest),
+        ] {
+            let written = client.produce(topic, 0, batch(count, bytes)).await;
+            assert_eq!(written.error_code, code, "{topic}: {count} of {bytes}");
+        }
+    }
 }
 
 #[tokio::test]

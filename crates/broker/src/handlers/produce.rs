@@ -1,6 +1,6 @@
 //! Produce, versions 3-13: appends the batches of producers.
 //!
-//! *Behaviour*: every batch is validated once ([`ValidBatch::check`]) and then appended as received, except for the
+//! *Behaviour*: every batch is validated once (`ValidBatch::check`) and then appended as received, except for the
 //! changes that `ottla_protocol::record::validate` lists. Versions 0-2 are
 //! announced but not supported: librdkafka uses them to decide whether a broker supports compression (KAFKA-18659).
 //! With acks=0 there is no response; an error closes the connection instead, which makes the client refresh its
@@ -24,7 +24,7 @@ use ottla_protocol::messages::produce_response::{
 };
 use ottla_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TransactionalId};
 use ottla_protocol::produce_request;
-use ottla_protocol::record::{BatchHeader, InvalidBatch, ValidBatch, Validation, validate};
+use ottla_protocol::record::{BatchHeader, InvalidBatch, Validation, validate};
 use ottla_storage::append::AppendInfo;
 use ottla_storage::error::AppendError;
 
@@ -309,9 +309,11 @@ impl TopicProduce<'_> {
         let is_conditional = self.broker.config().is_schema_topic(&self.topic.name);
         let expected = is_conditional.then(|| take_base_offset(&mut records));
         let header = BatchHeader::read(&records);
-        let rules = partition
-            .rules()
-            .batch_rules(self.version, now, records.len());
+        let (rules, limit) = {
+            let of_topic = partition.rules();
+            let rules = of_topic.batch_rules(self.version, now, records.len());
+            (rules, of_topic.decompressed_limit)
+        };
         // Coordinators have to read every record of their topics.
         let validation = match self.topic.internal {
             true => Validation::Records,
@@ -319,7 +321,7 @@ impl TopicProduce<'_> {
         };
         // Errors take precedence in Kafka's order: the batch's frame, its transaction, the request, the batch's
         // content.
-        let checked = ValidBatch::check_with(validation, records, &rules).map_err(|invalid| {
+        let checked = limit.check(validation, records, &rules).map_err(|invalid| {
             (
                 invalid.is_of_frame(),
                 Failure::of_batch(&invalid, partition),

@@ -98,6 +98,10 @@ config_keys! {
         /// Memory for socket buffers that are larger than Apache Kafka's, in bytes. When it is in use, further
         /// connections that have a backlog get small buffers. By default there is no limit.
         Long "ottla.socket.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
+        /// Maximum size of a producer's record after decompression, in bytes, unless max.decompressed.message.bytes is
+        /// set or max.message.bytes is larger. Larger batches, and records above a quarter of it, are checked one at a
+        /// time. By default there is no limit.
+        Long "ottla.decompression.memory.bytes" = null, ReadOnly, AtLeast(1_048_576), Applied;
         /// Maximum number of committed offsets that have their own metric series. Further groups have only their sums
         /// for each topic. Groups with members come first.
         Int "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;

@@ -3,36 +3,97 @@
 //! Checking a batch takes memory for its largest record and time for all of them, and 64 KiB can decompress to
 //! gigabytes. Apache Kafka has no such limit by default. The default here grows with the compressed size, so that it
 //! stops decompression bombs and not ordinary data.
+//!
+//! A node with little memory accepts smaller records (`ottla.decompression.memory.bytes`), and checks large batches one at a time.
 
-use ottla_protocol::record::Validation;
+use std::sync::Mutex;
+
+use bytes::Bytes;
+use ottla_protocol::record::{BatchRules, InvalidBatch, ValidBatch, Validation};
 
 use crate::config::{BrokerConfig, OttlaSettings};
+use crate::lock::lock;
 
 /// Every batch may decompress to at least this size.
 const BYTES: usize = 100 << 20;
 /// Every batch may decompress to at least this many times its size. Text typically compresses to a tenth.
 const RATIO: usize = 64;
 
-/// The configured limit; `None` for the default.
+/// The default of `max.decompressed.message.bytes`.
+const ANY_RECORD: usize = 2_147_483_639;
+
+/// Held while a batch is checked that may take more than a quarter of the memory for decompression.
+static LARGE_BATCH: Mutex<()> = Mutex::new(());
+
+/// The configured limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DecompressedLimit(Option<usize>);
+pub struct DecompressedLimit {
+    /// `None` for the default.
+    bytes: Option<usize>,
+    memory: Option<usize>,
+}
 
 impl DecompressedLimit {
     /// Read the limit from the configuration.
     pub fn new(settings: &OttlaSettings) -> Self {
         let bytes = settings.ottla_max_decompressed_message_bytes;
-        Self(bytes.and_then(|bytes| usize::try_from(bytes).ok()))
+        Self {
+            bytes: bytes.and_then(|bytes| usize::try_from(bytes).ok()),
+            memory: None,
+        }
+    }
+
+    /// The same for the batches that producers send to this node.
+    pub(super) fn of_producers(config: &BrokerConfig) -> Self {
+        Self {
+            memory: config.limit("ottla.decompression.memory.bytes"),
+            ..Self::new(&config.ottla)
+        }
     }
 
     /// The limit for a batch of `size` bytes sent by a producer.
     pub fn of_sent(self, size: usize) -> usize {
-        self.0
+        self.bytes
             .unwrap_or_else(|| size.saturating_mul(RATIO).max(BYTES))
+    }
+
+    /// The limit for a record, given the topic's limits for a record and for a batch. What the operator has set wins.
+    pub(super) fn of_record(self, record: usize, batch: usize) -> usize {
+        match (self.memory, self.bytes, record) {
+            (Some(memory), None, ANY_RECORD) => memory.max(batch),
+            _ => record,
+        }
+    }
+
+    /// [`ValidBatch::check_with`]. A batch that turns out to be large is checked again, when it is its turn.
+    ///
+    /// # Errors
+    /// Those of the check with `rules`.
+    pub fn check(
+        self,
+        validation: Validation,
+        records: Bytes,
+        rules: &BatchRules,
+    ) -> Result<ValidBatch, InvalidBatch> {
+        let Some(memory) = self.memory else {
+            return ValidBatch::check_with(validation, records, rules);
+        };
+        let small = BatchRules {
+            max_record_bytes: rules.max_record_bytes.min(memory / 4),
+            // A block of Snappy and the window of Zstandard can be as large as all records together.
+            max_decompressed_bytes: rules.max_decompressed_bytes.min(memory),
+            ..*rules
+        };
+        // The decoder for Snappy reports a block that is too large as any other fault, so all faults get a second look.
+        ValidBatch::check_with(validation, records.clone(), &small).or_else(|_| {
+            let _turn = lock(&LARGE_BATCH);
+            ValidBatch::check_with(validation, records, rules)
+        })
     }
 
     /// The limit for a stored batch. Unlimited by default, because Apache Kafka may have written the batch.
     pub fn of_stored(self) -> usize {
-        self.0.unwrap_or(usize::MAX)
+        self.bytes.unwrap_or(usize::MAX)
     }
 
     /// The limit for a stored batch of a producer. If a listener stores batches without decompressing them, the limit

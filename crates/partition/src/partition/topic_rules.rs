@@ -46,7 +46,8 @@ pub struct TopicRules {
     pub(super) retention: RetentionRules,
     max_message_bytes: usize,
     max_record_bytes: usize,
-    decompressed_limit: DecompressedLimit,
+    /// How large the batches of producers may be after decompression.
+    pub decompressed_limit: DecompressedLimit,
     timestamp_type: TimestampType,
     timestamp_before_max_ms: i64,
     timestamp_after_max_ms: i64,
@@ -72,7 +73,7 @@ impl TopicRules {
             retention: RetentionRules::new(broker),
             max_message_bytes: bytes(topic.max_message_bytes) as usize,
             max_record_bytes: bytes(topic.max_decompressed_message_bytes) as usize,
-            decompressed_limit: DecompressedLimit::new(&broker.ottla),
+            decompressed_limit: DecompressedLimit::of_producers(broker),
             timestamp_type: match topic.message_timestamp_type {
                 config::TimestampType::CreateTime => TimestampType::CreateTime,
                 config::TimestampType::LogAppendTime => TimestampType::LogAppendTime,
@@ -112,7 +113,8 @@ impl TopicRules {
     pub fn batch_rules(&self, version: i16, now: Timestamp, size: usize) -> BatchRules {
         BatchRules {
             max_message_bytes: self.max_message_bytes,
-            max_record_bytes: self.max_record_bytes,
+            max_record_bytes: (self.decompressed_limit)
+                .of_record(self.max_record_bytes, self.max_message_bytes),
             max_decompressed_bytes: self.decompressed_limit.of_sent(size),
             timestamp_type: self.timestamp_type,
             timestamp_before_max_ms: self.timestamp_before_max_ms,
