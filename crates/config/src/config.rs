@@ -27,6 +27,7 @@ pub mod client_metrics;
 mod cluster;
 mod connection_limits;
 mod connection_overrides;
+mod control_group;
 mod default_listeners;
 pub mod docs;
 mod double;
@@ -48,6 +49,7 @@ pub mod key;
 pub mod listener;
 pub mod load;
 mod log;
+mod memory_budget;
 #[doc(hidden)]
 pub mod mirror_source;
 #[doc(hidden)]

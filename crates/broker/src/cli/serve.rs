@@ -73,6 +73,9 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     };
     let log = log::Log::start(format, &config.ottla.ottla_log_level);
     log_findings(&loaded);
+    if let Some(line) = config.memory_summary() {
+        tracing::info!("{line}");
+    }
     raise_file_limit();
     descriptors::grow_table();
     if let Err(reason) = preflight::check_image_data(&config) {

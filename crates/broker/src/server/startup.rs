@@ -182,7 +182,7 @@ pub(super) fn assemble(
         metadata,
         role: Role::Broker(BrokerParts {
             producer_limit: ProducerLimit::new(&config.transactions),
-            fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
+            fetch_sessions: Arc::new(FetchSessionCache::of(config)),
             partitions: Arc::clone(partitions),
             groups,
             leaders,

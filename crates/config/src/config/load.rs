@@ -24,7 +24,7 @@ use super::supplements::Supplements;
 use super::value::Value;
 use super::{
     BrokerConfig, ConfigError, KEYS, Origin, Setting, SystemProperties, default_listeners,
-    environment, host_aliases, key, mounts, pitfalls, protection, units, voter_list,
+    environment, host_aliases, key, memory_budget, mounts, pitfalls, protection, units, voter_list,
 };
 
 struct Entry {
@@ -84,6 +84,7 @@ pub fn load(input: &Input<'_>) -> (Report, Result<BrokerConfig, ConfigError>) {
         .extend(note.map(|text| Finding::of_whole(Verdict::Note, text)));
     report.findings.extend(voter_list::complete(&mut settings));
     host_aliases::advertise(input, &mut settings);
+    memory_budget::complete(input, &mut settings);
     let listeners = NamedListeners::of(&settings);
     let mut supplements = match &listeners {
         Some(listeners) => {

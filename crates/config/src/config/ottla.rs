@@ -95,6 +95,9 @@ config_keys! {
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
     }
     without_field {
+        /// Memory that the node may use, in bytes. The default is the limit of its control group, such as that of its
+        /// container. The keys that limit memory get shares of it, unless they are set. 0 means no limit.
+        Long "ottla.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
         /// Memory for socket buffers that are larger than Apache Kafka's, in bytes. When it is in use, further
         /// connections that have a backlog get small buffers. By default there is no limit.
         Long "ottla.socket.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
@@ -102,6 +105,8 @@ config_keys! {
         /// set or max.message.bytes is larger. Larger batches, and records above a quarter of it, are checked one at a
         /// time. By default there is no limit.
         Long "ottla.decompression.memory.bytes" = null, ReadOnly, AtLeast(1_048_576), Applied;
+        /// Maximum memory for all fetch sessions, in bytes. Consumers get no new session when 75 % of it is in use.
+        Long "ottla.fetch.sessions.memory.bytes" = 209715200, ReadOnly, AtLeast(1_048_576), Applied;
         /// Maximum number of committed offsets that have their own metric series. Further groups have only their sums
         /// for each topic. Groups with members come first.
         Int "ottla.metrics.group.offsets.max" = 50000, ReadOnly, AtLeast(0), Applied;

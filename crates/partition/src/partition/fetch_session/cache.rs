@@ -14,14 +14,16 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{CachedPartitions, FetchSession, NO_SESSION};
-use crate::config::NetworkSettings;
+use crate::config::{BrokerConfig, NetworkSettings};
 use crate::lock::unpoisoned;
 use crate::memory_limit::{Claimant, MemoryLimit};
 use crate::telemetry::{Collect, LimitUsage, Name, Page};
 
 /// `KafkaBroker.MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`.
 const EVICTION_TIME: Duration = Duration::from_secs(120);
-/// Maximum memory of all sessions, bytes. Those of consumers begin only within three quarters of it.
+/// The key for the memory of all sessions. Those of consumers begin only within three quarters of it.
+const MEMORY_KEY: &str = "ottla.fetch.sessions.memory.bytes";
+/// Its default.
 const MAX_BYTES: i64 = 200 << 20;
 /// Maximum memory of one consumer's session, bytes. A request without changes can read all its partitions.
 const MAX_CONSUMER_BYTES: usize = 32 << 20;
@@ -57,8 +59,17 @@ impl FetchSessionCache {
             slots: usize::try_from(slots).unwrap_or(0),
             sessions: RwLock::default(),
             partitions: Arc::default(),
-            memory: MemoryLimit::new("fetch sessions", "their limit in bytes", MAX_BYTES),
+            memory: MemoryLimit::new("fetch sessions", MEMORY_KEY, MAX_BYTES),
             evictions: AtomicU64::new(0),
+        }
+    }
+
+    /// No sessions, and the limit on their memory that `config` has.
+    pub fn of(config: &BrokerConfig) -> Self {
+        let max = (config.limit(MEMORY_KEY)).map_or(MAX_BYTES, |max| max as i64);
+        Self {
+            memory: MemoryLimit::new("fetch sessions", MEMORY_KEY, max),
+            ..Self::new(&config.network)
         }
     }
 

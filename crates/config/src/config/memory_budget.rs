@@ -1,0 +1,190 @@
+//! Divides the memory of a node (`ottla.memory.bytes`) among the keys that limit what clients can make grow.
+//!
+//! A key gets its share only if it is not set, and if the share is below its default. The shares add up to more than the
+//! whole: the limits on state count estimates from above, refuse new entries at three quarters, and are rarely all full.
+
+use ottla_quorum::limits::MAX_MESSAGE_LEN;
+
+use super::input::{Input, Settings};
+use super::{BrokerConfig, Origin, Setting, Value, control_group, key};
+
+const MEMORY: &str = "ottla.memory.bytes";
+const METADATA: &str = "ottla.metadata.memory.bytes";
+const REQUEST: &str = "socket.request.max.bytes";
+const RECEIVE: &str = "ottla.receive.memory.bytes";
+const MIB: i64 = 1 << 20;
+/// With less memory, the keys get the shares of this much.
+const LEAST: i64 = 64 * MIB;
+
+/// Each key, and the number by which the memory is divided for it.
+const SHARES: [(&str, i64); 15] = [
+    (RECEIVE, 8),
+    // One request at a time may exceed the previous key.
+    (REQUEST, 4),
+    ("ottla.socket.memory.bytes", 8),
+    ("ottla.decompression.memory.bytes", 16),
+    // A follower has one response from each leader.
+    ("replica.fetch.response.max.bytes", 64),
+    ("log.cleaner.dedupe.buffer.size", 16),
+    (METADATA, 4),
+    ("ottla.group.offsets.memory.bytes", 8),
+    ("ottla.group.members.memory.bytes", 16),
+    ("ottla.producer.ids.memory.bytes", 8),
+    ("ottla.transactions.memory.bytes", 32),
+    ("ottla.fetch.sessions.memory.bytes", 32),
+    ("ottla.share.sessions.memory.bytes", 64),
+    ("ottla.schema.registry.max.bytes", 32),
+    ("ottla.metrics.group.offsets.max", 8192),
+];
+
+/// Add the settings that follow from the memory, which is that of the control group unless it is set.
+pub(super) fn complete(input: &Input<'_>, settings: &mut Settings) {
+    let read = |path: &_| {
+        let bytes = (input.read)(path).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    if !settings.contains_key(MEMORY)
+        && let Some(limit) = control_group::memory_limit(&read)
+    {
+        let (value, origin) = (
+            Value::Long(limit.cast_signed()),
+            Origin::Derived("the control group"),
+        );
+        settings.insert(MEMORY.to_owned(), Setting { value, origin });
+    }
+    let Some(memory) = settings.get(MEMORY).and_then(limit_of) else {
+        return;
+    };
+    let memory = memory.max(LEAST);
+    let roles = settings.get("process.roles");
+    let is_broker = roles.is_none_or(|roles| roles.value.to_string().contains("broker"));
+    let has_queue_limit = (settings.get("queued.max.request.bytes").and_then(limit_of)).is_some();
+    let batch = settings.get("message.max.bytes").and_then(limit_of);
+    // With less, a voter would refuse to start, or a batch that the operator allows would not fit.
+    let least_request = (MAX_MESSAGE_LEN as i64).max(batch.unwrap_or(0) + MIB);
+    for (name, divisor) in SHARES {
+        let share = match name {
+            RECEIVE if has_queue_limit => continue,
+            // A node that is only a controller has little else, and no logs for its partitions.
+            METADATA if !is_broker => memory,
+            REQUEST => (memory / divisor).max(least_request),
+            _ => memory / divisor,
+        };
+        if let Some(value) = below_default(name, share) {
+            let origin = Origin::Derived(MEMORY);
+            (settings.entry(name.to_owned())).or_insert(Setting { value, origin });
+        }
+    }
+}
+
+fn limit_of(setting: &Setting) -> Option<i64> {
+    setting.value.as_i64().filter(|bytes| *bytes > 0)
+}
+
+/// `share` as a value of the key, if it limits more than the default does.
+fn below_default(name: &str, share: i64) -> Option<Value> {
+    let key = key(name)?;
+    let default = key.default.and_then(|text| text.parse().ok());
+    (share < default.unwrap_or(i64::MAX)).then(|| key.parse(&share.to_string()).ok())?
+}
+
+/// In MiB if that is exact, which is also how it can be set.
+fn readable(number: i64) -> String {
+    match number % MIB {
+        0 => format!("{}MiB", number / MIB),
+        _ => number.to_string(),
+    }
+}
+
+impl BrokerConfig {
+    /// A line for the log with the limit on memory and the keys that follow from it. `None` without a limit.
+    #[doc(hidden)]
+    pub fn memory_summary(&self) -> Option<String> {
+        let memory = self.setting(MEMORY)?;
+        let derived = SHARES.iter().filter_map(|(name, _)| {
+            let setting = self.setting(name);
+            let setting = setting.filter(|it| it.origin == Origin::Derived(MEMORY))?;
+            Some(format!(" {name}={}", readable(setting.value.as_i64()?)))
+        });
+        Some(format!(
+            "the memory limit is {} MiB ({MEMORY}, {}); keys that follow from it:{}",
+            limit_of(memory)? / MIB,
+            memory.origin,
+            derived.collect::<String>()
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::load::load;
+
+    /// The configuration in a control group with this `memory.max`.
+    fn config(limit: &str, overrides: &[&str]) -> BrokerConfig {
+        let read = |path: &Path| match path.to_str() {
+            Some("/proc/self/cgroup") => Ok(b"0::/".to_vec()),
+            Some("/proc/self/mountinfo") => Ok(b"1 0 0:1 / /cg rw - cgroup2 none rw".to_vec()),
+            Some("/cg/memory.max") => Ok(limit.as_bytes().to_vec()),
+            _ => Err(io::Error::from(io::ErrorKind::NotFound)),
+        };
+        let input = Input {
+            overrides: overrides.iter().map(|text| (*text).to_owned()).collect(),
+            read: &read,
+            ..Input::default()
+        };
+        load(&input).1.unwrap()
+    }
+
+    #[test]
+    fn each_key_gets_a_valid_share_that_never_exceeds_its_default() {
+        let unlimited = config("max", &[]);
+        assert_eq!(unlimited.memory_summary(), None);
+        for bits in 10..62 {
+            let limited = config(&(1_u64 << bits).to_string(), &[]);
+            for (name, divisor) in SHARES {
+                let least = if name == REQUEST { MAX_MESSAGE_LEN } else { 0 };
+                let share = least.max(((1 << bits).max(LEAST) / divisor) as usize);
+                let expected = unlimited.limit(name).map_or(share, |most| most.min(share));
+                assert_eq!(limited.limit(name), Some(expected), "{name} of 2^{bits}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_voter_starts_with_any_limit() {
+        let voter = [
+            "node.id=1",
+            "controller.quorum.voters=1@127.0.0.1:9193,2@127.0.0.1:9293,3@127.0.0.1:9393",
+        ];
+        for mib in [1, 128, 256] {
+            let limited = config(&(mib * MIB).to_string(), &voter);
+            assert_eq!(limited.limit(REQUEST), Some(MAX_MESSAGE_LEN));
+        }
+    }
+
+    #[test]
+    fn what_the_operator_has_set_stays() {
+        let limited = config("268435456", &["ottla.receive.memory.bytes=200MiB"]);
+        assert_eq!(limited.ottla.ottla_receive_memory_bytes, 200 * MIB);
+        assert_eq!(limited.log.log_cleaner_dedupe_buffer_size, 16 * MIB);
+        let line = limited.memory_summary().unwrap();
+        assert!(line.contains("is 256 MiB (ottla.memory.bytes, derived from the control group)"));
+        assert!(line.contains(" log.cleaner.dedupe.buffer.size=16MiB "));
+        assert!(!line.contains("ottla.receive.memory.bytes"));
+
+        let of_kafka = ["queued.max.request.bytes=200MiB", "message.max.bytes=80MiB"];
+        let of_kafka = config("268435456", &of_kafka);
+        assert_eq!(of_kafka.ottla.ottla_receive_memory_bytes, 256 * MIB);
+        assert_eq!(of_kafka.limit(REQUEST), Some(81 << 20));
+
+        let raised = config("268435456", &["ottla.memory.bytes=1GiB"]);
+        assert_eq!(raised.ottla.ottla_receive_memory_bytes, 128 * MIB);
+        let ignored = config("268435456", &["ottla.memory.bytes=0"]);
+        assert_eq!(ignored.ottla, config("max", &[]).ottla);
+        assert_eq!(ignored.memory_summary(), None);
+    }
+}
