@@ -23,7 +23,7 @@ REPOSITORY = ROOT.parent
 PAGES = [page for pattern in ("*.md", "docs/**/*.md", "grafana/*.md", "compat-tests/*.md", "deploy/**/*.md", "crates/*/*.md")
          for page in sorted(REPOSITORY.glob(pattern))]
 # Languages of blocks with nothing to run: settings, output and manifests.
-DATA = {"properties", "", "yaml", "json"}
+DATA = {"properties", "", "yaml", "json", "text"}
 # Programs that `clients/in-tests` and `clients/testcontainers` run.
 PROGRAMS = {("testing.md", language) for language in ("python", "go", "java", "js", "csharp")} | {("delay-topics.md", "python")}
 HELP = """If its reader has done something before, put that into compat-tests/documentation/before/{name}.sh, and if it needs what a
