@@ -11,6 +11,8 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use nix::sys::resource::{Resource, getrlimit};
+
 #[cfg(target_os = "linux")]
 mod linux;
 
@@ -22,6 +24,14 @@ pub(crate) const HUGE_PAGE: usize = 2 << 20;
 
 /// Bytes from the allocator, or from the operating system.
 pub(crate) type Memory = Box<dyn DerefMut<Target = [u8]> + Send>;
+
+/// How many descriptors this process may have. An operator can change that with `prlimit` while it runs.
+#[doc(hidden)]
+pub fn descriptor_limit() -> usize {
+    getrlimit(Resource::RLIMIT_NOFILE).map_or(usize::MAX, |(soft, _)| {
+        usize::try_from(soft).unwrap_or(usize::MAX)
+    })
+}
 
 /// Whether this process does without what only Linux has.
 pub fn is_portable() -> bool {

@@ -10,7 +10,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 
 use futures_util::FutureExt;
-use nix::sys::resource::{Resource, getrlimit};
+use ottla_storage::platform::descriptor_limit;
 use rustix::io::Errno;
 use tokio::net::TcpListener;
 
@@ -20,23 +20,20 @@ const MAX_KEPT: u64 = 256;
 const MAX_KEPT_FOR_HTTP: u64 = 96;
 
 /// The table of descriptors has room for this many from the start, which takes 256 KiB of the kernel's memory.
-const TABLE: u64 = 32 << 10;
+const TABLE: usize = 32 << 10;
 
 /// Make room for many descriptors, before threads are started. Linux doubles the table when it is full. In a process with
 /// threads, that stops everything that opens a file or accepts a connection, for an RCU grace period.
 pub(crate) fn grow_table() {
-    if let Ok((limit, _)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        let highest = limit.min(TABLE) as i32 - 1;
-        let _closed_again = rustix::io::fcntl_dupfd_cloexec(io::stderr(), highest);
-    }
+    let highest = descriptor_limit().min(TABLE) as i32 - 1;
+    let _closed_again = rustix::io::fcntl_dupfd_cloexec(io::stderr(), highest);
 }
 
 /// Whether the descriptor of a new connection is one of those reserved for files or for the HTTP listener, given the
 /// number of open connections.
 pub(crate) fn is_reserved(socket: &impl AsFd, connections: usize) -> bool {
     let number = u64::try_from(socket.as_fd().as_raw_fd()).unwrap_or(0);
-    getrlimit(Resource::RLIMIT_NOFILE)
-        .is_ok_and(|(limit, _)| is_too_high(number, connections as u64, limit))
+    is_too_high(number, connections as u64, descriptor_limit() as u64)
 }
 
 /// The kernel assigns the lowest free descriptor, so about `number` descriptors are in use.

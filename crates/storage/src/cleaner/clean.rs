@@ -21,10 +21,10 @@ use crate::fs::{Fs, Source};
 use crate::log::log_config::LogConfig;
 use crate::log::recovery::Indexer;
 use crate::log_dir::log_manager::PartitionLog;
+use crate::platform::descriptor_limit;
 use crate::segment::Segment;
 use crate::segment::batch_scan::FoundBatch;
 use crate::segment::lazy_file::LogPath;
-use crate::segment::open_files::descriptor_limit;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::transaction_index::AbortedTxn;
 

@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::ArcSwapOption;
-use nix::sys::resource::{Resource, getrlimit};
 
 use crate::fs::{File, is_out_of_descriptors};
 use crate::lock::lock;
+use crate::platform::descriptor_limit;
 
 /// When descriptors are short, a file that is opened closes up to this many others.
 const MAX_CLOSED: usize = 2;
@@ -121,14 +121,6 @@ impl OpenFiles {
         }
         released
     }
-}
-
-/// How many descriptors this process may have.
-pub(crate) fn descriptor_limit() -> usize {
-    let limit = getrlimit(Resource::RLIMIT_NOFILE).ok();
-    limit.map_or(usize::MAX, |(soft, _)| {
-        usize::try_from(soft).unwrap_or(usize::MAX)
-    })
 }
 
 /// Whether three quarters of the descriptors are in use.

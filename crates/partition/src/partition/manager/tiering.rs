@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::resource::{Resource, getrlimit};
 use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_storage::platform::descriptor_limit;
 use ottla_tiering::{Settings, Tier};
 
 use super::PartitionManager;
@@ -23,7 +23,7 @@ use crate::partition::topic_rules::TopicRules;
 use crate::platform;
 
 /// The cache has at most this many files, and an eighth of the limit of open files.
-const CACHE_FILES: u64 = 1024;
+const CACHE_FILES: usize = 1024;
 /// The metadata of a cluster's broker may lag behind the topic with the remote segments.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(60);
 
@@ -48,14 +48,13 @@ pub(super) fn open(
     let remote = config.remote_storage()?;
     let layers = image.configs.layers(config, &());
     let number = |name| broker_number(name, &layers).unsigned_abs();
-    let open_files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     let cache_dir = (config.get("ottla.remote.cache.dir")).filter(|dir| !dir.is_empty());
     let settings = Settings {
         broker: config.node_id(),
         storage: remote.storage.clone(),
         cache_dir: cache_dir.map_or_else(|| config.log_dirs().swap_remove(0), PathBuf::from),
         cache_bytes: number("ottla.remote.cache.bytes"),
-        cache_files: (open_files / 8).clamp(32, CACHE_FILES) as usize,
+        cache_files: (descriptor_limit() / 8).clamp(32, CACHE_FILES),
         reader_threads: number("remote.log.reader.threads") as usize,
         max_pending_searches: number("remote.log.reader.max.pending.tasks") as usize,
         task_interval: Duration::from_millis(number("remote.log.manager.task.interval.ms")),
