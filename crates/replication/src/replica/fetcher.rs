@@ -227,6 +227,7 @@ impl Fetcher {
     /// Write to disk what the next request reports, for all partitions together. This waits for the disk.
     pub fn sync(&mut self, now: Duration) {
         self.flush(now);
+        self.starts.stop_gathering();
         if let Some(save) = self.next_checkpoint(now) {
             save();
         }

@@ -261,6 +261,32 @@ fn a_follower_fetches_on_while_its_log_start_is_checkpointed() {
 }
 
 #[test]
+fn log_starts_that_arrive_soon_after_a_checkpoint_wait_for_others() {
+    let mut cluster = Simulation::calm();
+    let (leader, now) = (cluster.replica(ONE), cluster.clock.monotonic());
+    let follower = cluster.replica(TWO);
+    let at = |ms| now + Duration::from_millis(ms);
+    let delete = |cluster: &mut Simulation, offset| {
+        let manager = &cluster.node(ONE).unwrap().manager;
+        let wanted = [(Arc::clone(&leader), Offset(offset))];
+        manager.delete_records(&wanted).remove(0).unwrap();
+        let response = cluster.fetch_once(TWO);
+        cluster.receive(response, false);
+    };
+    delete(&mut cluster, 1);
+    let (fetcher, _) = cluster.node(TWO).unwrap().fetchers.get_mut(&ONE).unwrap();
+    fetcher.next_checkpoint(now).unwrap()();
+    assert!(fetcher.next_checkpoint(now).is_none() && !follower.has_unsaved_start());
+
+    delete(&mut cluster, 2);
+    let (fetcher, _) = cluster.node(TWO).unwrap().fetchers.get_mut(&ONE).unwrap();
+    assert!(fetcher.next_checkpoint(at(499)).is_none() && follower.has_unsaved_start());
+    assert_eq!(fetcher.next_retry(now), Some(at(500)));
+    fetcher.next_checkpoint(at(500)).unwrap()();
+    assert!(!follower.has_unsaved_start());
+}
+
+#[test]
 fn a_follower_whose_start_is_above_the_leaders_end_copies_the_log_again() {
     let mut cluster = Simulation::calm();
     let (leader, follower) = (cluster.replica(ONE), cluster.replica(TWO));
