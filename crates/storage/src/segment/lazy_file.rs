@@ -71,7 +71,7 @@ impl LazyFile {
 
     /// Whether the file is closed, and should stay so unless it is really needed.
     pub(crate) fn needs_scarce_descriptor(&self) -> bool {
-        self.slot.open.load().is_none() && are_descriptors_scarce()
+        !self.slot.is_open() && are_descriptors_scarce()
     }
 
     /// As [`Self::get`], but creates the file if it does not exist.
@@ -130,12 +130,14 @@ impl LazyFile {
 
     /// Whether it is open, and `file` is its descriptor.
     pub(crate) fn is(&self, file: &Arc<dyn File>) -> bool {
-        (self.slot.open.load().as_deref()).is_some_and(|open| Arc::ptr_eq(open, file))
+        self.slot
+            .peek()
+            .is_some_and(|open| Arc::ptr_eq(&open, file))
     }
 
     /// Length of the file, without opening it; 0 if it does not exist.
     pub(crate) fn len(&self) -> io::Result<u64> {
-        match &*self.slot.open.load() {
+        match self.slot.peek() {
             Some(file) => file.len(),
             None => Ok(self.fs.stat(&self.path())?.map_or(0, |stat| stat.len)),
         }
@@ -150,8 +152,6 @@ impl LazyFile {
 
     /// Close the file unless it is pinned. The next use reopens it.
     pub(crate) fn close(&self) {
-        if self.slot.open.load().is_some() && !self.slot.is_pinned() {
-            self.slot.open.store(None);
-        }
+        self.slot.close();
     }
 }

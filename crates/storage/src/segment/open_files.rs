@@ -12,8 +12,6 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use arc_swap::ArcSwapOption;
-
 use crate::fs::{File, is_out_of_descriptors};
 use crate::lock::lock;
 use crate::platform::descriptor_limit;
@@ -28,7 +26,8 @@ static OPEN_FILES: Mutex<OpenFiles> = Mutex::new(OpenFiles(VecDeque::new()));
 /// The descriptor of a file, while that is open.
 #[derive(Default)]
 pub(super) struct Slot {
-    pub(super) open: ArcSwapOption<Arc<dyn File>>,
+    /// Not an `ArcSwap`, which visits all threads whenever it is changed or dropped.
+    open: Mutex<Option<Arc<dyn File>>>,
     /// The file must stay open, because its name refers to another file or soon will.
     is_pinned: AtomicBool,
     /// It was used since it was last visited.
@@ -40,16 +39,30 @@ pub(super) struct Slot {
 impl Slot {
     /// The file, if it is open.
     pub(super) fn get(&self) -> Option<Arc<dyn File>> {
-        let file = self.open.load().as_deref().map(Arc::clone)?;
+        let file = self.peek()?;
         if !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
         }
         Some(file)
     }
 
+    /// As [`Self::get`], but it does not count as a use.
+    pub(super) fn peek(&self) -> Option<Arc<dyn File>> {
+        lock(&self.open).clone()
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        lock(&self.open).is_some()
+    }
+
+    /// Let go of the file, unless it is pinned.
+    pub(super) fn close(&self) {
+        let _closed_without_the_lock = lock(&self.open).take_if(|_| !self.is_pinned());
+    }
+
     /// Keep `file`, which was just opened, and close others if descriptors are short.
     pub(super) fn keep(self: &Arc<Self>, file: &Arc<dyn File>) {
-        self.open.store(Some(Arc::new(Arc::clone(file))));
+        let _closed_without_the_lock = lock(&self.open).replace(Arc::clone(file));
         self.is_used.store(true, Ordering::Relaxed);
         let Some(number) = file.fd().map(|fd| fd.as_raw_fd() as usize) else {
             return;
@@ -75,13 +88,11 @@ impl Slot {
     }
 
     /// Take the file out, if nothing needs it. A sync reports failed writes only on a descriptor that was open for them.
-    fn take_if_idle(&self) -> Option<Arc<Arc<dyn File>>> {
+    fn take_if_idle(&self) -> Option<Arc<dyn File>> {
         let is_idle =
             |file: &Arc<dyn File>| Arc::strong_count(file) == 1 && !file.may_have_unsynced_writes();
         let was_used = self.is_used.swap(false, Ordering::Relaxed);
-        let may_close =
-            !was_used && !self.is_pinned() && self.open.load().as_deref().is_some_and(is_idle);
-        may_close.then(|| self.open.swap(None)).flatten()
+        lock(&self.open).take_if(|file| !was_used && !self.is_pinned() && is_idle(file))
     }
 }
 
@@ -92,7 +103,7 @@ struct OpenFiles(VecDeque<Weak<Slot>>);
 #[derive(Default)]
 struct Released {
     slots: Vec<Arc<Slot>>,
-    files: Vec<Arc<Arc<dyn File>>>,
+    files: Vec<Arc<dyn File>>,
 }
 
 impl OpenFiles {
@@ -107,7 +118,7 @@ impl OpenFiles {
             if is_short {
                 released.files.extend(slot.take_if_idle());
             }
-            match slot.open.load().is_some() {
+            match slot.is_open() {
                 true => self.0.push_back(Arc::downgrade(&slot)),
                 false => slot.is_listed.store(false, Ordering::Relaxed),
             }
@@ -141,7 +152,7 @@ mod tests {
     fn opened(dir: &tempfile::TempDir) -> Arc<Slot> {
         let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();
         let slot = Arc::new(Slot::default());
-        slot.open.store(Some(Arc::new(file)));
+        *lock(&slot.open) = Some(file);
         slot
     }
 
@@ -165,7 +176,7 @@ mod tests {
                 busy.get().unwrap();
                 files.add(&opened(&dir), is_short);
             }
-            let found = slots.each_ref().map(|slot| slot.open.load().is_some());
+            let found = slots.each_ref().map(|slot| slot.is_open());
             assert_eq!(found, open);
         }
     }
@@ -180,7 +191,7 @@ mod tests {
                 let slot = &mut slots[random.below_i64(10) as usize];
                 match random.chance(50) {
                     true => *slot = opened(&dir),
-                    false => slot.open.store(opened(&dir).open.load_full()),
+                    false => *lock(&slot.open) = opened(&dir).peek(),
                 }
                 files.add(slot, false);
                 assert!(files.0.len() <= 40, "seed {seed}");
