@@ -130,13 +130,17 @@ impl LogCleaner {
     /// that checkpoint, which has a line for every log. If anything fails, the runs do so, and report it.
     pub fn prepare(&self, logs: &LogManager, due: &[Arc<PartitionLog>]) {
         let active = |log: &PartitionLog| log.reader().segment_set().active().base();
-        let behind = due
-            .iter()
-            .filter(|it| !logs.is_checkpointed(it, active(it)));
-        let behind = Vec::from_iter(behind);
+        let is_behind = |log: &Arc<PartitionLog>| !logs.is_checkpointed(log, active(log));
+        let (behind, mut unflushed): (Vec<_>, Vec<_>) = due.iter().cloned().partition(is_behind);
+        unflushed.retain(|log| log.lock().unsynced_bytes() > 0);
+        unflushed.extend_from_slice(&behind);
+        let left = logs.flush_together(&unflushed);
         if behind.len() > 1 {
-            let flushed = behind.into_iter().filter(|log| log.flush().is_ok());
-            for dir in BTreeSet::from_iter(flushed.map(|log| log.dir_index())) {
+            for log in left.into_iter().filter(is_behind) {
+                let _ = log.flush();
+            }
+            let online = behind.iter().filter(|log| log.failure().is_none());
+            for dir in BTreeSet::from_iter(online.map(|log| log.dir_index())) {
                 let _ = logs.write_checkpoints(dir);
             }
         }

@@ -203,7 +203,7 @@ impl LogManager {
     }
 
     /// Flush these logs together, in each data directory that has many of them. Returns those that are not flushed.
-    pub(super) fn flush_together(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
+    pub(crate) fn flush_together(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
         let mut by_dir = vec![Vec::new(); self.journals.len()];
         for log in logs {
             by_dir[log.dir_index()].push(Arc::clone(log));

@@ -106,6 +106,28 @@ fn runs_write_no_checkpoint_of_their_own_and_survive_a_power_cut() {
 }
 
 #[test]
+fn many_logs_share_the_flush_before_their_runs() {
+    let disk = CrashFs::default();
+    let (manager, logs) = dirty_logs(&disk);
+    manager.share_syncs_from(logs.len());
+    let (cleaner, before) = (LogCleaner::new(&manager), disk.syncs());
+    cleaner.prepare(&manager, &logs);
+    // The file system twice, and two checkpoints with their directory.
+    assert_eq!(disk.syncs() - before, 6);
+    cleaner.prepare(&manager, &logs);
+    assert_eq!(disk.syncs() - before, 6);
+    while let Some(target) = cleaner.next(logs.iter().map(with_end), NOW) {
+        (cleaner.clean_unsaved(&manager, &target, &LIMITS, NOW, &|_| true)).unwrap();
+    }
+    let left = restart(disk.crash(0, 0)).list();
+    let offsets = |log: &Arc<_>| Vec::from_iter(view(log, Offset(3), 1_000).all.into_keys());
+    assert_eq!(
+        Vec::from_iter(left.iter().map(offsets)),
+        [[2]; LOGS as usize]
+    );
+}
+
+#[test]
 fn the_scrubber_knows_of_a_run_before_its_checkpoint() {
     let disk = CrashFs::default();
     let (manager, logs) = dirty_logs(&disk);
