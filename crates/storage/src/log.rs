@@ -106,6 +106,9 @@ pub struct Log {
     /// changes from the batches.
     epochs_version: u64,
     saved_epochs: Arc<Mutex<u64>>,
+    /// The file may have epochs below the log start offset. Whoever opens the log drops these, as Apache Kafka does, so
+    /// flushes leave the file to the next checkpoint.
+    has_trimmed_epochs: bool,
     /// When [`Log::flush_due`] first found unflushed records.
     unflushed_since: Option<Timestamp>,
     /// The log has been appended to or truncated since it was opened or last checkpointed.

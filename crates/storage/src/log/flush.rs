@@ -337,6 +337,7 @@ impl Log {
 
     /// Returns one of the snapshots that it has deleted. There is seldom more than one.
     fn prepare_checkpoint(&mut self) -> io::Result<Option<Arc<dyn File>>> {
+        self.epochs_version += u64::from(std::mem::take(&mut self.has_trimmed_epochs));
         self.active.offset_index.write_out()?;
         self.active.time_index.write_out()?;
         if self.snapshots.last() != Some(&self.end) {

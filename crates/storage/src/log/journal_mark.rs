@@ -29,7 +29,7 @@ use ottla_protocol::record::ValidBatch;
 use uuid::Uuid;
 
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, remove_if_exists};
+use crate::fs::{File, Fs, OpenMode, Source, remove_if_exists};
 use crate::log::Log;
 use crate::log::kept_memory::KeptMemory;
 use crate::segment::Segment;
@@ -174,11 +174,11 @@ impl Mark {
 /// The batches of a log that are not durable yet, whatever their producers have asked for.
 pub(crate) struct Run {
     pub(crate) generation: Generation,
-    /// Those in closed segments, oldest first. Usually there are none.
+    /// Those in the segments before that of `end`, oldest first. Usually there are none.
     pub(crate) closed: Vec<Stretch>,
-    pub(crate) active: Stretch,
+    pub(crate) last: Stretch,
     pub(crate) end: SegmentEnd,
-    /// The active segment has no durable batch yet, and follows one that has.
+    /// The segment of `end` has no durable batch yet, and follows one that has.
     pub(crate) has_rolled: bool,
 }
 
@@ -212,7 +212,7 @@ impl Stretch {
 impl Run {
     /// Those that have batches, oldest first.
     pub(crate) fn stretches(&self) -> impl Iterator<Item = &Stretch> {
-        let all = self.closed.iter().chain([&self.active]);
+        let all = self.closed.iter().chain([&self.last]);
         all.filter(|stretch| !stretch.positions.is_empty())
     }
 
@@ -320,11 +320,10 @@ impl Log {
         let kept = std::mem::take(&mut self.mark.as_mut()?.kept);
         let mark = self.mark.as_ref().filter(|_| self.allows_journal())?;
         let durable = mark.durable.place();
-        let has_rolled = !Arc::ptr_eq(&mark.durable.segment, &self.active);
-        let mut closed = Vec::new();
-        if has_rolled {
-            // No entry would tell of an empty segment.
-            if self.active.size() == 0 || self.has_too_many_unflushed_segments() {
+        let (mut closed, mut end) = (Vec::new(), self.active_end());
+        let is_durable = |segment: &Arc<Segment>| Arc::ptr_eq(segment, &mark.durable.segment);
+        if !is_durable(&self.active) {
+            if self.has_too_many_unflushed_segments() {
                 return None;
             }
             // A replay takes nothing back, so only a sync can make a later segment safe.
@@ -332,22 +331,32 @@ impl Log {
                 return None;
             }
             // It is not among them if it was empty, and so was replaced.
-            let is_durable = |segment| Arc::ptr_eq(segment, &mark.durable.segment);
             let first = self.unsynced.iter().position(is_durable)?;
-            for segment in &self.unsynced[first..] {
+            let mut segments = &self.unsynced[first..];
+            // No entry can tell of an empty segment, so the run ends as if the roll had come after it.
+            if self.active.size() == 0 {
+                let last = segments.split_off_last()?;
+                let (position, offset) = last.end(Source::Disk).ok()?;
+                if offset != self.end {
+                    return None;
+                }
+                end.segment = Arc::clone(last);
+                end.position = position;
+            }
+            for segment in segments {
                 closed.push(Stretch::after(durable, segment)?);
             }
         }
-        let mut active = Stretch::after(durable, &self.active)?;
-        if (kept.segment, &kept.positions) == (active.segment, &active.positions) {
-            active.batches = kept.batches;
+        let mut last = Stretch::after(durable, &end.segment)?;
+        if (kept.segment, &kept.positions) == (last.segment, &last.positions) {
+            last.batches = kept.batches;
         }
         Some(Run {
             generation: mark.generation,
             closed,
-            active,
-            end: self.active_end(),
-            has_rolled,
+            last,
+            has_rolled: !is_durable(&end.segment),
+            end,
         })
     }
 

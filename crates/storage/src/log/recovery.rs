@@ -237,6 +237,7 @@ impl Log {
             linked: false,
             epochs_version: u64::from(loading.epochs_changed),
             saved_epochs: Arc::new(Mutex::new(0)),
+            has_trimmed_epochs: false,
             unflushed_since: None,
             changed: changed || loading.epochs_changed,
             needs_close: false,

@@ -93,7 +93,8 @@ impl Log {
             self.reader.log_start.store(offset.0, Ordering::Release);
             self.changed = true;
             if self.epochs.truncate_from_start(offset) {
-                self.publish_epochs();
+                self.has_trimmed_epochs = true;
+                self.reader.epochs.store(Arc::new(self.epochs.clone()));
             }
         }
         self.hide_below(self.log_start_offset());

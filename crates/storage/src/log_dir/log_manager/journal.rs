@@ -25,7 +25,7 @@ use crate::journal::FILE_NAME;
 use crate::journal::format::Entry;
 use crate::journal::replay::Replay;
 use crate::journal::ring::{MIN_SIZE, Place, Ring, file_size};
-use crate::lock::lock;
+use crate::lock::{lock, try_lock};
 use crate::log::Log;
 use crate::log::journal_mark::{Mark, Run, Stretch};
 use crate::log::log_dir_failure::LogDirFailure;
@@ -280,15 +280,20 @@ impl Journal {
         self.failure.report(&Arc::new(error));
     }
 
-    /// Whether [`Self::maintain`] has work. Only one caller learns of it.
+    /// Whether [`Self::maintain`] has work that no thread is doing. Only one caller learns of it.
     pub fn take_due(&self) -> bool {
-        self.is_due.load(Ordering::Relaxed) && self.is_due.swap(false, Ordering::Relaxed)
+        self.is_due.load(Ordering::Relaxed)
+            && try_lock(&self.maintenance).is_some()
+            && self.is_due.swap(false, Ordering::Relaxed)
     }
 
     /// Create the journal if it is needed and `take_space` grants its size, or sync the segments of its entries. This takes
-    /// long, and commits go on meanwhile.
+    /// long, and commits go on meanwhile. If another thread is at it, this returns at once.
     pub fn maintain(&self, take_space: &dyn Fn(u64) -> bool) {
-        let maintenance = lock(&self.maintenance);
+        // Threads that waited here would be missing for the commits.
+        let Some(maintenance) = try_lock(&self.maintenance) else {
+            return self.is_due.store(true, Ordering::Relaxed);
+        };
         if lock(&self.open).is_some() {
             return self.free(&maintenance);
         }
@@ -341,7 +346,6 @@ impl Journal {
             let Some(open) = open.as_mut().filter(|open| open.ring.used() > 0) else {
                 return;
             };
-            self.is_due.store(false, Ordering::Relaxed);
             (open.listed_from, open.list) = (open.ring.head(), open.list + 1);
             open.rolls = 0;
             let listed = std::mem::take(&mut open.logs);
@@ -350,6 +354,8 @@ impl Journal {
         let mut unsynced = self.sync_listed(&listed, capacity);
         let mut open = lock(&self.open);
         let Some(open) = open.as_mut() else { return };
+        // Logs may have asked for the flush that they have just got. One that needs another asks again at its next roll.
+        (self.is_due).store(open.rolls >= MAX_ROLLS, Ordering::Relaxed);
         let is_online = |log: Arc<PartitionLog>| log.failure().is_none();
         let can_retry = unsynced.iter().filter_map(Weak::upgrade).any(is_online);
         if self.failure.error().is_some() || can_retry || !self.save_entries_of(&unsynced) {

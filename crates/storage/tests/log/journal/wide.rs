@@ -4,10 +4,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 use ottla_protocol::record::BatchBuilder;
 use ottla_protocol::record::batch::crc32c;
+use ottla_protocol::testing::seeds;
 use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::inspect::journal;
@@ -85,7 +88,7 @@ fn ten_times_the_logs_take_the_same_number_of_syncs() {
         ("roll", 1),
         // The file system twice, the header of the journal, and two files with their directory.
         ("checkpoint", 7),
-        ("retention", 5),
+        ("retention", 4),
     ];
     assert_eq!(syncs_of_steps(MANY, false), expected);
     assert_eq!(syncs_of_steps(10 * MANY, true), expected);
@@ -212,6 +215,67 @@ fn a_log_that_rolls_at_each_write_is_flushed_before_it_has_many_open_files() {
     assert_eq!(rounds.iter().position(|(_, is_due)| *is_due), Some(3));
     assert_eq!(rounds.iter().position(|(taken, _)| *taken == 0), Some(15));
     assert_eq!(restart(&disk.crash(0, 0), 1).content(), broker.content());
+}
+
+#[test]
+fn a_batch_that_waits_while_retention_rolls_its_segment_needs_only_the_journal() {
+    for rolls in 1..4 {
+        let disk = CrashFs::default();
+        let broker = warm(&disk, 1);
+        for _ in 0..rolls {
+            produce(&broker.logs[0], 10);
+            broker.roll();
+        }
+        let before = disk.syncs();
+        assert_eq!(broker.journal().commit(&broker.logs), [true]);
+        assert_eq!(disk.syncs() - before, 1);
+        let end = broker.logs[0].reader().log_end_offset();
+        assert_eq!(broker.logs[0].lock().durable_offset(), end);
+        let loses_nothing = || {
+            for seed in seeds(12) {
+                let left = restart(&disk.crash(seed, seed % 3 * 40), 1);
+                assert_eq!(left.content(), broker.content(), "seed {seed}");
+            }
+        };
+        loses_nothing();
+        broker.use_journal();
+        loses_nothing();
+        assert_eq!(broker.round(10), 1);
+        loses_nothing();
+    }
+}
+
+#[test]
+fn epochs_below_the_log_start_leave_their_file_at_the_next_checkpoint() {
+    let disk = CrashFs::default();
+    let broker = warm(&disk, 1);
+    let saved = || read(&disk, "/data/t-0/leader-epoch-checkpoint").unwrap();
+    broker.roll();
+    broker.write();
+    broker.logs[0].lock().advance_start(Offset(2)).unwrap();
+    broker.manager.release(&broker.logs).unwrap();
+    assert_eq!(saved(), b"0\n1\n1 0\n");
+    let left = restart(&disk.crash(0, 0), 1);
+    assert_eq!(left.logs[0].lock().epochs(), broker.logs[0].lock().epochs());
+    broker.manager.checkpoint().unwrap();
+    assert_eq!(saved(), b"0\n1\n1 2\n");
+}
+
+#[test]
+fn no_thread_waits_for_one_that_maintains_the_journal() {
+    let broker = Broker::wide(CrashFs::default(), MANY);
+    broker.write();
+    let journal = broker.journal();
+    journal.maintain(&|_| {
+        let (other, (ended, end)) = (Arc::clone(&broker.manager.journals()[0]), channel());
+        std::thread::spawn(move || {
+            other.maintain(&|_| true);
+            ended.send(other.take_due())
+        });
+        assert_eq!(end.recv_timeout(Duration::from_secs(60)), Ok(false));
+        false
+    });
+    assert!(!journal.is_ready() && journal.take_due());
 }
 
 #[test]
