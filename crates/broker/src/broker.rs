@@ -92,6 +92,7 @@ impl Broker {
     }
 
     /// Whether the broker sends its clients away, because one of its disks hangs.
+    #[inline]
     pub(crate) fn has_stepped_aside(&self) -> bool {
         self.metadata().broker_epoch.lease().is_given_up()
     }

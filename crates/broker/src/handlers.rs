@@ -174,6 +174,7 @@ impl Api {
     }
 
     /// Whether this API supports `version`.
+    #[inline]
     pub fn serves(&self, version: i16) -> bool {
         (self.min..=self.max).contains(&version)
     }

@@ -250,6 +250,7 @@ impl Partition {
     }
 
     /// The topic's configuration as the append path needs it.
+    #[inline]
     pub fn rules(&self) -> arc_swap::Guard<Arc<TopicRules>> {
         self.rules.load()
     }

@@ -104,6 +104,7 @@ impl ClientQuotas {
     }
 
     /// Whether any client has a quota of this type.
+    #[inline]
     pub fn is_set(&self, kind: QuotaKind) -> bool {
         if !self.is_any_set.load(Ordering::Relaxed) {
             return false;

@@ -62,6 +62,7 @@ impl Shutdown {
     }
 
     /// Whether the shutdown has been requested.
+    #[inline]
     pub fn is_requested(&self) -> bool {
         self.is_requested.load(Ordering::Acquire)
     }

@@ -147,6 +147,7 @@ impl Broker {
     ///
     /// # Errors
     /// The producer is new to the partition, and there are too many. This is logged.
+    #[inline]
     pub(crate) fn admit_producer(
         &self,
         partition: &Partition,

@@ -92,6 +92,7 @@ impl ConnectionHandle {
     }
 
     /// Record that a request arrived at `now`.
+    #[inline]
     pub fn used(&self, now: Instant) {
         let after = now.saturating_duration_since(self.opened).as_millis();
         let after = u64::try_from(after).unwrap_or(u64::MAX);
@@ -162,6 +163,7 @@ impl ConnectionHandle {
         self.task.wake();
     }
 
+    #[inline]
     fn poll_evicted(&self, context: &Context<'_>) -> Poll<Eviction> {
         if self.eviction.get().is_none() {
             self.task.register(context.waker());

@@ -26,6 +26,7 @@ impl ExpectedBytes {
     }
 
     /// A read has returned this many bytes. After a long one, several short ones must follow until little is expected.
+    #[inline]
     pub fn learn(&mut self, read: usize) {
         let bytes = read.saturating_mul(2).max(self.bytes / 2);
         self.bytes = bytes.clamp(MIN, self.max);

@@ -194,6 +194,7 @@ impl FrameReader {
         }
     }
 
+    #[inline]
     fn frame_length(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<LENGTH_BYTES>() else {
             return Ok(None);

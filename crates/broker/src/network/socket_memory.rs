@@ -89,6 +89,7 @@ pub(super) struct SendBuffer {
 
 impl SendBuffer {
     /// Prepare for a response of `bytes`. A loan lasts until a short response, by which time the long one has been read.
+    #[inline]
     pub(super) fn fit(&mut self, socket: &impl AsFd, bytes: impl FnOnce() -> u64) {
         let Some(lender) = &self.lender else { return };
         let was_large = self.is_large();
@@ -122,6 +123,7 @@ pub(super) struct ReceiveBuffer {
 
 impl ReceiveBuffer {
     /// Much has just been read. Borrow or give back, depending on how much is left in the socket.
+    #[inline]
     pub(super) fn fit(&mut self, socket: &impl AsFd) -> io::Result<()> {
         if self.lender.is_some() && rustix::io::ioctl_fionread(socket)? > BACKLOG_BYTES {
             return self.expect_backlog(socket);

@@ -25,6 +25,7 @@ impl BrokerConfig {
 
     /// Whether `topic` holds the state of the schema registry. A controller with the key protects the topic too.
     #[doc(hidden)]
+    #[inline]
     pub fn is_schema_topic(&self, topic: &str) -> bool {
         topic == ottla_schema::TOPIC && self.has_schema_registry()
     }

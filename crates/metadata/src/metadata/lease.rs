@@ -39,6 +39,7 @@ impl Lease {
         self.is_given_up.store(is_given_up, Ordering::SeqCst);
     }
 
+    #[inline]
     pub fn is_given_up(&self) -> bool {
         self.is_given_up.load(Ordering::SeqCst)
     }

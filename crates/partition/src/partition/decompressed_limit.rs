@@ -69,6 +69,7 @@ impl DecompressedLimit {
     ///
     /// # Errors
     /// Those of the check with `rules`.
+    #[inline]
     pub fn check(
         self,
         validation: Validation,

@@ -37,6 +37,7 @@ impl Topic {
     ///
     /// # Errors
     /// As [`Self::partition_in`].
+    #[inline]
     pub fn partition(&self, index: PartitionIndex) -> Result<&Arc<Partition>, ResponseError> {
         self.partition_in(LeaderEpoch::NONE, index)
     }

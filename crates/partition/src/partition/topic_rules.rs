@@ -110,6 +110,7 @@ impl TopicRules {
     }
 
     /// The rules for a batch of `size` bytes, received at `now` in a Produce request of `version`.
+    #[inline]
     pub fn batch_rules(&self, version: i16, now: Timestamp, size: usize) -> BatchRules {
         BatchRules {
             max_message_bytes: self.max_message_bytes,

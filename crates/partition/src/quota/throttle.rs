@@ -41,6 +41,7 @@ impl Throttle {
     }
 
     /// The `throttle_time_ms` of the response.
+    #[inline]
     pub fn ms(&self) -> i32 {
         i32::try_from(self.0.load(Ordering::Relaxed) >> 8).unwrap_or(i32::MAX)
     }

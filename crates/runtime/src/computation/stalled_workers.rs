@@ -52,6 +52,7 @@ fn is_stuck(state: &AtomicU8) -> bool {
     state.compare_exchange(BEGUN, SEEN, Ordering::Relaxed, Ordering::Relaxed) == Err(SEEN)
 }
 
+#[inline]
 pub(super) fn is_any_stalled() -> bool {
     IS_ANY_STALLED.load(Ordering::Relaxed)
 }

@@ -88,6 +88,7 @@ impl Authorizer {
     }
 
     /// The decision about `operation` on `resource` by `subject`; `None` without an authorizer.
+    #[inline]
     pub fn decide<'a>(
         &self,
         subject: Subject<'a>,

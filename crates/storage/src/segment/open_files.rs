@@ -38,6 +38,7 @@ pub(super) struct Slot {
 
 impl Slot {
     /// The file, if it is open.
+    #[inline]
     pub(super) fn get(&self) -> Option<Arc<dyn File>> {
         let file = self.peek()?;
         if !self.is_used.load(Ordering::Relaxed) {
@@ -47,6 +48,7 @@ impl Slot {
     }
 
     /// As [`Self::get`], but it does not count as a use.
+    #[inline]
     pub(super) fn peek(&self) -> Option<Arc<dyn File>> {
         lock(&self.open).clone()
     }

@@ -121,6 +121,7 @@ impl RequestMetrics {
     }
 
     /// Counts the error codes in a response of this API.
+    #[inline]
     pub fn errors(&self, api_key: i16, name: &'static str) -> ErrorTally<'_> {
         ErrorTally {
             api: self.api(api_key, name),
