@@ -5,8 +5,8 @@
 //! worker that finds it readable just goes on with the task. If the thread has nothing else to do, it needs no worker at
 //! all: it polls the task itself, as a *guest*, until the response is sent.
 //!
-//! It helps most with a few producers. With two that each wait for the answer to a batch of 16 KiB, the broker takes 0.77
-//! of the CPU time that it takes without this module, and with four 0.80 (medians of 21 repeats on two CPUs). Nearly all of
+//! It helps most with a few producers. With two that each wait for the answer to a batch of 16 KiB, the broker takes 0.80
+//! of the CPU time that it takes without this module, and with four 0.86 (medians of 9 repeats on two CPUs). Nearly all of
 //! that is due to the guests. They gain nothing with 16 producers, and a single one has `network/connection/own_thread.rs`.
 
 use std::cell::{Cell, RefCell};
