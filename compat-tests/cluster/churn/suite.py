@@ -20,7 +20,8 @@ SUITES = [SUITE]
 PATIENCE_S = 60
 # In each step, this many applications live and end at the same time.
 APPLICATIONS = 20
-STEPS = int(os.environ.get("CHURN_STEPS", "1200"))
+# Memory grows for about 600 steps, which have to be over when the second quarter begins.
+STEPS = int(os.environ.get("CHURN_STEPS", "2400"))
 # What a node may gain for each application, once the lists of recent things are full.
 MAX_GAIN_BYTES = 300
 UNKNOWN_TOPIC, LEADER_NOT_AVAILABLE, NOT_LEADER = 3, 5, 6
