@@ -262,7 +262,7 @@ impl Log {
     pub fn start_epoch(&mut self, epoch: LeaderEpoch) {
         if self.epochs.assign(epoch, self.end) {
             self.epochs_version += 1;
-            self.reader.epochs.store(Arc::new(self.epochs.clone()));
+            self.show_epochs_to_readers();
         }
     }
 
@@ -312,13 +312,17 @@ impl Log {
 
     /// Make the epochs visible to readers. The next flush writes them to disk.
     pub(crate) fn publish_epochs(&mut self) {
+        self.epochs_version += 1;
+        self.changed = true;
+        self.show_epochs_to_readers();
+    }
+
+    fn show_epochs_to_readers(&self) {
         debug_assert!(
             (self.epochs.entries())
                 .is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset),
             "invariant: leader epochs and their start offsets rise"
         );
-        self.epochs_version += 1;
-        self.changed = true;
         self.reader.epochs.store(Arc::new(self.epochs.clone()));
     }
 

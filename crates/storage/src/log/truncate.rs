@@ -94,7 +94,7 @@ impl Log {
             self.changed = true;
             if self.epochs.truncate_from_start(offset) {
                 self.has_trimmed_epochs = true;
-                self.reader.epochs.store(Arc::new(self.epochs.clone()));
+                self.show_epochs_to_readers();
             }
         }
         self.hide_below(self.log_start_offset());
