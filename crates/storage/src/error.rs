@@ -106,9 +106,9 @@ pub enum AppendError {
         /// Last sequence in the log, or [`Sequence::NONE`] for a new epoch.
         last: Sequence,
     },
-    /// The log is offline after a failed write or sync. Its state on disk is unknown, so it accepts no appends until it
-    /// is reopened (`KAFKA_STORAGE_ERROR`).
-    #[error("the log is offline: {0}")]
+    /// A file cannot be opened, or the log is offline after a failed write or sync (`KAFKA_STORAGE_ERROR`). An offline log
+    /// accepts no appends until it is reopened, because its state on disk is unknown.
+    #[error("cannot write the log: {0}")]
     Storage(Arc<io::Error>),
     /// An older transaction coordinator sent the marker (`TRANSACTION_COORDINATOR_FENCED`).
     #[error("producer {producer_id}: coordinator epoch {found} is older than {current}")]

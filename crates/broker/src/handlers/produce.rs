@@ -454,7 +454,13 @@ impl TopicProduce<'_> {
             return;
         }
         let connection = self.context.connection;
-        if let Some(suppressed) = connection.refusals.pass(self.broker.now()) {
+        let Some(suppressed) = connection.refusals.pass(self.broker.now()) else {
+            return;
+        };
+        if failure.cause == ResponseError::KafkaStorageError {
+            tracing::warn!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
+                partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected");
+        } else {
             tracing::info!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
                 partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected");
         }
