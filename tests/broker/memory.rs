@@ -194,3 +194,36 @@ async fn no_search_or_read_uses_up_the_descriptors() {
     let written = newcomer.produce("other", 0, records::batch(&["x"])).await;
     assert_eq!(written.error_code, 0);
 }
+
+#[tokio::test]
+async fn neither_rapid_rolls_nor_their_recovery_use_up_the_descriptors() {
+    write_with_few_descriptors(4, 100).await;
+}
+
+#[tokio::test]
+async fn more_partitions_can_be_written_than_there_are_descriptors() {
+    write_with_few_descriptors(200, 2).await;
+}
+
+/// Writes this many segments with acks=1, kills the broker, and writes as many again with acks=all.
+async fn write_with_few_descriptors(partitions: i32, segments: i64) {
+    let first = records::now_ms() - 100_000;
+    let dir = tempfile::tempdir().unwrap();
+    for (life, acks) in [(0, 1), (1, -1)] {
+        let mut broker = BrokerProcess::start_limited(Path::new(OTTLA), dir.path(), 160);
+        let mut client = Client::connect(broker.addr()).await;
+        if life == 0 {
+            (client.create_topic("t", partitions, &[("segment.ms", "1")])).await;
+        }
+        for offset in life * segments..(life + 1) * segments {
+            for partition in 0..partitions {
+                let batch = records::at(&[(first + 10 * offset, "x")]);
+                let request = produce_request("t", partition, batch, acks);
+                let response = client.call(9, &request).await;
+                let written = &response.responses[0].partition_responses[0];
+                assert_eq!((written.error_code, written.base_offset), (0, offset));
+            }
+        }
+        broker.kill();
+    }
+}

@@ -151,6 +151,9 @@ pub trait File: Send + Sync {
     fn write_vectored_at(&self, bufs: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
     /// Sync the written data and the length.
     fn sync_data(&self) -> io::Result<()>;
+    /// Sync the file for a caller that only wants to close it. If that fails, the file still has unsynced writes, and the
+    /// next [`Self::sync_data`] returns the error.
+    fn sync_to_close(&self) {}
     /// False if nothing was written through this descriptor since its last sync.
     fn may_have_unsynced_writes(&self) -> bool {
         true

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use ottla_protocol::ids::Timestamp;
@@ -19,6 +19,7 @@ use rustix::io::Errno;
 use super::FILE_MODE;
 use super::error::at_path;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
+use crate::lock::unpoisoned;
 use crate::platform::{self, FileSystem};
 
 /// Permissions of new directories.
@@ -35,14 +36,7 @@ pub struct OsFs;
 fn open_direct(options: &fs::OpenOptions, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
     let opened = platform::current().open_direct(options, path);
     let file = opened.map_err(|error| at_path(error, path))?;
-    let without_nowait = OnceLock::new();
-    Ok(file.map(|file| {
-        Arc::new(OsFile {
-            file,
-            without_nowait,
-            has_unsynced_writes: AtomicBool::new(false),
-        }) as _
-    }))
+    Ok(file.map(from_std))
 }
 
 impl Fs for OsFs {
@@ -216,6 +210,7 @@ pub fn from_std(file: fs::File) -> Arc<dyn File> {
         file,
         without_nowait: OnceLock::new(),
         has_unsynced_writes: AtomicBool::new(false),
+        unreported: Mutex::default(),
     })
 }
 
@@ -254,6 +249,8 @@ struct OsFile {
     /// in-memory file system.
     without_nowait: OnceLock<bool>,
     has_unsynced_writes: AtomicBool,
+    /// The error of [`File::sync_to_close`], which holds this lock while it syncs. The kernel reports a failed write once.
+    unreported: Mutex<Option<io::Error>>,
 }
 
 impl OsFile {
@@ -261,6 +258,11 @@ impl OsFile {
     fn after_write<T>(&self, result: io::Result<T>) -> io::Result<T> {
         self.has_unsynced_writes.store(true, Ordering::Relaxed);
         result
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.has_unsynced_writes.store(false, Ordering::Relaxed);
+        platform::sync_data(&self.file).or_else(|error| self.after_write(Err(error)))
     }
 
     fn read_without_nowait(
@@ -321,8 +323,16 @@ impl File for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.has_unsynced_writes.store(false, Ordering::Relaxed);
-        platform::sync_data(&self.file).or_else(|error| self.after_write(Err(error)))
+        let synced = self.sync();
+        let unreported = unpoisoned(self.unreported.lock()).take();
+        unreported.map_or(synced, |error| self.after_write(Err(error)))
+    }
+
+    fn sync_to_close(&self) {
+        let mut unreported = unpoisoned(self.unreported.lock());
+        if unreported.is_none() {
+            *unreported = self.sync().err();
+        }
     }
 
     fn may_have_unsynced_writes(&self) -> bool {
@@ -371,6 +381,24 @@ mod tests {
             assert!(!file.tells_cached());
         }
         assert_eq!(file.read_at(&mut [0], 0).unwrap(), 1);
+    }
+
+    #[test]
+    fn the_next_sync_reports_that_a_sync_to_close_has_failed() {
+        // A pipe cannot be synced.
+        let (_, pipe) = io::pipe().unwrap();
+        let mut file = OsFile {
+            file: std::os::fd::OwnedFd::from(pipe).into(),
+            without_nowait: OnceLock::new(),
+            has_unsynced_writes: AtomicBool::new(true),
+            unreported: Mutex::default(),
+        };
+        file.sync_to_close();
+        file.file = tempfile::tempfile().unwrap();
+        file.sync_to_close();
+        assert!(file.may_have_unsynced_writes());
+        assert!(file.sync_data().is_err());
+        assert!(file.may_have_unsynced_writes());
     }
 
     #[test]

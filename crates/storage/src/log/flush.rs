@@ -2,7 +2,7 @@
 //! continue during the sync; the next flush covers them.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -10,13 +10,14 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::partition_metadata;
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, is_no_space};
+use crate::fs::{File, Fs, OpenMode, is_no_space, is_out_of_descriptors};
 use crate::lock::lock;
 use crate::log::Log;
 use crate::log::journal_mark::SegmentEnd;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::snapshot;
 use crate::segment::Segment;
+use crate::segment::lazy_file::LazyFile;
 
 /// The files to sync so that everything below an offset is on disk.
 #[must_use = "nothing is durable until the plan has run and its result was passed to `Log::flushed`"]
@@ -24,6 +25,10 @@ pub struct FlushPlan {
     start: Offset,
     end: SegmentEnd,
     files: Vec<Arc<dyn File>>,
+    /// Further files, which are opened one at a time because there may be thousands.
+    closed_files: Vec<PathBuf>,
+    /// Some of them were not found. Retention or compaction may have deleted them since the flush was planned.
+    has_missed_files: AtomicBool,
     /// Ids of the inactive segments whose files are among them.
     segments: Vec<u64>,
     /// Offsets of the producer snapshots among them.
@@ -37,8 +42,8 @@ pub struct FlushPlan {
     /// The leader epochs to write, with their version.
     epochs: Option<(LeaderEpochs, u64)>,
     saved_epochs: Arc<Mutex<u64>>,
-    /// The leader epochs could not be written because the disk is full. No sync has failed.
-    no_space: AtomicBool,
+    /// A file could not be opened, or the disk was too full for the leader epochs. No sync has failed.
+    failed_before_sync: AtomicBool,
     /// A snapshot that has lost its name. Its blocks are freed when this is dropped, which may wait for the disk.
     deleted_snapshot: Option<Arc<dyn File>>,
 }
@@ -61,7 +66,10 @@ impl FlushPlan {
 
     /// Whether there is nothing to sync.
     pub fn is_empty(&self) -> bool {
-        self.files.is_empty() && self.dir_changes.is_none() && self.epochs.is_none()
+        self.files.is_empty()
+            && self.closed_files.is_empty()
+            && self.dir_changes.is_none()
+            && self.epochs.is_none()
     }
 
     /// Sync the files, and the directory if files in it were created, renamed or deleted. This may take long and needs
@@ -70,6 +78,7 @@ impl FlushPlan {
         for file in &self.files {
             file.sync_data()?;
         }
+        self.sync_closed_files()?;
         self.save_epochs()?;
         if self.dir_changes.is_some() {
             self.fs.sync_dir(&self.dir)?;
@@ -78,6 +87,18 @@ impl FlushPlan {
             Some(parent) => self.fs.sync_dir(parent),
             None => Ok(()),
         }
+    }
+
+    fn sync_closed_files(&self) -> io::Result<()> {
+        for path in &self.closed_files {
+            let file = open_if_exists(&*self.fs, path)
+                .inspect_err(|_| self.failed_before_sync.store(true, Ordering::Relaxed))?;
+            match file {
+                Some(file) => file.sync_data()?,
+                None => self.has_missed_files.store(true, Ordering::Relaxed),
+            }
+        }
+        Ok(())
     }
 
     fn save_epochs(&self) -> io::Result<()> {
@@ -89,7 +110,7 @@ impl FlushPlan {
         if *saved < *version {
             let outcome = epochs.save(&*self.fs, &self.dir);
             if outcome.as_ref().is_err_and(is_no_space) {
-                self.no_space.store(true, Ordering::Relaxed);
+                self.failed_before_sync.store(true, Ordering::Relaxed);
             }
             outcome?;
             *saved = *version;
@@ -106,18 +127,25 @@ impl Log {
     }
 
     /// Handle the result of a plan. After a failed sync the log is taken offline: the kernel may have dropped the data
-    /// that it could not write, and later syncs would succeed without it. If the disk was too full for the leader
-    /// epochs, the log stays online; nothing counts as flushed, and the next plan retries.
+    /// that it could not write, and later syncs would succeed without it. If only disk space or file descriptors
+    /// were missing, the log stays online; nothing counts as flushed, and the next plan retries.
     pub fn flushed(
         &mut self,
         plan: &FlushPlan,
         outcome: io::Result<()>,
     ) -> Result<(), AppendError> {
-        outcome.map_err(|error| match plan.no_space.load(Ordering::Relaxed) {
-            true => AppendError::NoSpace(Arc::new(error)),
-            false => self.fail(error),
-        })?;
+        if let Err(error) = outcome {
+            if plan.failed_before_sync.load(Ordering::Relaxed) || is_out_of_descriptors(&error) {
+                self.repeat_checkpoint();
+                return Err(self.io_error(error));
+            }
+            return Err(self.fail(error));
+        }
         self.check_online()?;
+        if plan.has_missed_files.load(Ordering::Relaxed) {
+            self.check_unsynced_segments_exist()
+                .map_err(|error| self.io_error(error))?;
+        }
         self.dir_synced = self.dir_synced.max(plan.dir_changes.unwrap_or(0));
         self.new_dir &= !plan.new_dir;
         // The log may have been truncated in the meantime.
@@ -133,14 +161,18 @@ impl Log {
         self.unsynced.retain(|segment| {
             let synced = plan.segments.contains(&segment.id());
             if synced {
-                segment.offset_index.file().close();
-                segment.time_index.file().close();
+                segment.close_files();
             }
             !synced
         });
         self.unflushed_since = None;
         self.assert_invariants();
         self.advance_mark(plan.end.segment.base())
+    }
+
+    /// Fail if another program has removed a segment that the log still has. The journal must then keep its batches.
+    fn check_unsynced_segments_exist(&self) -> io::Result<()> {
+        (self.unsynced.iter()).try_for_each(|segment| segment.log.get_once().map(drop))
     }
 
     /// Flush everything appended so far on this thread.
@@ -295,21 +327,30 @@ impl Log {
             let path = self.dir.join(partition_metadata::FILE_NAME);
             files.push(self.fs.open(&path, OpenMode::Write)?);
         }
+        let mut closed_files = Vec::new();
         for segment in &self.unsynced {
-            files.push(segment.log.get()?);
-            files.push(segment.offset_index.file().get()?);
-            files.push(segment.time_index.file().get()?);
-            push_txn_index(segment, &mut files)?;
+            let always = [
+                &segment.log,
+                segment.offset_index.file(),
+                segment.time_index.file(),
+            ];
+            for file in always.into_iter().chain(txn_index(segment)?) {
+                match file.get_if_open() {
+                    Some(open) => files.push(open),
+                    None => closed_files.push(file.path()),
+                }
+            }
         }
         for at in &self.unsynced_snapshots {
-            files.extend(self.open_snapshot(*at)?);
+            closed_files.push(self.dir.join(&snapshot::file_name(*at)));
         }
         if self.recovery_point < self.end {
             files.push(self.active.log.get()?);
-            push_txn_index(&self.active, &mut files)?;
+            files.extend(txn_index(&self.active)?.map(LazyFile::get).transpose()?);
         }
         Ok(FlushPlan {
             files,
+            closed_files,
             ..self.plan_without_files()
         })
     }
@@ -322,6 +363,8 @@ impl Log {
             start: self.log_start_offset(),
             end: self.active_end(),
             files: Vec::new(),
+            closed_files: Vec::new(),
+            has_missed_files: AtomicBool::new(false),
             segments: self.unsynced.iter().map(|segment| segment.id()).collect(),
             snapshots: self.unsynced_snapshots.clone(),
             fs: Arc::clone(&self.fs),
@@ -330,7 +373,7 @@ impl Log {
             new_dir: self.new_dir,
             epochs: epochs_changed.then(|| (self.epochs.clone(), self.epochs_version)),
             saved_epochs: Arc::clone(&self.saved_epochs),
-            no_space: AtomicBool::new(false),
+            failed_before_sync: AtomicBool::new(false),
             deleted_snapshot: None,
         }
     }
@@ -386,17 +429,18 @@ impl Log {
 
     /// Open the producer snapshot as of `at`, if there is one.
     fn open_snapshot(&self, at: Offset) -> io::Result<Option<Arc<dyn File>>> {
-        let path = self.dir.join(&snapshot::file_name(at));
-        match self.fs.open(&path, OpenMode::Write) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            file => file.map(Some),
-        }
+        open_if_exists(&*self.fs, &self.dir.join(&snapshot::file_name(at)))
     }
 }
 
-fn push_txn_index(segment: &Segment, files: &mut Vec<Arc<dyn File>>) -> io::Result<()> {
-    if !segment.txn_index.is_empty()? {
-        files.push(segment.txn_index.file().get()?);
+fn open_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
+    match fs.open(path, OpenMode::Write) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        file => file.map(Some),
     }
-    Ok(())
+}
+
+/// The transaction index of the segment, if it has entries.
+fn txn_index(segment: &Segment) -> io::Result<Option<&LazyFile>> {
+    Ok((!segment.txn_index.is_empty()?).then(|| segment.txn_index.file()))
 }

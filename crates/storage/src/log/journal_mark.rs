@@ -360,14 +360,19 @@ impl Log {
         })
     }
 
-    /// The journal has `run` on disk, and will sync the logs in its list number `list` before it overwrites it. Returns
-    /// whether this log has to be added to the list, or `None` if the run does not count, because the mark is gone.
-    pub(crate) fn journaled(&mut self, run: Run, list: u64) -> Option<bool> {
+    /// The journal has a run up to `end` on disk, and will sync the logs in its list number `list` before it overwrites it.
+    /// Returns whether this log has to be added to the list, or `None` if the run does not count, because the mark is gone.
+    pub(crate) fn journaled(
+        &mut self,
+        generation: Generation,
+        end: SegmentEnd,
+        list: u64,
+    ) -> Option<bool> {
         let is_online = self.failure().is_none();
         let mark = self.mark.as_mut();
-        let mark = mark.filter(|mark| mark.generation == run.generation && is_online)?;
-        if run.end.place() > mark.durable.place() {
-            mark.durable = run.end;
+        let mark = mark.filter(|mark| mark.generation == generation && is_online)?;
+        if end.place() > mark.durable.place() {
+            mark.durable = end;
         }
         Some(mark.listed_in.replace(list) != Some(list))
     }

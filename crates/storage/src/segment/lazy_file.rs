@@ -54,8 +54,7 @@ impl LazyFile {
         self.dir.join(&self.name)
     }
 
-    /// Open the file if needed; it must exist. If two threads call this concurrently, both may open it and use their
-    /// own descriptor.
+    /// Open the file if needed; it must exist.
     pub(crate) fn get(&self) -> io::Result<Arc<dyn File>> {
         self.get_or_open(OpenMode::Write)
     }
@@ -67,6 +66,10 @@ impl LazyFile {
         }
         source.needs_disk()?;
         self.get()
+    }
+
+    pub(crate) fn get_if_open(&self) -> Option<Arc<dyn File>> {
+        self.slot.peek()
     }
 
     /// Whether the file is closed, and should stay so unless it is really needed.
@@ -95,17 +98,13 @@ impl LazyFile {
         }
         let file = self.fs.open(&self.path(), mode)?;
         // If another thread has pinned the file in the meantime, use that one: the name may now refer to another file.
-        if let Some(earlier) = self.slot.get() {
-            return Ok(earlier);
-        }
-        self.slot.keep(&file);
-        Ok(file)
+        Ok(self.slot.keep(&file))
     }
 
     /// Use `file`, which has another name, until [`Self::unpin`].
     pub(crate) fn install(&self, file: Arc<dyn File>) {
         self.slot.set_pinned(true);
-        self.slot.keep(&file);
+        self.slot.replace(&file);
     }
 
     /// Keep the file open until [`Self::unpin`], or forever, because another file is about to get its name. The caller

@@ -2,9 +2,11 @@
 //!
 //! A file stays open after its use, until the next checkpoint. Once half of all descriptors are in use, each file that is
 //! opened closes others that have not been used lately. Files that are in use cannot be closed, so once three quarters
-//! are in use, reads return fewer segments.
+//! are in use, reads return fewer segments. A file with unsynced writes has to be synced before it is closed. That is
+//! slow, so it happens only once seven eighths are in use.
 //!
-//! Nothing is counted: a new descriptor gets the lowest free number, so at least that many are in use.
+//! A new descriptor gets the lowest free number, so at least that many are in use. This tells how many the rest of the
+//! process has, mostly for connections.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,7 +23,7 @@ const MAX_CLOSED: usize = 2;
 /// It looks at no more than this many for that.
 const MAX_VISITED: usize = 32;
 
-static OPEN_FILES: Mutex<OpenFiles> = Mutex::new(OpenFiles(VecDeque::new()));
+static OPEN_FILES: Mutex<OpenFiles> = Mutex::new(OpenFiles::new());
 
 /// The descriptor of a file, while that is open.
 #[derive(Default)]
@@ -62,21 +64,29 @@ impl Slot {
         let _closed_without_the_lock = lock(&self.open).take_if(|_| !self.is_pinned());
     }
 
-    /// Keep `file`, which was just opened, and close others if descriptors are short.
-    pub(super) fn keep(self: &Arc<Self>, file: &Arc<dyn File>) {
+    /// Keep `file`, which was just opened, unless another thread was quicker. Returns the one that is kept.
+    pub(super) fn keep(self: &Arc<Self>, file: &Arc<dyn File>) -> Arc<dyn File> {
+        let kept = Arc::clone(lock(&self.open).get_or_insert_with(|| Arc::clone(file)));
+        self.register(&kept);
+        kept
+    }
+
+    /// Keep `file` in place of the one that may be open.
+    pub(super) fn replace(self: &Arc<Self>, file: &Arc<dyn File>) {
         let _closed_without_the_lock = lock(&self.open).replace(Arc::clone(file));
+        self.register(file);
+    }
+
+    /// Join the open files, and close others if descriptors are short.
+    fn register(self: &Arc<Self>, file: &Arc<dyn File>) {
         self.is_used.store(true, Ordering::Relaxed);
         let Some(number) = file.fd().map(|fd| fd.as_raw_fd() as usize) else {
             return;
         };
         let limit = descriptor_limit();
-        let mut files = lock(&OPEN_FILES);
-        // If connections have most descriptors, the files still get some.
-        let is_short = number >= limit / 2 && files.0.len() > limit / 8;
-        let released = files.add(self, is_short);
-        // Closing a file may wait for the disk.
-        drop(files);
-        drop(released);
+        let released = lock(&OPEN_FILES).add(self, number, limit);
+        // Closing a file may wait for the disk, so the lock is not held.
+        released.close();
     }
 
     /// After this returns with true, no other file closes this one.
@@ -91,46 +101,105 @@ impl Slot {
 
     /// Take the file out, if nothing needs it. A sync reports failed writes only on a descriptor that was open for them.
     fn take_if_idle(&self) -> Option<Arc<dyn File>> {
-        let is_idle =
-            |file: &Arc<dyn File>| Arc::strong_count(file) == 1 && !file.may_have_unsynced_writes();
-        let was_used = self.is_used.swap(false, Ordering::Relaxed);
-        lock(&self.open).take_if(|file| !was_used && !self.is_pinned() && is_idle(file))
+        lock(&self.open).take_if(|file| self.is_idle(file) && !file.may_have_unsynced_writes())
+    }
+
+    fn is_open_and_idle(&self) -> bool {
+        lock(&self.open)
+            .as_ref()
+            .is_some_and(|file| self.is_idle(file))
+    }
+
+    fn is_idle(&self, file: &Arc<dyn File>) -> bool {
+        !self.is_pinned() && Arc::strong_count(file) == 1
     }
 }
 
-/// The files that were opened, in the order in which they are visited. Some have been closed since.
-struct OpenFiles(VecDeque<Weak<Slot>>);
+struct OpenFiles {
+    /// The files that were opened, in the order in which they are visited. Some have been closed since.
+    slots: VecDeque<Weak<Slot>>,
+    /// The most descriptors that were lately seen in other use. A low number proves nothing, because it may only fill a gap.
+    others: usize,
+    /// Number of files that were opened since that was seen.
+    others_age: usize,
+}
 
 /// What [`OpenFiles::add`] may have the last references to.
 #[derive(Default)]
 struct Released {
     slots: Vec<Arc<Slot>>,
     files: Vec<Arc<dyn File>>,
+    /// Those that have to be synced before they are closed.
+    unsynced: Vec<Arc<Slot>>,
+}
+
+impl Released {
+    fn close(self) {
+        for slot in &self.unsynced {
+            if let Some(file) = slot.peek() {
+                file.sync_to_close();
+            }
+            let none_is_being_pinned = lock(&OPEN_FILES);
+            let _closed_without_the_lock = slot.take_if_idle();
+            drop(none_is_being_pinned);
+        }
+    }
 }
 
 impl OpenFiles {
-    /// Add a file, and visit some others: those that are closed are forgotten, and with `is_short` idle ones are closed.
-    fn add(&mut self, added: &Arc<Slot>, is_short: bool) -> Released {
+    const fn new() -> Self {
+        Self {
+            slots: VecDeque::new(),
+            others: 0,
+            others_age: 0,
+        }
+    }
+
+    /// Add a file whose descriptor has this `number`, and visit some others. Those that are closed are forgotten, and idle
+    /// ones are closed if descriptors are short.
+    fn add(&mut self, added: &Arc<Slot>, number: usize, limit: usize) -> Released {
+        let others = number.saturating_sub(self.slots.len());
+        self.others_age += 1;
+        if others >= self.others || self.others_age > limit {
+            (self.others, self.others_age) = (others, 0);
+        }
+        // If connections have most descriptors, the files still get some.
+        let has_share = self.slots.len() > limit / 8;
+        let mut released = self.visit(has_share && self.in_use() >= limit / 2);
+        let to_sync = self.in_use().saturating_sub(limit / 8 * 7);
+        released.unsynced.truncate(to_sync.min(MAX_CLOSED));
+        if !added.is_listed.swap(true, Ordering::Relaxed) {
+            self.slots.push_back(Arc::downgrade(added));
+        }
+        released
+    }
+
+    /// An estimate of the number of descriptors that the process has.
+    fn in_use(&self) -> usize {
+        self.others + self.slots.len()
+    }
+
+    fn visit(&mut self, is_short: bool) -> Released {
         let mut released = Released::default();
         let visits = if is_short { MAX_VISITED } else { MAX_CLOSED };
-        for _ in 0..visits.min(self.0.len()) {
-            let Some(slot) = self.0.pop_front().and_then(|slot| slot.upgrade()) else {
+        for _ in 0..visits.min(self.slots.len()) {
+            let Some(slot) = self.slots.pop_front().and_then(|slot| slot.upgrade()) else {
                 continue;
             };
-            if is_short {
+            if is_short && !slot.is_used.swap(false, Ordering::Relaxed) {
                 released.files.extend(slot.take_if_idle());
+                if slot.is_open_and_idle() {
+                    released.unsynced.push(Arc::clone(&slot));
+                }
             }
             match slot.is_open() {
-                true => self.0.push_back(Arc::downgrade(&slot)),
+                true => self.slots.push_back(Arc::downgrade(&slot)),
                 false => slot.is_listed.store(false, Ordering::Relaxed),
             }
             released.slots.push(slot);
             if released.files.len() == MAX_CLOSED {
                 break;
             }
-        }
-        if !added.is_listed.swap(true, Ordering::Relaxed) {
-            self.0.push_back(Arc::downgrade(added));
         }
         released
     }
@@ -160,7 +229,7 @@ mod tests {
 
     #[test]
     fn only_idle_files_are_closed_and_only_when_descriptors_are_short() {
-        let (dir, mut files) = (tempfile::tempdir().unwrap(), OpenFiles(VecDeque::new()));
+        let (dir, mut files) = (tempfile::tempdir().unwrap(), OpenFiles::new());
         let slots = [(); 6].map(|()| opened(&dir));
         let [pinned, held, written, synced, busy, _idle] = &slots;
         pinned.set_pinned(true);
@@ -169,17 +238,44 @@ mod tests {
             write_all_at(&*slot.get().unwrap(), &[b"x"], 0).unwrap();
         }
         synced.get().unwrap().sync_data().unwrap();
-        slots.iter().for_each(|slot| drop(files.add(slot, false)));
-        for (is_short, open) in [
-            (false, [true; 6]),
-            (true, [true, true, true, false, true, false]),
+        slots.iter().for_each(|slot| drop(files.add(slot, 0, 24)));
+        for (number, open) in [
+            (0, [true; 6]),
+            (16, [true, true, true, false, true, false]),
+            (23, [true, true, false, false, true, false]),
         ] {
             for _ in 0..10 {
                 busy.get().unwrap();
-                files.add(&opened(&dir), is_short);
+                files.add(&opened(&dir), number, 24).close();
             }
             let found = slots.each_ref().map(|slot| slot.is_open());
-            assert_eq!(found, open);
+            assert_eq!(found, open, "{number}");
+        }
+    }
+
+    #[test]
+    fn the_descriptors_in_use_do_not_creep_up() {
+        const LIMIT: usize = 160;
+        let dir = tempfile::tempdir().unwrap();
+        for (connections, is_written, most) in [
+            (0, false, 96),
+            (50, false, 96),
+            (0, true, 152),
+            (80, true, 152),
+        ] {
+            let mut files = OpenFiles::new();
+            let mut table = Vec::from_iter((connections..most).map(|_| Arc::new(Slot::default())));
+            for _ in 0..4 * LIMIT {
+                let free = table.iter().position(|slot| !slot.is_open());
+                let free =
+                    free.unwrap_or_else(|| panic!("{connections} connections, {most} in all"));
+                table[free] = opened(&dir);
+                let file = table[free].get().unwrap();
+                if is_written {
+                    write_all_at(&*file, &[b"x"], 0).unwrap();
+                }
+                files.add(&table[free], connections + free, LIMIT).close();
+            }
         }
     }
 
@@ -187,7 +283,7 @@ mod tests {
     fn files_that_were_closed_otherwise_are_forgotten() {
         let dir = tempfile::tempdir().unwrap();
         for seed in seeds(10) {
-            let (mut random, mut files) = (Random(seed), OpenFiles(VecDeque::new()));
+            let (mut random, mut files) = (Random(seed), OpenFiles::new());
             let mut slots = [(); 10].map(|()| Arc::new(Slot::default()));
             for _ in 0..300 {
                 let slot = &mut slots[random.below_i64(10) as usize];
@@ -195,9 +291,9 @@ mod tests {
                     true => *slot = opened(&dir),
                     false => *lock(&slot.open) = opened(&dir).peek(),
                 }
-                files.add(slot, false);
-                assert!(files.0.len() <= 40, "seed {seed}");
-                let entries = files.0.iter();
+                files.add(slot, 0, 1024);
+                assert!(files.slots.len() <= 40, "seed {seed}");
+                let entries = files.slots.iter();
                 let own = entries.filter(|entry| entry.as_ptr() == Arc::as_ptr(slot));
                 assert_eq!(own.count(), 1, "seed {seed}");
             }

@@ -196,6 +196,31 @@ fn batches_appended_during_a_flush_are_part_of_the_next_one() {
 }
 
 #[test]
+fn a_flush_skips_a_missing_segment_only_if_the_log_has_deleted_it() {
+    for is_deleted_by_the_log in [true, false] {
+        let (disk, _, mut log, mut random) = prepared(Fault::ShortWrite);
+        for _ in 0..2 {
+            log.roll(Timestamp(0)).unwrap();
+            append(&mut log, &mut random).unwrap();
+        }
+        drop(log);
+        // After a recovery, the segments are closed and not synced.
+        let mut log = open(&disk);
+        let plan = log.flush_plan().unwrap();
+        if is_deleted_by_the_log {
+            log.flush().unwrap();
+            assert_eq!(log.delete_before(Offset(10)).unwrap(), 1);
+        } else {
+            let first = log.dir().join("00000000000000000000.log");
+            disk.remove_file(&first).unwrap();
+        }
+        let flushed = log.flushed(&plan, plan.run());
+        assert_eq!(flushed.is_ok(), is_deleted_by_the_log);
+        assert_eq!(log.recovery_point() == plan.upto(), is_deleted_by_the_log);
+    }
+}
+
+#[test]
 fn flush_messages_and_flush_ms_trigger_flushes() {
     let (_, _, mut log, mut random) = prepared(Fault::ShortWrite);
     let mut config = log.config().clone();

@@ -141,6 +141,9 @@ impl Rebuild<'_> {
                 snapshots.extend(self.replace_snapshot(&state)?);
             }
             batches += replay(segment, &mut state, end, reindex_from)?;
+            if is_recovered {
+                segment.close_files();
+            }
         }
         state.set_end(end);
         Ok((state, batches))

@@ -58,6 +58,10 @@ impl Loading<'_> {
             if valid < size {
                 return self.cut(index, size.into(), recovery_point);
             }
+            // There may be thousands. The next flush syncs them.
+            if index + 1 < self.segments.len() {
+                segment.close_files();
+            }
             expected = Some(end);
         }
         Ok(())

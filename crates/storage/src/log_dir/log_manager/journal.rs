@@ -231,7 +231,8 @@ impl Journal {
             });
             if is_copied {
                 open.ring.keep_entry(size);
-                runs.push((done.len(), run));
+                // Without its files, because a frame can have thousands of runs.
+                runs.push((done.len(), run.generation, run.end, run.has_rolled));
             }
             done.push(false);
         }
@@ -243,13 +244,13 @@ impl Journal {
             Err(error) => return self.give_up(error),
         };
         let mut has_many_open_files = false;
-        for (index, run) in runs {
+        for (index, generation, end, has_rolled) in runs {
             let mut log = logs[index].lock();
-            if run.has_rolled {
+            if has_rolled {
                 open.rolls += 1;
                 has_many_open_files |= open.rolls >= MAX_ROLLS || log.has_many_unflushed_segments();
             }
-            let is_new = log.journaled(run, open.list);
+            let is_new = log.journaled(generation, end, open.list);
             done[index] = is_new.is_some();
             if is_new == Some(true) {
                 open.logs.push(Arc::downgrade(&logs[index]));
