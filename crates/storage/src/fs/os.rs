@@ -19,7 +19,7 @@ use rustix::io::Errno;
 use super::FILE_MODE;
 use super::error::at_path;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
-use crate::lock::unpoisoned;
+use crate::lock::lock;
 use crate::platform::{self, FileSystem};
 
 /// Permissions of new directories.
@@ -324,12 +324,12 @@ impl File for OsFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let synced = self.sync();
-        let unreported = unpoisoned(self.unreported.lock()).take();
+        let unreported = lock(&self.unreported).take();
         unreported.map_or(synced, |error| self.after_write(Err(error)))
     }
 
     fn sync_to_close(&self) {
-        let mut unreported = unpoisoned(self.unreported.lock());
+        let mut unreported = lock(&self.unreported);
         if unreported.is_none() {
             *unreported = self.sync().err();
         }

@@ -2,7 +2,7 @@
 //! continue during the sync; the next flush covers them.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +10,7 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::partition_metadata;
 use crate::error::AppendError;
-use crate::fs::{File, Fs, OpenMode, is_no_space, is_out_of_descriptors};
+use crate::fs::{File, Fs, OpenMode, is_no_space, is_out_of_descriptors, open_if_exists};
 use crate::lock::lock;
 use crate::log::Log;
 use crate::log::journal_mark::SegmentEnd;
@@ -136,15 +136,14 @@ impl Log {
     ) -> Result<(), AppendError> {
         if let Err(error) = outcome {
             if plan.failed_before_sync.load(Ordering::Relaxed) || is_out_of_descriptors(&error) {
-                self.repeat_checkpoint();
-                return Err(self.io_error(error));
+                return Err(self.postpone_flush(error));
             }
             return Err(self.fail(error));
         }
         self.check_online()?;
         if plan.has_missed_files.load(Ordering::Relaxed) {
             self.check_unsynced_segments_exist()
-                .map_err(|error| self.io_error(error))?;
+                .map_err(|error| self.postpone_flush(error))?;
         }
         self.dir_synced = self.dir_synced.max(plan.dir_changes.unwrap_or(0));
         self.new_dir &= !plan.new_dir;
@@ -168,6 +167,12 @@ impl Log {
         self.unflushed_since = None;
         self.assert_invariants();
         self.advance_mark(plan.end.segment.base())
+    }
+
+    /// Handle an error that no sync has returned. If the log stays online, the next checkpoint flushes it.
+    fn postpone_flush(&mut self, error: io::Error) -> AppendError {
+        self.repeat_checkpoint();
+        self.io_error(error)
     }
 
     /// Fail if another program has removed a segment that the log still has. The journal must then keep its batches.
@@ -430,13 +435,6 @@ impl Log {
     /// Open the producer snapshot as of `at`, if there is one.
     fn open_snapshot(&self, at: Offset) -> io::Result<Option<Arc<dyn File>>> {
         open_if_exists(&*self.fs, &self.dir.join(&snapshot::file_name(at)))
-    }
-}
-
-fn open_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
-    match fs.open(path, OpenMode::Write) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => file.map(Some),
     }
 }
 
