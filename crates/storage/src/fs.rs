@@ -14,6 +14,7 @@ pub mod crash;
 mod error;
 pub mod fault;
 pub(crate) mod lock;
+pub(crate) mod open_files;
 pub mod os;
 mod source;
 

@@ -11,7 +11,6 @@ mod index_check;
 pub(crate) mod lazy_file;
 mod marker_index;
 pub(crate) mod offset_index;
-pub(crate) mod open_files;
 pub(crate) mod segment_set;
 mod sparse_index;
 pub(crate) mod time_index;

@@ -18,6 +18,7 @@ use rustix::io::Errno;
 
 use super::FILE_MODE;
 use super::error::at_path;
+use super::open_files::making_room;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
 use crate::lock::lock;
 use crate::platform::{self, FileSystem};
@@ -33,23 +34,26 @@ const COPY_CHUNK: u64 = 32 << 20;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsFs;
 
+/// Call `open`, which needs a descriptor for `path`.
+fn opening<T>(path: &Path, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    making_room(open).map_err(|error| at_path(error, path))
+}
+
 fn open_direct(options: &fs::OpenOptions, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
-    let opened = platform::current().open_direct(options, path);
-    let file = opened.map_err(|error| at_path(error, path))?;
+    let file = opening(path, || platform::current().open_direct(options, path))?;
     Ok(file.map(from_std))
 }
 
 impl Fs for OsFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let file = fs::OpenOptions::new()
+        let mut options = fs::OpenOptions::new();
+        options
             .read(true)
             .write(mode != OpenMode::Read)
             .create(matches!(mode, OpenMode::Create | OpenMode::Truncate))
             .truncate(mode == OpenMode::Truncate)
-            .mode(FILE_MODE)
-            .open(path)
-            .map_err(|error| at_path(error, path))?;
-        Ok(from_std(file))
+            .mode(FILE_MODE);
+        opening(path, || options.open(path)).map(from_std)
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
@@ -77,7 +81,7 @@ impl Fs for OsFs {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(dir).map_err(|error| at_path(error, dir))? {
+        for entry in opening(dir, || fs::read_dir(dir))? {
             let entry = entry?;
             if let Ok(name) = entry.file_name().into_string() {
                 let kind = entry.file_type()?;
@@ -134,11 +138,11 @@ impl Fs for OsFs {
     }
 
     fn copy(&self, from: &Path, to: &Path, len: u64) -> io::Result<()> {
-        let source = fs::File::open(from).map_err(|error| at_path(error, from))?;
+        let source = opening(from, || fs::File::open(from))?;
         let modified = source.metadata()?.modified()?;
         let mut options = fs::OpenOptions::new();
         options.write(true).create_new(true).mode(FILE_MODE);
-        let mut copy = options.open(to).map_err(|error| at_path(error, to))?;
+        let mut copy = opening(to, || options.open(to))?;
         let mut copied = 0;
         while copied < len {
             // The kernel copies the data, or shares it if the file system can.
@@ -179,7 +183,7 @@ impl Fs for OsFs {
         } else {
             dir
         };
-        let opened = fs::File::open(dir).map_err(|error| at_path(error, dir))?;
+        let opened = opening(dir, || fs::File::open(dir))?;
         platform::sync_all(&opened)
     }
 
@@ -193,7 +197,7 @@ impl Fs for OsFs {
     }
 
     fn whole(&self, path: &Path) -> io::Result<Option<Box<dyn WholeFs>>> {
-        let dir = fs::File::open(path).map_err(|error| at_path(error, path))?;
+        let dir = opening(path, || fs::File::open(path))?;
         let known = platform::current().syncs_file_system(&dir);
         Ok(known.then(|| Box::new(OsWholeFs(dir)) as _))
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use ottla_protocol::ids::Timestamp;
 
+use crate::fs::open_files::{Slot, are_descriptors_scarce};
 use crate::fs::{File, Fs, OpenMode, Source, write_atomically};
-use crate::segment::open_files::{Slot, are_descriptors_scarce};
 
 /// The directory of one log, shared by its segments. It changes when the directory is renamed for deletion.
 pub(crate) struct LogPath(ArcSwap<PathBuf>);

@@ -3,7 +3,7 @@
 //! A file stays open after its use, until the next checkpoint. Once half of all descriptors are in use, each file that is
 //! opened closes others that have not been used lately. Files that are in use cannot be closed, so once three quarters
 //! are in use, reads return fewer segments. A file with unsynced writes has to be synced before it is closed. That is
-//! slow, so it happens only once seven eighths are in use.
+//! slow, so it happens only once seven eighths are in use. If none is left all the same, whoever needs one closes a file.
 //!
 //! A new descriptor gets the lowest free number, so at least that many are in use. This tells how many the rest of the
 //! process has, mostly for connections.
@@ -27,7 +27,7 @@ static OPEN_FILES: Mutex<OpenFiles> = Mutex::new(OpenFiles::new());
 
 /// The descriptor of a file, while that is open.
 #[derive(Default)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     /// Not an `ArcSwap`, which visits all threads whenever it is changed or dropped.
     open: Mutex<Option<Arc<dyn File>>>,
     /// The file must stay open, because its name refers to another file or soon will.
@@ -41,7 +41,7 @@ pub(super) struct Slot {
 impl Slot {
     /// The file, if it is open.
     #[inline]
-    pub(super) fn get(&self) -> Option<Arc<dyn File>> {
+    pub(crate) fn get(&self) -> Option<Arc<dyn File>> {
         let file = self.peek()?;
         if !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
@@ -51,28 +51,28 @@ impl Slot {
 
     /// As [`Self::get`], but it does not count as a use.
     #[inline]
-    pub(super) fn peek(&self) -> Option<Arc<dyn File>> {
+    pub(crate) fn peek(&self) -> Option<Arc<dyn File>> {
         lock(&self.open).clone()
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         lock(&self.open).is_some()
     }
 
     /// Let go of the file, unless it is pinned.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         let _closed_without_the_lock = lock(&self.open).take_if(|_| !self.is_pinned());
     }
 
     /// Keep `file`, which was just opened, unless another thread was quicker. Returns the one that is kept.
-    pub(super) fn keep(self: &Arc<Self>, file: &Arc<dyn File>) -> Arc<dyn File> {
+    pub(crate) fn keep(self: &Arc<Self>, file: &Arc<dyn File>) -> Arc<dyn File> {
         let kept = Arc::clone(lock(&self.open).get_or_insert_with(|| Arc::clone(file)));
         self.register(&kept);
         kept
     }
 
     /// Keep `file` in place of the one that may be open.
-    pub(super) fn replace(self: &Arc<Self>, file: &Arc<dyn File>) {
+    pub(crate) fn replace(self: &Arc<Self>, file: &Arc<dyn File>) {
         let _closed_without_the_lock = lock(&self.open).replace(Arc::clone(file));
         self.register(file);
     }
@@ -90,18 +90,29 @@ impl Slot {
     }
 
     /// After this returns with true, no other file closes this one.
-    pub(super) fn set_pinned(&self, is_pinned: bool) {
+    pub(crate) fn set_pinned(&self, is_pinned: bool) {
         let _none_is_being_closed = lock(&OPEN_FILES);
         self.is_pinned.store(is_pinned, Ordering::SeqCst);
     }
 
-    pub(super) fn is_pinned(&self) -> bool {
+    pub(crate) fn is_pinned(&self) -> bool {
         self.is_pinned.load(Ordering::SeqCst)
     }
 
     /// Take the file out, if nothing needs it. A sync reports failed writes only on a descriptor that was open for them.
     fn take_if_idle(&self) -> Option<Arc<dyn File>> {
         lock(&self.open).take_if(|file| self.is_idle(file) && !file.may_have_unsynced_writes())
+    }
+
+    /// False if the file stays open, because it is needed or its sync has failed.
+    fn sync_and_close(&self) -> bool {
+        if let Some(file) = self.peek().filter(|file| file.may_have_unsynced_writes()) {
+            file.sync_to_close();
+        }
+        let none_is_being_pinned = lock(&OPEN_FILES);
+        let closed_without_the_lock = self.take_if_idle();
+        drop(none_is_being_pinned);
+        closed_without_the_lock.is_some()
     }
 
     fn is_open_and_idle(&self) -> bool {
@@ -136,12 +147,7 @@ struct Released {
 impl Released {
     fn close(self) {
         for slot in &self.unsynced {
-            if let Some(file) = slot.peek() {
-                file.sync_to_close();
-            }
-            let none_is_being_pinned = lock(&OPEN_FILES);
-            let _closed_without_the_lock = slot.take_if_idle();
-            drop(none_is_being_pinned);
+            slot.sync_and_close();
         }
     }
 }
@@ -179,6 +185,13 @@ impl OpenFiles {
         self.others + self.slots.len()
     }
 
+    /// The file whose turn it is, unless it has been dropped.
+    fn next_slot(&mut self) -> Option<Arc<Slot>> {
+        let slot = self.slots.pop_front()?.upgrade()?;
+        self.slots.push_back(Arc::downgrade(&slot));
+        Some(slot)
+    }
+
     fn visit(&mut self, is_short: bool) -> Released {
         let mut released = Released::default();
         let visits = if is_short { MAX_VISITED } else { MAX_CLOSED };
@@ -205,8 +218,26 @@ impl OpenFiles {
     }
 }
 
+/// Call `open`. While no descriptor is left for it, close an idle file and try again.
+pub(super) fn making_room<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match open() {
+            Err(error) if is_out_of_descriptors(&error) && close_one(&OPEN_FILES) => {}
+            result => return result,
+        }
+    }
+}
+
+/// False if none of the files can be closed.
+fn close_one(files: &Mutex<OpenFiles>) -> bool {
+    let count = lock(files).slots.len();
+    (0..count)
+        .filter_map(|_| lock(files).next_slot())
+        .any(|slot| slot.is_open_and_idle() && slot.sync_and_close())
+}
+
 /// Whether three quarters of the descriptors are in use.
-pub(super) fn are_descriptors_scarce() -> bool {
+pub(crate) fn are_descriptors_scarce() -> bool {
     match rustix::io::fcntl_dupfd_cloexec(io::stderr(), 0) {
         Ok(lowest) => lowest.as_raw_fd() as usize >= descriptor_limit() / 4 * 3,
         Err(error) => is_out_of_descriptors(&error.into()),
@@ -250,6 +281,25 @@ mod tests {
             }
             let found = slots.each_ref().map(|slot| slot.is_open());
             assert_eq!(found, open, "{number}");
+        }
+    }
+
+    #[test]
+    fn room_is_made_one_idle_file_at_a_time() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), Mutex::new(OpenFiles::new()));
+        let slots = [(); 4].map(|()| opened(&dir));
+        let [pinned, held, written, _idle] = &slots;
+        pinned.set_pinned(true);
+        let _in_a_response = held.get();
+        write_all_at(&*written.get().unwrap(), &[b"x"], 0).unwrap();
+        lock(&files).slots.extend(slots.iter().map(Arc::downgrade));
+        for (has_closed, open) in [
+            (true, [true, true, false, true]),
+            (true, [true, true, false, false]),
+            (false, [true, true, false, false]),
+        ] {
+            assert_eq!(close_one(&files), has_closed);
+            assert_eq!(slots.each_ref().map(|slot| slot.is_open()), open);
         }
     }
 
