@@ -6,12 +6,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use ottla_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use ottla_protocol::messages::{
     BrokerId, CreateTopicsRequest, DescribeGroupsRequest, GroupId, JoinGroupRequest,
 };
+use ottla_protocol::record::builder::BatchBuilder;
 use ottla_tests::client::{Client, fetch_request, produce_request, topic_name};
 use ottla_tests::groups::GroupMember;
 use ottla_tests::process::BrokerProcess;
@@ -203,6 +205,31 @@ async fn neither_rapid_rolls_nor_their_recovery_use_up_the_descriptors() {
 #[tokio::test]
 async fn more_partitions_can_be_written_than_there_are_descriptors() {
     write_with_few_descriptors(200, 2).await;
+}
+
+#[tokio::test]
+async fn a_log_with_more_segments_than_descriptors_is_compacted() {
+    const SEGMENTS: i64 = 200;
+    let first = records::now_ms() - 100_000;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = BrokerProcess::start_limited(Path::new(OTTLA), dir.path(), 160);
+    let mut client = Client::connect(broker.addr()).await;
+    (client.alter_brokers(&[("log.cleaner.backoff.ms", "100")])).await;
+    (client.create_topic("t", 1, &[("segment.ms", "1")])).await;
+    for offset in 0..SEGMENTS {
+        let mut batch = BatchBuilder::new();
+        batch.append(Timestamp(first + 10 * offset), Some(b"key"), Some(b"x"));
+        let request = produce_request("t", 0, batch.build().unwrap().to_bytes(), 1);
+        client.call(9, &request).await;
+    }
+    (client.alter_topic("t", &[("cleanup.policy", "compact")])).await;
+    let last_inactive = dir.path().join(format!("t-0/{:020}.log", SEGMENTS - 2));
+    eventually(|| match last_inactive.exists() {
+        true => Err("the last group is not compacted".into()),
+        false => Ok(()),
+    });
+    let read = client.fetch("t", 0, 0, 1 << 20).await;
+    assert_eq!(records::offsets(&read.records.unwrap())[0], SEGMENTS - 2);
 }
 
 /// Writes this many segments with acks=1, kills the broker, and writes as many again with acks=all.

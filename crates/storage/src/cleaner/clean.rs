@@ -80,8 +80,11 @@ struct Run<'a> {
     log: &'a PartitionLog,
     fs: Arc<dyn Fs>,
     dir: Arc<LogPath>,
-    /// The segments at the start of the run.
+    /// The segments from the start of the run that it has not replaced yet. A replaced segment keeps its files open
+    /// until it is dropped.
     set: Arc<SegmentSet>,
+    /// Base offset of the first segment at the start of the run.
+    start: Offset,
     /// Changes when the log is truncated.
     generation: u64,
     config: LogConfig,
@@ -105,11 +108,13 @@ pub(crate) fn clean(
     let mut run = {
         let locked = log.lock();
         locked.check_online()?;
+        let set = locked.reader().segment_set();
         Run {
             log,
             fs: locked.fs(),
             dir: locked.log_path(),
-            set: locked.reader().segment_set(),
+            start: set.first().base(),
+            set,
             generation: locked.reader().generation(),
             config: locked.config().clone(),
             target,
@@ -219,10 +224,8 @@ impl Run<'_> {
 
     /// Copy all segments that start below offset `upto`, group by group.
     fn copy(&mut self, map: &OffsetMap, upto: Offset) -> Result<(), CleanError> {
-        let start = self.set.first().base();
-        let segments = self.segments(start, upto);
-        let mut sizes = Vec::with_capacity(segments.len());
-        for (segment, _) in &segments {
+        let mut sizes = Vec::new();
+        for (segment, _) in self.segments(self.start, upto) {
             sizes.push(SegmentSizes {
                 base: segment.base(),
                 log: segment.size().into(),
@@ -237,8 +240,10 @@ impl Run<'_> {
         let mut transactions = Transactions::default();
         for range in group(&sizes, &limits, self.target.first_uncleanable) {
             // All files of a group are open while it is replaced: up to four for each segment.
-            for part in segments[range].chunks((descriptor_limit() / 32).max(2)) {
-                self.copy_group(part, map, &mut transactions)?;
+            for part in sizes[range].chunks((descriptor_limit() / 32).max(2)) {
+                let segments = self.segments(part[0].base, part[part.len() - 1].base.plus(1));
+                self.copy_group(&segments, map, &mut transactions)?;
+                self.set = Arc::new(self.set.without_first(part.len()));
             }
         }
         Ok(())
@@ -290,11 +295,10 @@ impl Run<'_> {
             max_content: self.limits.max_content,
             keeps_tombstones: self.keeps_tombstones,
         };
-        let first = self.set.first().base();
         let mut tally = Tally::new(self.config.index_interval_bytes);
         for (segment, end) in group {
             let from = segment.base();
-            transactions.expect(self.aborted(from, *end)?, from, from == first);
+            transactions.expect(self.aborted(from, *end)?, from, from == self.start);
             self.filter_segment(segment, &mut filter, transactions, &mut output, &mut tally)?;
         }
         self.keeps_tombstones = filter.keeps_tombstones;

@@ -7,6 +7,7 @@ use ottla_protocol::record::builder::BuildError;
 use ottla_protocol::record::record::RecordError;
 
 use crate::error::{AppendError, ReadError};
+use crate::fs::{is_no_space, is_out_of_descriptors};
 
 /// Why compaction of a log failed.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +59,9 @@ impl CleanError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::GivenUp | Self::Offline(_) => true,
-            Self::Io(error) => crate::fs::is_no_space(error),
+            Self::Io(error) | Self::Read(ReadError::Io(error)) => {
+                is_no_space(error) || is_out_of_descriptors(error)
+            }
             _ => false,
         }
     }
