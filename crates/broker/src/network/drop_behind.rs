@@ -6,7 +6,7 @@
 //! read-ahead, the following windows are already cached, but only because of this reader. It ends where the pages beyond
 //! the read-ahead are cached, too: those were there before the reader came, and other clients may be reading them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use ottla_storage::fs::File;
 use ottla_storage::platform;
@@ -37,7 +37,8 @@ impl std::fmt::Debug for DropBehind {
 
 /// A contiguous range of a file that is cached only because of this reader.
 struct Run {
-    file: Arc<dyn File>,
+    /// A connection can last for months, so it must not keep the descriptor or the disk space of a deleted segment.
+    file: Weak<dyn File>,
     from: u64,
     end: u64,
 }
@@ -65,21 +66,23 @@ impl DropBehind {
         let known = self
             .runs
             .iter()
-            .position(|run| Arc::ptr_eq(&run.file, file));
+            .position(|run| std::ptr::addr_eq(run.file.as_ptr(), Arc::as_ptr(file)));
         let mut run = match known.map(|index| self.runs.remove(index)) {
             // A response can end within a window; the next one starts there.
             Some(run) if run.end == position => run,
             interrupted if missed => {
                 let fresh = Run {
-                    file: Arc::clone(file),
+                    file: Arc::downgrade(file),
                     from: position,
                     end: position,
                 };
-                let stale = interrupted.map(Run::rest).or_else(|| self.remove_oldest());
+                let stale = interrupted
+                    .and_then(Run::rest)
+                    .or_else(|| self.remove_oldest());
                 self.runs.push(fresh.with(len));
                 return stale;
             }
-            interrupted => return interrupted.map(Run::rest),
+            interrupted => return interrupted.and_then(Run::rest),
         };
         run.end += len;
         let stale = run.take_stale();
@@ -93,11 +96,13 @@ impl DropBehind {
 
     /// Called when the connection closes: returns the remaining pages of all runs.
     pub fn finish(&mut self) -> impl Iterator<Item = Stale> + '_ {
-        self.runs.drain(..).map(Run::rest)
+        self.runs.drain(..).filter_map(Run::rest)
     }
 
     fn remove_oldest(&mut self) -> Option<Stale> {
-        (self.runs.len() >= RUNS).then(|| self.runs.remove(0).rest())
+        (self.runs.len() >= RUNS)
+            .then(|| self.runs.remove(0))?
+            .rest()
     }
 }
 
@@ -118,7 +123,7 @@ impl Run {
         }
         let upto = self.end - KEPT;
         let stale = Stale {
-            file: Arc::clone(&self.file),
+            file: self.file.upgrade()?,
             position: self.from,
             len: upto - self.from,
         };
@@ -126,12 +131,13 @@ impl Run {
         Some(stale)
     }
 
-    fn rest(self) -> Stale {
-        Stale {
+    /// `None` if the file has been closed.
+    fn rest(self) -> Option<Stale> {
+        Some(Stale {
             position: self.from,
             len: self.end - self.from,
-            file: self.file,
-        }
+            file: self.file.upgrade()?,
+        })
     }
 }
 
@@ -209,6 +215,16 @@ mod tests {
             let sent = behind.sent(&file, window * WINDOW, WINDOW, window == 0);
             assert_eq!(range(sent), None);
         }
+        assert_eq!(behind.finish().count(), 0);
+    }
+
+    #[test]
+    fn a_run_does_not_keep_its_file_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, mut behind) = (file(&dir, "a"), DropBehind::default());
+        behind.sent(&file, 0, WINDOW, true);
+        assert_eq!(Arc::strong_count(&file), 1);
+        drop(file);
         assert_eq!(behind.finish().count(), 0);
     }
 
