@@ -220,7 +220,8 @@ async fn a_log_with_more_segments_than_descriptors_is_compacted() {
         let mut batch = BatchBuilder::new();
         batch.append(Timestamp(first + 10 * offset), Some(b"key"), Some(b"x"));
         let request = produce_request("t", 0, batch.build().unwrap().to_bytes(), 1);
-        client.call(9, &request).await;
+        let response = client.call(9, &request).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
     (client.alter_topic("t", &[("cleanup.policy", "compact")])).await;
     let last_inactive = dir.path().join(format!("t-0/{:020}.log", SEGMENTS - 2));
@@ -230,6 +231,8 @@ async fn a_log_with_more_segments_than_descriptors_is_compacted() {
     });
     let read = client.fetch("t", 0, 0, 1 << 20).await;
     assert_eq!(records::offsets(&read.records.unwrap())[0], SEGMENTS - 2);
+    // With this limit a group has five segments. After a failed run, the next one would have merged the first groups.
+    assert!(dir.path().join(format!("t-0/{:020}.log", 5)).exists());
 }
 
 /// Writes this many segments with acks=1, kills the broker, and writes as many again with acks=all.

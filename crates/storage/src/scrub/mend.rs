@@ -200,7 +200,10 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         let closed = set.from(self.log.reader().local_start_offset()).windows(2);
         let bases = closed.map(|pair| pair[0].base());
         let later = (bases.clone()).filter(|base| damaged < *base && *base < self.compacted_below);
-        for base in later.rev().chain(bases.filter(|base| *base <= damaged)) {
+        let order = Vec::from_iter(later.rev().chain(bases.filter(|base| *base <= damaged)));
+        // It would keep the files of all replaced segments open.
+        drop(set);
+        for base in order {
             let mut walk = Walk::new(self.log, base)?;
             walk.discard();
             if let Some(Part::Damage(damage)) = walk.next() {
