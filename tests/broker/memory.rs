@@ -211,10 +211,14 @@ async fn more_partitions_can_be_written_than_there_are_descriptors() {
 async fn a_log_with_more_segments_than_descriptors_is_compacted() {
     const SEGMENTS: i64 = 200;
     let first = records::now_ms() - 100_000;
-    let dir = tempfile::tempdir().unwrap();
-    let broker = BrokerProcess::start_limited(Path::new(OTTLA), dir.path(), 160);
-    let mut client = Client::connect(broker.addr()).await;
+    let mut broker = TestBroker::start().await;
+    let mut client = broker.client().await;
     (client.alter_brokers(&[("log.cleaner.backoff.ms", "100")])).await;
+    broker.stop().await;
+
+    let dir = broker.data_dir();
+    let limited = BrokerProcess::start_limited(Path::new(OTTLA), dir, 160);
+    let mut client = Client::connect(limited.addr()).await;
     (client.create_topic("t", 1, &[("segment.ms", "1")])).await;
     for offset in 0..SEGMENTS {
         let mut batch = BatchBuilder::new();
@@ -224,7 +228,7 @@ async fn a_log_with_more_segments_than_descriptors_is_compacted() {
         assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     }
     (client.alter_topic("t", &[("cleanup.policy", "compact")])).await;
-    let last_inactive = dir.path().join(format!("t-0/{:020}.log", SEGMENTS - 2));
+    let last_inactive = dir.join(format!("t-0/{:020}.log", SEGMENTS - 2));
     eventually(|| match last_inactive.exists() {
         true => Err("the last group is not compacted".into()),
         false => Ok(()),
@@ -232,7 +236,7 @@ async fn a_log_with_more_segments_than_descriptors_is_compacted() {
     let read = client.fetch("t", 0, 0, 1 << 20).await;
     assert_eq!(records::offsets(&read.records.unwrap())[0], SEGMENTS - 2);
     // With this limit a group has five segments. After a failed run, the next one would have merged the first groups.
-    assert!(dir.path().join(format!("t-0/{:020}.log", 5)).exists());
+    assert!(dir.join(format!("t-0/{:020}.log", 5)).exists());
 }
 
 /// Writes this many segments with acks=1, kills the broker, and writes as many again with acks=all.
