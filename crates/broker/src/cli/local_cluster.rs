@@ -2,7 +2,7 @@
 //! that it can be killed.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
@@ -103,10 +103,17 @@ async fn serve(args: &ServeArgs, nodes: u8, children: &mut Vec<Child>) -> io::Re
 fn free_addresses(count: u8) -> io::Result<Vec<String>> {
     let sockets = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
     let sockets = sockets.collect::<io::Result<Vec<_>>>()?;
-    let addresses = sockets
-        .iter()
-        .map(|socket| Ok(socket.local_addr()?.to_string()));
-    addresses.collect()
+    sockets.iter().map(reserve).collect()
+}
+
+/// Leaves a closed connection on the port of `listener`. For a minute, the system then gives that port only to a process
+/// that asks for it by its number, so no other program gets it before the node listens.
+fn reserve(listener: &TcpListener) -> io::Result<String> {
+    let address = listener.local_addr()?;
+    let _client = TcpStream::connect(address)?;
+    // The side that closes first stays in TIME_WAIT.
+    drop(listener.accept()?);
+    Ok(address.to_string())
 }
 
 fn command(args: &ServeArgs, id: usize, address: &str, all: &[String]) -> io::Result<Command> {
@@ -143,4 +150,24 @@ fn command(args: &ServeArgs, id: usize, address: &str, all: &[String]) -> io::Re
         .stdout(Stdio::piped())
         .process_group(0);
     Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    #[test]
+    fn the_ports_of_the_voters_stay_reserved() {
+        for address in free_addresses(3).unwrap() {
+            let bind = |reuse| {
+                let socket = TcpSocket::new_v4().unwrap();
+                socket.set_reuseaddr(reuse).unwrap();
+                socket.bind(address.parse().unwrap())
+            };
+            assert_eq!(bind(false).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+            bind(true).unwrap();
+        }
+    }
 }
