@@ -245,11 +245,13 @@ fn applied_keys_are_used() {
         let field = key.name.replace('.', "_");
         // Keys that differ by listener are read by name.
         // `tiered_topic.rs` adds the unit to the name.
-        let is_read_by_name = text.contains(&format!("{}\"", key.name))
-            || (key.name.rsplit_once('.'))
-                .is_some_and(|(stem, _)| text.contains(&format!("number(\"{stem}\")")));
+        let is_read_by_name = || {
+            text.contains(&format!("{}\"", key.name))
+                || (key.name.rsplit_once('.'))
+                    .is_some_and(|(stem, _)| text.contains(&format!("number(\"{stem}\")")))
+        };
         assert!(
-            words.contains(field.as_str()) || is_read_by_name,
+            words.contains(field.as_str()) || is_read_by_name(),
             "{}: {field} is not used; should its class be NoEffect?",
             key.name
         );

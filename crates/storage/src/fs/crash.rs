@@ -416,6 +416,12 @@ impl Node {
     }
 }
 
+/// As `resize` with zeros, which a debug build would write one by one.
+fn set_len(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.append(&mut vec![0; len - bytes.len()]);
+}
+
 impl Content {
     fn sync(&mut self) {
         self.durable.clone_from(&self.live);
@@ -429,9 +435,10 @@ impl Content {
             found.truncate(self.shortest);
         }
         if has_new_len {
-            found.resize(self.live.len(), 0);
+            set_len(&mut found, self.live.len());
         } else if found.len() + 1 < self.live.len() && keeps() {
-            found.resize(found.len().midpoint(self.live.len()), 0);
+            let len = found.len().midpoint(self.live.len());
+            set_len(&mut found, len);
         }
         for (index, block) in found.chunks_mut(BLOCK).enumerate() {
             let written = self.live.get(index * BLOCK..).unwrap_or_default();
@@ -475,10 +482,10 @@ impl File for CrashFile {
 
     fn write_vectored_at(&self, bufs: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
         self.fs.before_change();
-        let bytes: Vec<u8> = bufs.iter().flat_map(|buf| buf.iter().copied()).collect();
+        let bytes = bufs.iter().map(|buf| &**buf).collect::<Vec<_>>().concat();
         self.with(|Content { live, .. }| {
             let (at, end) = (at as usize, at as usize + bytes.len());
-            live.resize(live.len().max(end), 0);
+            set_len(live, live.len().max(end));
             live[at..end].copy_from_slice(&bytes);
             bytes.len()
         })
@@ -492,7 +499,7 @@ impl File for CrashFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.fs.before_change();
         self.with(|content| {
-            content.live.resize(len as usize, 0);
+            set_len(&mut content.live, len as usize);
             content.shortest = content.shortest.min(len as usize);
         })
     }

@@ -70,7 +70,7 @@ impl<'a, E> Entries<'a, E> {
         if self.used + self.size > self.block.len() {
             self.at += self.used as u64;
             self.used = 0;
-            self.block.resize(BLOCK * self.size, 0);
+            self.block = vec![0; BLOCK * self.size];
             let read = read_up_to(self.file, &mut self.block, self.at)?;
             self.block.truncate(read - read % self.size);
         }
