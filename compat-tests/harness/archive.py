@@ -100,7 +100,7 @@ class Archive:
             except session.KafkaError:
                 return False
             return True
-        wait_until(has_answer, f"an offset of {self.topic} for {timestamp}", PATIENCE_S, pause_s=0.2)
+        assert_eventually(has_answer, f"an offset of {self.topic} for {timestamp}", PATIENCE_S, pause_s=0.2)
         return found[0]
 
     def wait_for_tier(self, offset: int) -> None:
@@ -135,5 +135,5 @@ def until_ok(connection: wire.Connection, api: schema.Api, version: int, body: d
     def is_ok() -> bool:
         answer.update(connection.call(api, version, body))
         return answer["error_code"] == 0
-    wait_until(is_ok, api.name, PATIENCE_S, pause_s=0.1)
+    assert_eventually(is_ok, api.name, PATIENCE_S, pause_s=0.1)
     return answer

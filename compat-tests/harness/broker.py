@@ -22,6 +22,8 @@ from .waiting import TooLate
 
 START_TIMEOUT_S = 180
 STOP_TIMEOUT_S = 180
+# What Rust prints for a panic, and before it aborts.
+PANIC = re.compile(rb"panicked at|has overflowed its stack|memory allocation of \d+ bytes failed")
 SMALL_CLUSTER = {
     "offsets.topic.replication.factor": "1",
     "transaction.state.log.replication.factor": "1",
@@ -184,7 +186,7 @@ class Started:
         """Adds to `panics` the place and the message of those that were printed since the last search."""
         with contextlib.suppress(FileNotFoundError), open(self.log, "rb") as log:
             log.seek(self.searched_bytes)
-            self.panics += [b" ".join((line + next(log, b"")).split()).decode(errors="replace") for line in log if b"panicked at" in line]
+            self.panics += [b" ".join((line + next(log, b"")).split()).decode(errors="replace") for line in log if PANIC.search(line)]
             self.searched_bytes = log.tell()
 
     def tail(self):
@@ -298,13 +300,18 @@ class Brokers:
         if self.external:
             return self.external
         key = tuple(sorted((properties or {}).items()))
-        broker = self.shared.get(key)
-        if broker is None or broker.process.poll() is not None:
-            if broker:
-                self.adopt(broker)
-            broker = self.shared[key] = self.make(dict(key))
-            broker.start()
-        return broker
+        self.remove_dead()
+        if key not in self.shared:
+            self.shared[key] = self.make(dict(key))
+            self.shared[key].start()
+        return self.shared[key]
+
+    def remove_dead(self) -> None:
+        """No suite stops a shared broker, so its end counts as a panic."""
+        for key, broker in list(self.shared.items()):
+            if broker.process and broker.process.poll() is not None:
+                broker.panics.append(f"a shared broker has exited with {broker.process.returncode}: {broker.tail()}")
+                self.adopt(self.shared.pop(key))
 
     def own(self, properties=None, release=None):
         """A fresh broker that the case may stop, kill and look into; its data directory is formatted for `release`."""
@@ -326,6 +333,7 @@ class Brokers:
 
     def take_panics(self) -> list[str]:
         """The panics of all brokers since the last call."""
+        self.remove_dead()
         found = []
         for broker in [*self.ended, *self.fresh, *self.shared.values()]:
             if isinstance(broker, Ottla):
@@ -336,6 +344,6 @@ class Brokers:
         return found
 
     def close(self):
+        self.fresh += self.shared.values()
+        self.shared.clear()
         self.close_fresh()
-        for broker in self.shared.values():
-            broker.close()

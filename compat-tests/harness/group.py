@@ -124,10 +124,10 @@ class Story:
         return (f"owners {owned}, produced {self.ledger.produced}, committed {self.ledger.committed}, "
                 f"unread {self.ledger.unread()[:6]}")
 
-    def balanced(self, within=WAIT_S):
+    def balanced(self, within=WAIT_S, failure=TooLate):
         """Waits until the members that run own everything, and each reads on."""
         members = set(self.members)
-        self.wait(f"balanced over {sorted(members)}", lambda: self.ledger.balanced(members), within, TooLate)
+        self.wait(f"balanced over {sorted(members)}", lambda: self.ledger.balanced(members), within, failure)
         self.flowing()
 
     def flowing(self):
@@ -189,7 +189,7 @@ def broker_kill(story):
     with story.traffic.away():
         story.broker.kill()
         story.broker.start()
-    story.balanced()
+    story.balanced(failure=StillWrong)
 
 
 def broker_kill_new_members(story):
@@ -201,7 +201,7 @@ def broker_kill_new_members(story):
         story.broker.start()
     story.start("e")
     story.start("f")
-    story.balanced()
+    story.balanced(failure=StillWrong)
 
 
 def nothing_lost(story):

@@ -20,7 +20,7 @@ from functools import partial
 
 from . import kcat, schema, session, wire
 from .batch import batch
-from .waiting import TooLate, retrying, wait_until
+from .waiting import StillWrong, TooLate, retrying, wait_until
 
 COUNTED, TRANSACTED = "counted", "transacted"
 # Each node leads one partition of both topics.
@@ -151,7 +151,7 @@ class RawLoad:
                 self.note(client, failure)
             if self.stopping.is_set() and seconds == float("inf"):
                 raise Stopped
-        raise TooLate(f"no success within {seconds} s: {self.last_failures}")
+        raise StillWrong(f"no success within {seconds} s: {self.last_failures}")
 
     def note(self, client: Client, failure: Exception) -> None:
         self.last_failures[threading.current_thread().name] = f"{time.strftime('%T', time.gmtime())} {failure!r}"

@@ -11,6 +11,7 @@ import traceback
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from .context import Context
 from .tools import Unavailable
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
@@ -60,6 +61,8 @@ class Suite:
     cases: list = field(default_factory=list)
     # Its time limits are so short that no other suite may run beside it.
     alone: bool = False
+    # Compiles its programs before any suite starts, if that takes more than seconds.
+    build: Callable | None = None
 
     def case(self, function):
         """Registers a case under the function's name; its docstring is its rule."""
@@ -106,6 +109,9 @@ class ProgramSuite:
 
     def names(self):
         return self.cases
+
+    def build(self, context: Context) -> None:
+        self.command(context)
 
     def run(self, context):
         """Yields a `Result` for every case."""

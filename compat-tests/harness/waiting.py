@@ -1,5 +1,6 @@
 """Waiting for what only asking again can tell."""
 
+import contextlib
 import itertools
 import time
 from collections.abc import Callable, Iterator
@@ -11,6 +12,15 @@ class TooLate(AssertionError):
 
 class StillWrong(TooLate):
     """Records or answers did not become what they have to be. A case that fails with this is never repeated."""
+
+
+@contextlib.contextmanager
+def within(seconds: float, what: str) -> Iterator[None]:
+    """For a block that would take much longer than this if it waited for something that it must not wait for."""
+    started = time.monotonic()
+    yield
+    if (took := time.monotonic() - started) >= seconds:
+        raise TooLate(f"{what} took {took:.1f} s")
 
 
 def retrying(seconds: float, pause_s: float = 0.2) -> Iterator[int]:

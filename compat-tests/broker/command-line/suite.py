@@ -21,6 +21,7 @@ from harness.broker import ApacheKafka, Ottla
 from harness.context import Context
 from harness.kcat import kcat
 from harness.suite import CODECS, Skip, Suite
+from harness.waiting import wait_until, within
 
 SUITE = Suite("command-line", "ottla produce, consume, topic, group, cluster, quota, acl, user")
 SUITES = [SUITE]
@@ -130,10 +131,8 @@ def members_share_a_group(context: Context) -> None:
     command = ["ottla", "consume", topic, "--group", group, "--follow"]
     members = [subprocess.Popen(command, env=shell.environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE) for _ in range(2)]
     try:
+        wait_until(lambda: has_two_members(context.broker().bootstrap, group), "both members in the group", pause_s=0.2)
         deadline = time.monotonic() + 30
-        while not has_two_members(context.broker().bootstrap, group):
-            assert time.monotonic() < deadline, "the group has not got both members"
-            time.sleep(0.2)
         values = "".join(f"{number}:{number}\n" for number in range(1000)).encode()
         shell.run(f"ottla produce {topic} -K :", values)
         while sum(row["lag"] or 0 for row in described(shell, group)) or not described(shell, group)[0]["committedOffset"]:
@@ -284,8 +283,7 @@ def mistakes_are_explained(context: Context) -> None:
     """One sentence on standard error, at once, and an exit code."""
     shell, topic = Shell(context, context.broker().bootstrap), context.topic("small")
     shell.run(f"ottla topic create {topic} --partitions 1 --config max.message.bytes=1000")
-    started = time.monotonic()
-    for line, given, code, words in (
+    mistakes = (
             ("ottla consume no-such-topic", b"", 1, b"there is no such topic"),
             ("ottla topic create a/b", b"", 1, b"a/b"),
             (f"ottla topic create {topic}", b"", 1, b"exists already"),
@@ -296,10 +294,11 @@ def mistakes_are_explained(context: Context) -> None:
             (f"ottla produce {topic} -p 7", b"a\n", 1, b"no partition 7"),
             ("ottla group describe no-such-group", b"", 1, b"no group no-such-group"),
             ("ottla topic list -b 127.0.0.1:1", b"", 1, b"nothing listens there"),
-            ("ottla topic list --command-config no-such-file", b"", 78, b"no-such-file")):
-        told = shell.run(line, given, code)
-        assert words in told and told.count(b"\n") == 1, f"$ {line}\n{told!r}"
-    assert time.monotonic() - started < 10, "the answers are not quick"
+            ("ottla topic list --command-config no-such-file", b"", 78, b"no-such-file"))
+    with within(10, "the answers"):
+        for line, given, code, words in mistakes:
+            told = shell.run(line, given, code)
+            assert words in told and told.count(b"\n") == 1, f"$ {line}\n{told!r}"
     # Records that are small enough alone are written, however small the topic's batches have to be.
     lines = b"".join(b"%d " % number + b"x" * 500 + b"\n" for number in range(50))
     topic = context.topic("smaller")

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from harness import tools
+from harness.broker import PANIC
 from harness.container import Container, Image, Setup
 from harness.context import Context
 from harness.mounts import with_mounts
@@ -44,6 +45,8 @@ class Site:
             if failure:
                 self.context.note(f"{container.setup.hostname}:\n{container.output()[-3000:]}")
         self.keeper.communicate()
+        for container in self.containers:
+            assert not PANIC.search(container.log.read_bytes()), f"{container.setup.hostname} has panicked: {container.output()[-1500:]}"
 
     def volume(self) -> Path:
         return Path(tempfile.mkdtemp(dir=self.folder))

@@ -53,7 +53,9 @@ def binary(context: Context) -> Path:
 
 def run(*command: str | Path, **environment: str) -> str:
     """What a command prints; it must succeed."""
-    done = subprocess.run(command, env={**os.environ, **environment}, capture_output=True, text=True, timeout=600, check=False)
+    # The broker would take the caller's `KAFKA_*` variables for settings.
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("KAFKA_")}
+    done = subprocess.run(command, env={**inherited, **environment}, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == 0, f"{command[0]} exited with {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout + done.stderr
 

@@ -1,11 +1,11 @@
 """Hostile and broken bytes: the right refusal for each, and everybody else goes on being served."""
 
 import struct
-import time
 
 from harness import schema, session, wire
 from harness.batch import batch
 from harness.suite import Skip, Suite
+from harness.waiting import within
 
 SUITE = Suite("torture", "raw frames")
 SUITES = [SUITE]
@@ -310,11 +310,10 @@ def slow_consumers_hold_up_nobody(context):
         try:
             for slow in stuck:
                 slow.send(schema.FETCH, 11, session.fetch_body(topic, 0, 11, max_bytes=8 << 20))
-            started = time.monotonic()
-            for offset in range(20):
-                assert session.fetch(connection, topic, offset)["records"], f"nothing at offset {offset}"
-            took, growth = time.monotonic() - started, broker.rss_bytes() - before
-            assert took < 5, f"20 fetches beside them took {took:.1f} s"
+            with within(5, "20 fetches beside them"):
+                for offset in range(20):
+                    assert session.fetch(connection, topic, offset)["records"], f"nothing at offset {offset}"
+            growth = broker.rss_bytes() - before
             assert growth < RSS_GROWTH_LIMIT, f"grew by {growth >> 20} MiB"
         finally:
             for slow in stuck:
@@ -330,12 +329,10 @@ def half_requests_hold_up_nobody(context):
     try:
         for connection in stuck:
             connection.send_raw(struct.pack(">i", 50_000_000) + header(0, 7) + bytes(1000))
-        started = time.monotonic()
-        for _ in range(20):
-            with wire.Connection(broker.bootstrap) as connection:
-                connection.call(schema.API_VERSIONS, 0, {})
-        took = time.monotonic() - started
-        assert took < 5, f"20 requests took {took:.1f} s"
+        with within(5, "20 requests"):
+            for _ in range(20):
+                with wire.Connection(broker.bootstrap) as connection:
+                    connection.call(schema.API_VERSIONS, 0, {})
         assert broker.rss_bytes() < 1 << 30, f"{broker.rss_bytes() >> 20} MiB of memory"
     finally:
         for connection in stuck:

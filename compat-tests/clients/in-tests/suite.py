@@ -102,10 +102,14 @@ def python(context: Context) -> None:
 
 
 @SUITE.case
-def go(context: Context) -> None:
-    """go test, franz-go."""
+def go(context: Context, *flags: str) -> None:
+    """go test, franz-go. It has the options of `tools.go`, so that both use the same compiled packages."""
     file = example(context, "go", "greeting_test.go")
-    run(context, tools.program("go", "golang-go"), "test", "-mod=readonly", file, cwd=tools.ROOT / "clients/go")
+    run(context, tools.program("go", "golang-go"), "test", "-mod=readonly", "-trimpath", *flags, file, cwd=tools.ROOT / "clients/go",
+        environment={"CGO_ENABLED": "0"})
+
+
+SUITE.build = lambda context: go(context, "-c", "-o", os.devnull)
 
 
 @SUITE.case

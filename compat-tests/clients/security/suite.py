@@ -396,6 +396,11 @@ class SecuritySuite:
     def names(self) -> list[str]:
         return [name for client in CLIENTS for name in client.names()]
 
+    def build(self, _context: Context) -> None:
+        for client in CLIENTS:
+            if client.command:
+                client.command()
+
     def run(self, context: Context) -> Iterator[Result]:
         site = Site(context.temp(), [USER])
         broker = context.own_broker(site.properties())

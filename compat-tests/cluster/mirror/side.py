@@ -113,7 +113,7 @@ class Side:
             except FAILURES as failure:
                 last = failure
                 self.client.forget()
-        raise TooLate(f"no success at {self.bootstrap} within {PATIENCE_S} s: {last!r}")
+        raise StillWrong(f"no success at {self.bootstrap} within {PATIENCE_S} s: {last!r}")
 
     def ask(self, api: schema.Api, version: int, body: dict[str, Any]) -> dict[str, Any]:
         """The answer of any broker, with its errors."""

@@ -57,7 +57,7 @@ class Topics:
 
 
 def java(tasks: list[list[Any]]) -> list[tuple[bytes, bool]]:
-    command = tools.java_client(HERE / "AvroValues.java", HERE.parent / "avro")
+    command = tools.java_client(HERE / "AvroValues.java", tools.ROOT / "registry/avro")
     printed = subprocess.run(command, input="\n".join(map(json.dumps, tasks)).encode(), stdout=subprocess.PIPE, check=True).stdout
     return [(b64decode(payload), reads) for payload, reads in map(json.loads, printed.splitlines())]
 
