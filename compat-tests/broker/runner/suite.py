@@ -5,7 +5,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from harness import catalogue, changes, repeats
+from harness import catalogue, changes, repeats, slow_variants
 from harness.broker import PORTS_IN_BLOCK, Brokers, Ottla, Ports, free_port
 from harness.context import Context
 from harness.suite import FAILED, PASSED, SKIPPED, NotReached, Result, Suite
@@ -95,11 +95,35 @@ def a_panic_is_reported_once(_context: Context) -> None:
 
 
 @SUITE.case
+def the_end_of_a_shared_broker_is_a_panic(_context: Context) -> None:
+    """Unless the runner itself has ended it."""
+    brokers = Brokers(None)
+    for key, command in (("dead", ["false"]), ("running", ["sleep", "600"])):
+        brokers.shared[key] = Ottla({}, Path("ottla"))
+        brokers.shared[key].process = subprocess.Popen(command)
+    brokers.shared["dead"].process.wait()
+    found = brokers.take_panics()
+    brokers.close()
+    assert found == ["a shared broker has exited with 1: "], found
+    assert not brokers.take_panics()
+
+
+@SUITE.case
+def only_slow_variants_are_left_out(_context: Context) -> None:
+    """Each is a case of a quick suite that has others."""
+    suites = catalogue.load()
+    for name, slow in slow_variants.CASES.items():
+        kept = slow_variants.without(suites[name]).names()
+        assert suites[name].quick and kept and sorted([*kept, *slow]) == sorted(suites[name].names()), name
+
+
+@SUITE.case
 def a_change_selects_what_it_touches(_context: Context) -> None:
     """Pages, tests, a crate with suites of its own, and a suite that another one imports from."""
     for paths, expected in (("", ""), ("README.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup documentation"),
                             ("crates/storage/src/backup/tests.rs tests/src/lib.rs", "clippy tests"),
                             ("crates/schema/src/lib.rs", "clippy tests documentation avro-oracle schema-registry schema-values"),
+                            ("deploy/python/ottla/__init__.py", "scripts in-tests"), ("docs/helm.md", "helm documentation"),
                             ("compat-tests/broker/torture/suite.py", "scripts torture"),
                             ("compat-tests/documentation/page.py", "scripts command-line documentation")):
         found = changes.touched(paths.split())
