@@ -8,7 +8,8 @@ CASES = {
     # The snapshot is that of the case in which all controllers are gone.
     "cluster": ("controllers-die-in-turn", "all-controllers-are-gone", "late-with-a-snapshot"),
     "dump-log": ("records-inside-batches",),
-    "kafka-tools": ("producer-performance-in-transactions", "end-to-end-latency", "verifiable-classic"),
+    "kafka-tools": ("producer-performance-in-transactions", "end-to-end-latency", "verifiable-classic", "transactional-message-copier"),
+    "log-dirs": ("apache-kafka-after-a-kill",),
     "share-groups": ("performance-tool", "dead-letters"),
     "streams": ("word-count",),
     "streams-groups": ("join", "change-of-protocol", "kafka-streams-groups"),
