@@ -276,10 +276,14 @@ impl View<'_> {
         if let Some(topic) = self.image.topics.by_name(&name) {
             return self.topic(topic);
         }
-        let quota_exceeded = ResponseError::ThrottlingQuotaExceeded.code();
+        // The client only has to ask again after these. If the topic exists, this broker has not heard of it yet.
+        let temporary = [
+            ResponseError::ThrottlingQuotaExceeded.code(),
+            ResponseError::TopicAlreadyExists.code(),
+        ];
         let refusal = created
             .iter()
-            .find(|(of, code)| *of == name && *code != 0 && *code != quota_exceeded);
+            .find(|(of, code)| *of == name && *code != 0 && !temporary.contains(code));
         let error = match refusal {
             Some((_, code)) => {
                 ResponseError::try_from_code(*code).unwrap_or(ResponseError::UnknownServerError)

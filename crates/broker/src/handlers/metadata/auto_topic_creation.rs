@@ -75,7 +75,6 @@ pub(super) async fn auto_create(
         false => Ok(created.await),
     };
     match created {
-        // If another client created the topic in the meantime, the image contains it.
         Ok(Ok(response)) => response
             .topics
             .into_iter()

@@ -358,3 +358,21 @@ async fn every_version_encodes() {
             .unwrap();
     }
 }
+
+#[test]
+fn a_topic_that_another_broker_has_just_created_is_unknown_until_it_is_in_the_image() {
+    let (image, topic) = (MetadataImage::default(), named("orders"));
+    let view = View {
+        image: &image,
+        nodes: &[],
+        version: 12,
+    };
+    let answer = |of_controller: ResponseError| {
+        let created = [(topic.name.clone().unwrap(), of_controller.code())];
+        view.requested_topic(&topic, &created).error_code
+    };
+    let unknown = ResponseError::UnknownTopicOrPartition;
+    assert_eq!(answer(ResponseError::TopicAlreadyExists), unknown.code());
+    let refusal = ResponseError::InvalidReplicationFactor;
+    assert_eq!(answer(refusal), refusal.code());
+}
