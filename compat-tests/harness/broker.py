@@ -23,7 +23,7 @@ from .waiting import TooLate
 START_TIMEOUT_S = 180
 STOP_TIMEOUT_S = 180
 # What Rust prints for a panic, and before it aborts.
-PANIC = re.compile(rb"panicked at|has overflowed its stack|memory allocation of \d+ bytes failed")
+PANIC = re.compile(rb"panicked|has overflowed its stack|memory allocation of \d+ bytes failed")
 SMALL_CLUSTER = {
     "offsets.topic.replication.factor": "1",
     "transaction.state.log.replication.factor": "1",

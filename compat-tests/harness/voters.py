@@ -5,7 +5,7 @@ import subprocess
 import urllib.request
 
 from . import schema, wire
-from .broker import Ottla, Started, free_port
+from .broker import PANIC, Ottla, Started, free_port
 from .cluster import CLUSTER_ID, SESSIONS, Cluster, launch
 from .context import Context
 from .network import Network
@@ -56,7 +56,7 @@ class Voters(Cluster):
 
     def check_no_panic(self) -> None:
         for number, node in self.nodes.items():
-            assert b"panicked" not in node.log.read_bytes(), f"node {number} panicked"
+            assert not PANIC.search(node.log.read_bytes()), f"node {number} panicked"
 
     def quorum_status(self, node: Ottla) -> tuple[bool, dict]:
         """Whether `ottla quorum status` finds all voters well, and what it prints."""

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from harness.broker import Brokers
+from harness.broker import PANIC, Brokers
 from harness.context import Context
 from harness.suite import FAILED, Result, Skip, Suite
 
@@ -29,7 +29,7 @@ class Apart(Suite):
         try:
             [result] = Suite(self.name, self.version, cases=[(name, function)]).run(own)
             logs = {broker: broker.log.read_bytes() for broker in own.brokers.fresh if broker.log.exists()}
-            if any(b"panicked" in log for log in logs.values()):
+            if any(PANIC.search(log) for log in logs.values()):
                 result.outcome, result.reason = FAILED, f"a broker has panicked. {result.reason}"
             if result.outcome == FAILED:
                 context.notes += own.notes
