@@ -17,6 +17,7 @@ natural for the client, and prints on standard output, a line each and at once,
 Lines of any other form are notes. On SIGTERM it leaves the group and ends with 0 (a JVM with 143).
 """
 
+import contextlib
 import os
 import select
 import signal
@@ -31,32 +32,33 @@ class Member:
 
     def __init__(self, name, arguments, environment, hear):
         self.name, self.hear = name, hear
+        # In one pipe, the log of the client's library could land in the middle of a record's line.
         self.process = subprocess.Popen([str(word) for word in arguments], env={**os.environ, **environment},
-                                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                         start_new_session=True)
-        self.output = self.process.stdout.fileno()
-        os.set_blocking(self.output, False)
-        self.reading, self.begun, self.ended = threading.Lock(), b"", False
+        # The pipes that are still open, each with the beginning of its next line.
+        self.begun = {pipe.fileno(): b"" for pipe in (self.process.stdout, self.process.stderr)}
+        for pipe in self.begun:
+            os.set_blocking(pipe, False)
+        self.reading = threading.Lock()
         self.reader = threading.Thread(target=self.listen, daemon=True)
         self.reader.start()
 
     def listen(self):
-        while not self.ended:
-            select.select([self.output], [], [])
+        while pipes := list(self.begun):
+            select.select(pipes, [], [])
             self.hear_all()
 
     def hear_all(self):
         """Hears everything that the member has printed up to now, also from another thread."""
         with self.reading:
-            while not self.ended:
-                try:
-                    piece = os.read(self.output, 1 << 16)
-                except BlockingIOError:
-                    return
-                *lines, self.begun = (self.begun + piece).split(b"\n")
-                for line in lines:
-                    self.hear(self.name, line.decode(errors="replace"))
-                self.ended = not piece
+            for pipe in list(self.begun):
+                with contextlib.suppress(BlockingIOError):
+                    while piece := os.read(pipe, 1 << 16):
+                        *lines, self.begun[pipe] = (self.begun[pipe] + piece).split(b"\n")
+                        for line in lines:
+                            self.hear(self.name, line.decode(errors="replace"))
+                    del self.begun[pipe]
 
     def running(self):
         return self.process.poll() is None
@@ -79,3 +81,4 @@ class Member:
         """Hears its last words."""
         self.reader.join(LEAVE_TIMEOUT_S)
         self.process.stdout.close()
+        self.process.stderr.close()

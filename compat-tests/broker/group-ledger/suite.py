@@ -1,6 +1,7 @@
 """The groups' checker itself: a story that is right has no fault, and each kind of wrong one has its own."""
 
 from harness.ledger import Ledger
+from harness.member import Member
 from harness.suite import Suite
 
 SUITE = Suite("group-ledger", "the checker of groups")
@@ -59,3 +60,12 @@ def what_is_unread(_context):
     assert skipped.unread() == [(0, 1)] and not skipped.settled()
     assert not told(["a assigned 0 1", "b assigned 0"]).balanced({"a", "b"})
     assert not told(["a assigned 0", "b assigned"]).balanced({"a", "b"})
+
+
+@SUITE.case
+def a_log_line_does_not_tear_a_record(_context):
+    heard = []
+    member = Member("a", ["sh", "-c", "printf 'record 0 0'; echo refused >&2; echo ' 0:0'"], {}, lambda _, line: heard.append(line))
+    member.process.wait()
+    member.close()
+    assert sorted(heard) == ["record 0 0 0:0", "refused"], heard
