@@ -80,11 +80,15 @@ class Node:
     def write(self, *values: str) -> None:
         self.as_alice("-P", "-t", "orders", "-p", "0", input="\n".join(values).encode())
 
+    def group_table(self) -> str:
+        """The group's offsets and members. The rebalances below the table are left out, because a restart forgets them."""
+        return self.administer("group", "describe", "billing").split("\n\n")[0].rstrip()
+
     def read_as_group(self) -> list[str]:
         """What is new since the group's last commit."""
         read = self.as_alice("-G", "billing", "orders", "-e", "-q", "-X", "auto.offset.reset=earliest")
         # The last column has the member's host, until the broker has handled its departure.
-        wait_until(lambda: self.administer("group", "describe", "billing").rstrip().endswith("-"), "empty group", PATIENCE_S)
+        wait_until(lambda: self.group_table().endswith("-"), "empty group", PATIENCE_S)
         return read
 
     def state(self) -> dict[str, object]:
@@ -101,7 +105,7 @@ class Node:
             "ids": [topic["topic_id"] for topic in topics], "users": users, "quotas": quotas,
             "acls": sorted(json.dumps(acl) for acl in acls),
             "configs": self.administer("topic", "describe", "orders").split("CONFIG")[1],
-            "group": self.administer("group", "describe", "billing"),
+            "group": self.group_table(),
             "records": self.as_alice("-C", "-t", "orders", "-o", "beginning", "-e", "-q", "-f", "%p %o %T %s\n"),
         }
 
