@@ -75,7 +75,7 @@ impl LogDirFailure {
 
 /// False for a lack of disk space or file descriptors, which is transient, and for errors that affect the files of one
 /// log only.
-fn is_disk_error(error: &io::Error) -> bool {
+pub(super) fn is_disk_error(error: &io::Error) -> bool {
     let of_one_log = matches!(
         error.kind(),
         io::ErrorKind::NotFound

@@ -22,6 +22,7 @@ use crate::fs::Fs;
 use crate::log::append::RESERVE_AFTER;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
+use crate::log::log_dir_failure::is_disk_error;
 use crate::log::producer_state::ProducerState;
 use crate::log::read::LogReader;
 use crate::log::{Log, RollState, jitter_ms};
@@ -403,6 +404,19 @@ impl Loading<'_> {
         let segment = Segment::new(self.fs, &self.dir, base, 0, 0);
         self.segments.push(Arc::new(segment));
         Ok(())
+    }
+}
+
+/// The result of a read that the log can be opened without, or `None` if `segment` is damaged there. Only an open log can
+/// be mended, so one bad sector among its old batches must not keep it closed.
+fn unless_damaged<T>(segment: &Segment, read: Result<T, ReadError>) -> io::Result<Option<T>> {
+    match read {
+        Ok(value) => Ok(Some(value)),
+        Err(ReadError::Io(error)) if !is_disk_error(&error) => Err(error),
+        Err(error) => {
+            tracing::warn!(segment = %segment.log.path().display(), %error, "cannot read old batches of the segment; `ottla cluster scrub --start` looks for the damage");
+            Ok(None)
+        }
     }
 }
 

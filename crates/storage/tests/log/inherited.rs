@@ -1,10 +1,12 @@
-//! Files that an older release has left damaged, also below the recovery point and after a clean stop.
+//! Files that an older release or the disk has damaged, also below the recovery point and after a clean stop.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::Retention;
 use ottla_storage::fs::crash::CrashFs;
+use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::fs::{Fs, read_small, write_atomically};
 use ottla_storage::inspect::repair::plan;
 use ottla_storage::inspect::verify::dir::verify_dir;
@@ -144,4 +146,38 @@ fn a_damaged_output_of_compaction_replaces_nothing() {
     let life = Life::start(&disk);
     assert_eq!(read_small(&disk, segment, 1 << 20).unwrap(), Some(original));
     stop_and_verify(&life.manager, &disk);
+}
+
+#[test]
+fn an_unreadable_old_segment_does_not_keep_the_log_closed() {
+    let killed = stopped();
+    let life = Life::start(&killed);
+    life.produce(0, 100);
+    let killed_after_a_roll = CrashFs::default();
+    let life = Life::start(&killed_after_a_roll);
+    while life.log.reader().segments() == 1 {
+        life.log.flush().unwrap();
+        life.manager.checkpoint().unwrap();
+        life.produce(0, 100);
+    }
+    for disk in [stopped(), killed.kill(), killed_after_a_roll.kill()] {
+        let end = Life::start(&disk.kill()).log.reader().log_end_offset();
+        let faults = FaultFs::new(Arc::new(disk), Fault::ShortWrite);
+        faults.fail_reads(Some(Path::new("/data/t-0/00000000000000000000.log")));
+        let life = Life::start_on(Arc::new(faults.clone()));
+        assert_eq!(life.log.reader().log_end_offset(), end);
+        life.produce(0, 100);
+
+        faults.fail_reads(None);
+        assert_eq!(life.log.reader().log_start_offset(), Offset(0));
+        life.check();
+    }
+}
+
+#[test]
+fn damaged_headers_in_an_old_segment_do_not_keep_the_log_closed() {
+    let disk = with(&stopped(), ".log", |bytes| bytes[4000..].fill(0xff));
+    let log = Life::start(&disk).log;
+    assert_eq!(log.reader().log_start_offset(), Offset(0));
+    assert_eq!(log.reader().log_end_offset(), Offset(100));
 }

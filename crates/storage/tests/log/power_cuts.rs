@@ -43,7 +43,7 @@ impl Life {
         Self::start_on(Arc::new(disk.clone()))
     }
 
-    fn start_on(fs: Arc<dyn Fs>) -> Self {
+    pub(crate) fn start_on(fs: Arc<dyn Fs>) -> Self {
         let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
         let decide = |_: &TopicPartition, _| Disposition::Open(config(), Some(id(1)));
         let (manager, loaded) = LogManager::open(fs, vec![dir], &decide, 1, NOW).unwrap();

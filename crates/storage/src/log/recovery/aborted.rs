@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
-use super::{Loading, Rebuild};
+use super::{Loading, Rebuild, unless_damaged};
 use crate::error::ReadError;
 use crate::fs::{Source, is_no_space};
 use crate::segment::Segment;
@@ -106,7 +106,11 @@ fn plausible_entries(segment: &Segment, end: Offset) -> Result<(Vec<AbortedTxn>,
         .contains(&0)
     };
     for txn in entries.iter().filter(may_be_torn) {
-        is_whole = is_whole && has_marker(segment, txn)?;
+        // If the markers cannot be read, the index is all that is known of them.
+        let Some(is_there) = unless_damaged(segment, has_marker(segment, txn))? else {
+            break;
+        };
+        is_whole &= is_there;
     }
     Ok((entries, is_whole))
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
 use ottla_protocol::record::BatchHeader;
 
-use super::Loading;
 use super::files::Files;
+use super::{Loading, unless_damaged};
 use crate::error::ReadError;
 use crate::fs::{Fs, Source, is_no_space, remove_if_exists};
 use crate::log::log_config::LogConfig;
@@ -202,12 +202,10 @@ impl Rebuild<'_> {
             if count >= RECALL_SEGMENTS && seen >= RECALL_BATCHES {
                 break;
             }
-            let at_end = segment.find(state.end(), segment.size(), Source::Disk)?;
-            let end = at_end.map_or(u64::from(segment.size()), |batch| batch.position);
-            // Positions in a segment fit in 31 bits.
-            let index = &segment.offset_index;
-            let from = index.position_before(end as u32, RECALL_ENTRIES)?;
-            let batches = producer_batches(segment, from, end)?;
+            let read = last_producer_batches(segment, state.end());
+            let Some((from, batches)) = unless_damaged(segment, read)? else {
+                break;
+            };
             state.add_older_batches(&batches);
             seen += batches.len();
             if from > 0 {
@@ -218,8 +216,17 @@ impl Rebuild<'_> {
     }
 }
 
-/// The headers of idempotent producers' batches between two positions of a segment.
-fn producer_batches(segment: &Segment, from: u32, end: u64) -> Result<Vec<BatchHeader>, ReadError> {
+/// The position in a segment that is `RECALL_ENTRIES` before the offset `until`, and the headers of idempotent producers'
+/// batches between the two.
+fn last_producer_batches(
+    segment: &Segment,
+    until: Offset,
+) -> Result<(u32, Vec<BatchHeader>), ReadError> {
+    let at_end = segment.find(until, segment.size(), Source::Disk)?;
+    let end = at_end.map_or(u64::from(segment.size()), |batch| batch.position);
+    // Positions in a segment fit in 31 bits.
+    let index = &segment.offset_index;
+    let from = index.position_before(end as u32, RECALL_ENTRIES)?;
     let file = segment.log.get()?;
     let mut scan = BatchScan::headers(&*file, from.into(), end);
     let mut headers = Vec::new();
@@ -228,7 +235,7 @@ fn producer_batches(segment: &Segment, from: u32, end: u64) -> Result<Vec<BatchH
             headers.push(batch.header);
         }
     }
-    Ok(headers)
+    Ok((from, headers))
 }
 
 /// Apply the batches of a segment that are not included in the state yet, up to offset `end`.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
-use super::Loading;
 use super::removed::{Tail, set_aside};
+use super::{Loading, unless_damaged};
 use crate::error::ReadError;
 use crate::fs::{Source, remove_if_exists};
 use crate::log::leader_epoch::LeaderEpochs;
@@ -36,7 +36,7 @@ impl Loading<'_> {
             && last.base() == recovery_point
         {
             // It may have been flushed before it was rolled, and not since. Its batches are on disk, its indexes may not be.
-            before.check_indexes()?;
+            unless_damaged(before, before.check_indexes())?;
             if before.has_wrong_indexes() {
                 replace_indexes(before, self.config.index_interval_bytes)?;
             }
