@@ -9,7 +9,7 @@ use super::{COPY_BYTES, Platform, Portable};
 
 /// Send some of the `len` bytes at position `at` of `file`. Returns 0 at the end of the file.
 #[cfg(target_os = "macos")]
-pub(crate) fn send_file(
+pub fn send_file(
     socket: BorrowedFd<'_>,
     file: BorrowedFd<'_>,
     at: u64,
