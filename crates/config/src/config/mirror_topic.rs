@@ -93,7 +93,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The meaning of [`MirrorConfigs`].
+/// What the stored configs of a mirror topic mean.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mirror {
     pub source: String,
