@@ -138,6 +138,7 @@ def a_mirror_as_any_user(release: Release) -> None:
     release.apply({"mirrors": {"old": {"existingSecret": "client"}, "again": {"bootstrapServers": source.bootstrap}},
                    "podSecurityContext": {"runAsUser": 1000670000, "runAsGroup": 0, "fsGroup": 1000670000},
                    "extraVolumes": [{"name": "backups", "emptyDir": {}}], "extraVolumeMounts": [{"name": "backups", "mountPath": "/backups"}]})
+    release.wait_until_healthy("kafka-0")
     assert "orders" in release.execute("kafka-0", "ottla", "mirror", "plan", "again")
     release.execute("kafka-0", "ottla", "mirror", "start", "old")
     replace(release.inside(), written=source.written).check_records("orders")
