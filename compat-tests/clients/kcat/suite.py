@@ -24,7 +24,9 @@ def member(_story):
                     "heartbeat.interval.ms": environment["MEMBER_HEARTBEAT_MS"]}
         if environment["MEMBER_INSTANCE"]:
             settings["group.instance.id"] = environment["MEMBER_INSTANCE"]
-        return [tools.program("kcat", "kcat"), "-b", environment["MEMBER_BOOTSTRAP"], "-G", environment["MEMBER_GROUP"],
+        # It prints rebalances on standard error. Only one pipe keeps them in order with the records.
+        return ["sh", "-c", 'exec "$@" 2>&1', "sh",
+                tools.program("kcat", "kcat"), "-b", environment["MEMBER_BOOTSTRAP"], "-G", environment["MEMBER_GROUP"],
                 "-u", "-f", "record %p %o %s\\n", *(word for pair in settings.items() for word in ("-X", "=".join(pair))),
                 environment["MEMBER_TOPIC"]]
     return arguments, {}
