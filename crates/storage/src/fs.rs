@@ -19,7 +19,7 @@ pub mod os;
 mod source;
 
 pub use error::is_no_space;
-pub(crate) use error::{is_out_of_descriptors, unreachable_link};
+pub(crate) use error::{is_out_of_descriptors, is_unreadable, unreachable_link};
 pub use os::OsFs;
 pub use source::Source;
 
@@ -311,10 +311,8 @@ pub fn read_small(fs: &dyn Fs, path: &Path, limit: usize) -> io::Result<Option<V
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
     let mut bytes = vec![0; len];
-    let read = read_up_to(&*file, &mut bytes, 0);
-    let named =
-        |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-    bytes.truncate(read.map_err(named)?);
+    let read = read_up_to(&*file, &mut bytes, 0)?;
+    bytes.truncate(read);
     Ok(Some(bytes))
 }
 

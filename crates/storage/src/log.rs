@@ -344,7 +344,9 @@ impl Log {
         let error = Arc::new(error);
         tracing::error!(dir = %self.dir.get().display(), %error, "log taken offline");
         self.failure.get_or_init(|| Arc::clone(&error));
-        self.dir_failure.report(&error);
+        if !crate::fs::is_unreadable(&error) {
+            self.dir_failure.report(&error);
+        }
         self.dir_failure.count_log();
         AppendError::Storage(error)
     }

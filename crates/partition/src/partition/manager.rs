@@ -53,6 +53,7 @@ mod lost_metadata;
 mod missing_logs;
 mod moves;
 mod open_logs;
+mod replaced_logs;
 mod replicas;
 mod retention_checkpoint;
 mod returned_replicas;

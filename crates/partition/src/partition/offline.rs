@@ -25,6 +25,25 @@ pub(super) struct Cause {
     pub(super) message: String,
     /// Whether to retry.
     pub(super) is_transient: bool,
+    /// The disk could not read a part of the log.
+    is_unreadable: bool,
+}
+
+impl Cause {
+    pub(super) fn transient(message: &str) -> Self {
+        Self {
+            is_transient: true,
+            ..Self::lasting(message)
+        }
+    }
+
+    pub(super) fn lasting(message: &str) -> Self {
+        Self {
+            message: message.to_owned(),
+            is_transient: false,
+            is_unreadable: false,
+        }
+    }
 }
 
 impl From<&OpenError> for Cause {
@@ -32,6 +51,7 @@ impl From<&OpenError> for Cause {
         Self {
             message: error.to_string(),
             is_transient: error.may_pass(),
+            is_unreadable: error.is_unreadable(),
         }
     }
 }
@@ -45,6 +65,7 @@ struct State {
     causes: BTreeMap<TopicPartition, Cause>,
     next_retry: Duration,
     backoff: Duration,
+    last_replaced: Option<TopicPartition>,
 }
 
 impl OfflinePartitions {
@@ -84,6 +105,23 @@ impl OfflinePartitions {
         self.lock().causes.contains_key(partition)
     }
 
+    /// Whether the last attempt has failed because the disk could not read a part of the log.
+    pub(super) fn is_unreadable(&self, partition: &TopicPartition) -> bool {
+        (self.lock().causes.get(partition)).is_some_and(|cause| cause.is_unreadable)
+    }
+
+    /// The last partition whose unreadable log was replaced by an empty one.
+    pub(super) fn last_replaced(&self) -> Option<TopicPartition> {
+        self.lock().last_replaced.clone()
+    }
+
+    /// The backoff begins anew, because the next log may only be waiting for this one.
+    pub(super) fn set_last_replaced(&self, partition: &TopicPartition, now: Duration) {
+        let mut state = self.lock();
+        state.last_replaced = Some(partition.clone());
+        (state.next_retry, state.backoff) = (now + FIRST_BACKOFF, FIRST_BACKOFF);
+    }
+
     pub(super) fn len(&self) -> usize {
         self.lock().causes.len()
     }
@@ -116,8 +154,8 @@ mod tests {
 
     fn cause(is_transient: bool) -> Cause {
         Cause {
-            message: "no descriptors".to_owned(),
             is_transient,
+            ..Cause::lasting("no descriptors")
         }
     }
 

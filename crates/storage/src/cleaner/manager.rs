@@ -370,7 +370,7 @@ fn is_marked_as_dirty(log: &PartitionLog) -> bool {
 }
 
 /// Have a log cleaned from its start also after a restart, because it is about to get records that it may have removed.
-pub(crate) fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
+pub fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
     let (fs, path) = dirty_mark(log);
     write_atomically(&*fs, &path, &[])
 }

@@ -62,6 +62,8 @@ struct Content {
     durable: Vec<u8>,
     /// The smallest length since the last sync.
     shortest: usize,
+    /// Reads of this byte fail.
+    bad_byte: Option<u64>,
 }
 
 type Names = BTreeMap<String, usize>;
@@ -93,6 +95,12 @@ impl CrashFs {
     /// Report this many free bytes, or unlimited space for `None`. Writes succeed regardless.
     pub fn set_available(&self, bytes: Option<u64>) {
         *lock(&self.0.available) = bytes;
+    }
+
+    /// Let reads of this position in a file fail as those of a bad sector do, or of none. This outlasts renames and crashes.
+    pub fn set_bad_byte(&self, path: &Path, position: Option<u64>) -> io::Result<()> {
+        let (fs, node) = (self.clone(), self.disk().find(path)?);
+        CrashFile { fs, node }.with(|content| content.bad_byte = position)
     }
 
     /// Number of syncs so far: of files, of directories and of the whole file system.
@@ -468,12 +476,15 @@ impl CrashFile {
 
 impl File for CrashFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        self.with(|Content { live, .. }| {
+        self.with(|Content { live, bad_byte, .. }| {
             let rest = live.get(at as usize..).unwrap_or_default();
             let count = rest.len().min(buf.len());
+            if bad_byte.is_some_and(|bad| (at..at + count as u64).contains(&bad)) {
+                return Err(rustix::io::Errno::IO.into());
+            }
             buf[..count].copy_from_slice(&rest[..count]);
-            count
-        })
+            Ok(count)
+        })?
     }
 
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {

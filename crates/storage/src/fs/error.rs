@@ -23,10 +23,32 @@ struct PathError {
     error: io::Error,
 }
 
+fn without_path(error: &io::Error) -> &io::Error {
+    let inner = error.get_ref().and_then(|e| e.downcast_ref::<PathError>());
+    inner.map_or(error, |named| &named.error)
+}
+
+/// Mark the error of a read if the disk could not deliver the bytes.
+pub(super) fn of_read(error: io::Error) -> io::Error {
+    match Errno::from_io_error(without_path(&error)) {
+        Some(Errno::IO) => io::Error::new(error.kind(), Unreadable(error)),
+        _ => error,
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct Unreadable(io::Error);
+
+/// Whether the disk could not read a part of a file, as at a bad sector. Unlike a failed write, that says nothing about
+/// other files.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|it| it.is::<Unreadable>())
+}
+
 /// Whether the process or the system has run out of file descriptors, which is a transient error and no disk failure.
 pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
-    let inner = error.get_ref().and_then(|e| e.downcast_ref::<PathError>());
-    let code = inner.map_or(error, |named| &named.error).raw_os_error();
+    let code = without_path(error).raw_os_error();
     let limits = [Errno::MFILE, Errno::NFILE];
     limits
         .iter()

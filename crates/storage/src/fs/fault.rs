@@ -43,8 +43,6 @@ struct Plan {
     /// Opening a file below this directory blocks.
     held: Mutex<Option<PathBuf>>,
     released: Condvar,
-    /// Reading this file fails.
-    unreadable: Mutex<Option<PathBuf>>,
     /// Number of following syncs that fail.
     failing_syncs: AtomicU64,
     /// Number of following reads from the page cache that succeed.
@@ -66,7 +64,6 @@ impl FaultFs {
                 below: Mutex::default(),
                 held: Mutex::default(),
                 released: Condvar::new(),
-                unreadable: Mutex::default(),
                 failing_syncs: AtomicU64::new(0),
                 cached: AtomicU64::new(u64::MAX),
                 waits: AtomicU64::new(0),
@@ -96,11 +93,6 @@ impl FaultFs {
     /// Let the next `count` syncs fail, regardless of other calls in between.
     pub fn fail_syncs(&self, count: u64) {
         self.plan.failing_syncs.store(count, Ordering::SeqCst);
-    }
-
-    /// Let the reads of one file fail as those of a bad sector do, or of none.
-    pub fn fail_reads(&self, file: Option<&Path>) {
-        *lock(&self.plan.unreadable) = file.map(Path::to_owned);
     }
 
     /// Block every call that opens a file below `dir` until [`Self::release`], or until another directory is held.
@@ -308,9 +300,6 @@ struct FaultFile {
 impl File for FaultFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.plan.waits.fetch_add(1, Ordering::SeqCst);
-        if lock(&self.plan.unreadable).as_ref() == Some(&self.path) {
-            return Err(rustix::io::Errno::IO.into());
-        }
         self.inner.read_at(buf, at)
     }
 

@@ -41,7 +41,7 @@ fn opening<T>(path: &Path, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
 
 fn open_direct(options: &fs::OpenOptions, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
     let file = opening(path, || platform::current().open_direct(options, path))?;
-    Ok(file.map(from_std))
+    Ok(file.map(|file| wrap(file, Some(path))))
 }
 
 impl Fs for OsFs {
@@ -53,7 +53,7 @@ impl Fs for OsFs {
             .create(matches!(mode, OpenMode::Create | OpenMode::Truncate))
             .truncate(mode == OpenMode::Truncate)
             .mode(FILE_MODE);
-        opening(path, || options.open(path)).map(from_std)
+        opening(path, || options.open(path)).map(|file| wrap(file, Some(path)))
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
@@ -210,8 +210,13 @@ impl Fs for OsFs {
 
 /// A file that is open already.
 pub fn from_std(file: fs::File) -> Arc<dyn File> {
+    wrap(file, None)
+}
+
+fn wrap(file: fs::File, path: Option<&Path>) -> Arc<dyn File> {
     Arc::new(OsFile {
         file,
+        path: path.map(Box::from),
         without_nowait: OnceLock::new(),
         has_unsynced_writes: AtomicBool::new(false),
         unreported: Mutex::default(),
@@ -249,6 +254,8 @@ impl WholeFs for OsWholeFs {
 
 struct OsFile {
     file: fs::File,
+    /// Its name when it was opened, for the errors of reads.
+    path: Option<Box<Path>>,
     /// Set if reads from the page cache only are not supported, as on overlayfs, tmpfs and macOS: whether it is an
     /// in-memory file system.
     without_nowait: OnceLock<bool>,
@@ -289,9 +296,10 @@ impl OsFile {
 impl File for OsFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         loop {
-            match self.file.read_at(buf, at) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                result => return result,
+            match (self.file.read_at(buf, at), &self.path) {
+                (Err(error), _) if error.kind() == io::ErrorKind::Interrupted => {}
+                (Err(error), Some(path)) => return Err(at_path(error, path)),
+                (result, _) => return result,
             }
         }
     }
@@ -388,11 +396,20 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_read_names_its_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = OsFs.open(dir.path(), OpenMode::Read).unwrap();
+        let error = file.read_at(&mut [0], 0).unwrap_err().to_string();
+        assert!(error.starts_with(dir.path().to_str().unwrap()), "{error}");
+    }
+
+    #[test]
     fn the_next_sync_reports_that_a_sync_to_close_has_failed() {
         // A pipe cannot be synced.
         let (_, pipe) = io::pipe().unwrap();
         let mut file = OsFile {
             file: std::os::fd::OwnedFd::from(pipe).into(),
+            path: None,
             without_nowait: OnceLock::new(),
             has_unsynced_writes: AtomicBool::new(true),
             unreported: Mutex::default(),

@@ -1,12 +1,13 @@
 //! Failure of a data directory (`LogDirFailureChannel.java`). A disk error in one log takes all logs in the directory
-//! offline until the next start, because the state of the others is unknown.
+//! offline until the next start, because the state of the others is unknown. Unlike in Apache Kafka, a log that the
+//! disk only cannot read goes offline alone.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::error::OpenError;
-use crate::fs::{is_no_space, is_out_of_descriptors};
+use crate::fs::{is_no_space, is_out_of_descriptors, is_unreadable};
 
 /// Failure state of one data directory, shared by its logs.
 #[derive(Debug, Default)]
@@ -64,7 +65,7 @@ impl LogDirFailure {
     /// As [`Self::report`], for a log that cannot be opened.
     pub(crate) fn report_open_error(&self, error: OpenError) -> OpenError {
         match error {
-            OpenError::Io { dir, error } => OpenError::Io {
+            OpenError::Io { dir, error } if !is_unreadable(&error) => OpenError::Io {
                 dir,
                 error: self.report_error(error),
             },

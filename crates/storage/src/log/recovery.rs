@@ -407,8 +407,8 @@ impl Loading<'_> {
     }
 }
 
-/// The result of a read that the log can be opened without, or `None` if `segment` is damaged there. Only an open log can
-/// be mended, so one bad sector among its old batches must not keep it closed.
+/// The result of a read that the log can be opened without, or `None` if `segment` is damaged there. An open log serves
+/// its other records, and is mended without copying all of it.
 fn unless_damaged<T>(segment: &Segment, read: Result<T, ReadError>) -> io::Result<Option<T>> {
     match read {
         Ok(value) => Ok(Some(value)),

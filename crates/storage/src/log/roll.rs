@@ -8,7 +8,7 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::{BatchHeader, ValidBatch};
 
 use crate::error::AppendError;
-use crate::fs::{OpenMode, Source, remove_if_exists};
+use crate::fs::{OpenMode, Source, is_unreadable, remove_if_exists};
 use crate::log::append::RESERVE_AFTER;
 use crate::log::producer_state::snapshot;
 use crate::log::{Log, RollState, jitter_ms};
@@ -239,7 +239,7 @@ pub(super) fn first_timestamp(segment: &Segment) -> io::Result<Timestamp> {
     let file = segment.log.get()?;
     match segment.header_at(&*file, 0, segment.size(), Source::Disk) {
         Ok(batch) => Ok(batch.header.max_timestamp()),
-        Err(crate::error::ReadError::Io(error)) => Err(error),
+        Err(crate::error::ReadError::Io(error)) if !is_unreadable(&error) => Err(error),
         Err(_) => Ok(Timestamp::NONE),
     }
 }

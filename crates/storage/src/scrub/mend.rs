@@ -350,6 +350,8 @@ impl Writer<'_> {
                     .map_or(Offset(0), |it| it.last_stable_offset),
             });
             let known = self.known.remove(&header.base_offset());
+            // The start could not check an entry whose marker was unreadable.
+            let known = known.filter(|txn| txn.producer_id == header.producer_id());
             self.aborted.extend(known.or(copied));
         }
         Ok(())

@@ -4,14 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_storage::Retention;
 use ottla_storage::fs::crash::CrashFs;
-use ottla_storage::fs::fault::{Fault, FaultFs};
 use ottla_storage::fs::{Fs, read_small, write_atomically};
 use ottla_storage::inspect::repair::plan;
 use ottla_storage::inspect::verify::dir::verify_dir;
+use ottla_storage::log_manager::{Disposition, LogManager};
+use ottla_storage::{LogDir, Retention};
 
-use crate::power_cuts::Life;
+use crate::manager::{id, tp};
+use crate::power_cuts::{Life, NOW, config};
 use crate::support::stop_and_verify;
 
 /// Timestamp of the record at offset 10. All others are far older.
@@ -148,8 +149,8 @@ fn a_damaged_output_of_compaction_replaces_nothing() {
     stop_and_verify(&life.manager, &disk);
 }
 
-#[test]
-fn an_unreadable_old_segment_does_not_keep_the_log_closed() {
+/// A log after a clean stop, after a kill, and after a kill that has followed a roll.
+fn stopped_and_killed() -> [CrashFs; 3] {
     let killed = stopped();
     let life = Life::start(&killed);
     life.produce(0, 100);
@@ -160,18 +161,56 @@ fn an_unreadable_old_segment_does_not_keep_the_log_closed() {
         life.manager.checkpoint().unwrap();
         life.produce(0, 100);
     }
-    for disk in [stopped(), killed.kill(), killed_after_a_roll.kill()] {
-        let end = Life::start(&disk.kill()).log.reader().log_end_offset();
-        let faults = FaultFs::new(Arc::new(disk), Fault::ShortWrite);
-        faults.fail_reads(Some(Path::new("/data/t-0/00000000000000000000.log")));
-        let life = Life::start_on(Arc::new(faults.clone()));
-        assert_eq!(life.log.reader().log_end_offset(), end);
-        life.produce(0, 100);
+    [stopped(), killed.kill(), killed_after_a_roll.kill()]
+}
 
-        faults.fail_reads(None);
-        assert_eq!(life.log.reader().log_start_offset(), Offset(0));
-        life.check();
+#[test]
+fn a_bad_sector_costs_no_record_and_no_other_log() {
+    let (dir, mut refusals) = (Path::new("/data/t-0"), 0);
+    for whole in stopped_and_killed() {
+        let end = Life::start(&whole.kill()).log.reader().log_end_offset();
+        for entry in whole.list(dir).unwrap() {
+            let path = dir.join(&entry.name);
+            for position in (0..whole.stat(&path).unwrap().unwrap().len).step_by(256) {
+                let (disk, place) = (whole.kill(), format!("{} at {position}", entry.name));
+                disk.set_bad_byte(&path, Some(position)).unwrap();
+                let fs: Arc<dyn Fs> = Arc::new(disk.clone());
+                let data = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
+                let decide = |_: &_, _| Disposition::Open(config(), Some(id(1)));
+                let (manager, loaded) = LogManager::open(fs, vec![data], &decide, 1, NOW).unwrap();
+                if let [(_, error)] = &loaded.failed[..] {
+                    assert!(error.is_unreadable(), "{place}: {error}");
+                    assert_ne!(entry.name, "00000000000000000000.log", "it is an old one");
+                    refusals += 1;
+                }
+                let other = manager.create(&tp("other", 0), Some(id(2)), config(), NOW);
+                assert!(other.is_ok(), "{place}");
+
+                // The start may have deleted an obsolete snapshot.
+                drop(disk.set_bad_byte(&path, None));
+                let log = manager.create(&tp("t", 0), Some(id(1)), config(), NOW);
+                let log = log.unwrap();
+                assert_eq!(log.reader().log_start_offset(), Offset(0), "{place}");
+                assert_eq!(log.reader().log_end_offset(), end, "{place}");
+                Life { manager, log }.check();
+            }
+        }
     }
+    assert!(refusals > 0);
+}
+
+#[test]
+fn an_unreadable_first_batch_does_not_stop_appends() {
+    let disk = CrashFs::default();
+    let life = Life::start(&disk);
+    life.produce(0, 100);
+    life.manager.close(1).unwrap();
+    let disk = disk.kill();
+    let life = Life::start(&disk);
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    disk.set_bad_byte(segment, Some(0)).unwrap();
+    life.produce(0, 100);
+    assert_eq!(life.log.reader().log_end_offset(), Offset(2));
 }
 
 #[test]

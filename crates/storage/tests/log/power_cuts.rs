@@ -20,9 +20,9 @@ use ottla_storage::{AppendOrigin, Disposition, Fs, LogConfig, LogDir, LogManager
 use crate::manager::{id, tp};
 use crate::support::{end_txn, read_on, stop_and_verify};
 
-const NOW: Timestamp = Timestamp(0);
+pub(crate) const NOW: Timestamp = Timestamp(0);
 
-fn config() -> LogConfig {
+pub(crate) fn config() -> LogConfig {
     LogConfig {
         segment_bytes: 5000,
         index_interval_bytes: 100,
@@ -43,7 +43,7 @@ impl Life {
         Self::start_on(Arc::new(disk.clone()))
     }
 
-    pub(crate) fn start_on(fs: Arc<dyn Fs>) -> Self {
+    fn start_on(fs: Arc<dyn Fs>) -> Self {
         let dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
         let decide = |_: &TopicPartition, _| Disposition::Open(config(), Some(id(1)));
         let (manager, loaded) = LogManager::open(fs, vec![dir], &decide, 1, NOW).unwrap();

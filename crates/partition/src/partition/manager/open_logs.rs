@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use ottla_storage::cleaner::mark_as_dirty;
 use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog};
 use uuid::Uuid;
 
@@ -46,6 +47,7 @@ impl PartitionManager {
             return;
         }
         self.load_logs(&|partition| due.contains(partition));
+        self.set_aside_unreadable(&due);
         // Logs with a directory were retried above. The remaining ones have not been created yet.
         for id in due.iter().filter(|id| !self.logs.is_waiting(id)) {
             let _guard = self.lock_updates();
@@ -54,6 +56,13 @@ impl PartitionManager {
             {
                 let rules = topic.rules.load_full();
                 let created = self.create_partition(id, topic.id, &rules);
+                // The cleaner's checkpoint may still have the offset of a log that this one replaces.
+                if let Ok(new) = &created
+                    && rules.log.compact
+                    && let Err(error) = mark_as_dirty(new.log())
+                {
+                    ottla_runtime::warn!(partition = %id, %error, "cannot mark the new log as not compacted");
+                }
                 self.finish_open(id, slot, created);
             }
         }
@@ -202,10 +211,7 @@ impl PartitionManager {
             // Apache Kafka would delete a log that stays in the trash.
             let taken = self.logs.take_back_unopened(id, topic_id);
             taken.map_err(|error| Cause::from(&error))?;
-            return Err(Cause {
-                message: refusal.clone(),
-                is_transient: false,
-            });
+            return Err(Cause::lasting(refusal));
         }
         let created = (self.logs).create(id, Some(topic_id), rules.log.clone(), self.clock.now());
         let log = created.map_err(|error| Cause::from(&error))?;
@@ -268,10 +274,7 @@ impl PartitionManager {
 
 /// The log may be in a failed data directory, so no empty log may be created in its place.
 fn missing_log() -> Cause {
-    Cause {
-        message: "a data directory has failed, and the log is in none of the others".to_owned(),
-        is_transient: false,
-    }
+    Cause::lasting("a data directory has failed, and the log is in none of the others")
 }
 
 fn log_report(loaded: &LoadReport) {

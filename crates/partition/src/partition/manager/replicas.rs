@@ -6,13 +6,9 @@ use tokio::sync::mpsc;
 
 use super::PartitionManager;
 use crate::lock::lock;
-use crate::metadata::image::PartitionRegistration;
 use crate::partition::Partition;
-use crate::partition::offline::Cause;
 use crate::partition::replication::ReplicaEvent;
-use crate::partition::role::{Assignment, Role};
 use crate::partition::throttling::ReplicationQuotas;
-use crate::partition::topic::Slot;
 use crate::telemetry::sample::ReplicationSample;
 
 impl PartitionManager {
@@ -107,43 +103,6 @@ impl PartitionManager {
                     .any(|it| it.check_write_health())
             );
         }
-    }
-
-    /// Have a new log created for a failed one whose directory has disappeared, once nothing depends on this replica.
-    fn replace_vanished(&self, partition: &Arc<Partition>) {
-        let _guard = self.lock_updates();
-        let (index, broker) = (partition.id.partition, self.config.node_id());
-        let Some(topic) = self.topic_by_id(partition.topic_id) else {
-            return;
-        };
-        let Some(slot) = topic.slot(index) else {
-            return;
-        };
-        // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
-        let has_given_way = |known: &Arc<PartitionRegistration>| {
-            known.has_leader()
-                && known.is_directory_lost(broker)
-                && !known.isr.contains(&broker)
-                && !known.eligible_leader_replicas.contains(&broker)
-        };
-        let Some(registration) = slot.registration().filter(has_given_way) else {
-            return;
-        };
-        if !self.logs.forget_vanished(partition.log()) {
-            return;
-        }
-        ottla_runtime::warn!(partition = %partition.id, "the directory of the log has disappeared: copying the partition from its leader again");
-        let assignment = slot.assignment();
-        let role = Role::None;
-        slot.apply(Assignment { role, ..assignment }, None);
-        let empty = Slot::new(assignment, Some(registration));
-        empty.set_offline();
-        self.write().put(&Arc::new(topic.with_slot(index, empty)));
-        let cause = Cause {
-            message: "the directory of the log has disappeared".to_owned(),
-            is_transient: true,
-        };
-        (self.offline).add(&partition.id, cause, self.clock.monotonic());
     }
 
     /// Checkpoint the high watermarks of partitions with several replicas.

@@ -105,12 +105,13 @@ fn plausible_entries(segment: &Segment, end: Offset) -> Result<(Vec<AbortedTxn>,
         ]
         .contains(&0)
     };
-    for txn in entries.iter().filter(may_be_torn) {
-        // If the markers cannot be read, the index is all that is known of them.
-        let Some(is_there) = unless_damaged(segment, has_marker(segment, txn))? else {
-            break;
-        };
-        is_whole &= is_there;
+    let mut doubtful = entries.iter().filter(may_be_torn);
+    // If the markers cannot be read, the index is all that is known of them.
+    while is_whole
+        && let Some(txn) = doubtful.next()
+        && let Some(is_there) = unless_damaged(segment, has_marker(segment, txn))?
+    {
+        is_whole = is_there;
     }
     Ok((entries, is_whole))
 }

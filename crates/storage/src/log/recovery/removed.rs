@@ -14,7 +14,9 @@ use ottla_protocol::record::legacy_record::lengths_agree;
 use ottla_protocol::record::stored::{Prefix, split_stored};
 
 use super::files::{remove_segment, unused_path};
-use crate::fs::{File, Fs, OpenMode, read_up_to, remove_if_exists, temporary, write_all_at};
+use crate::fs::{
+    File, Fs, OpenMode, is_unreadable, read_up_to, remove_if_exists, temporary, write_all_at,
+};
 use crate::segment::{LOG_SUFFIX, file_name};
 
 /// Number of bytes read at once.
@@ -91,6 +93,9 @@ impl<'a> Tail<'a> {
     pub(super) fn keep(&self, fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<PathBuf> {
         let path = unused_path(fs, dir, base, self.position)?;
         if let Err(error) = self.copy_to(fs, &path).and_then(|()| fs.sync_dir(dir)) {
+            if is_unreadable(&error) {
+                return Err(error);
+            }
             let what = format!(
                 "{} has no valid batch at byte {}, and is left unchanged because the {} bytes from there on cannot be kept in another file: {error}",
                 file_name(base, LOG_SUFFIX),

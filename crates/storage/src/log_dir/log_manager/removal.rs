@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use ottla_protocol::ids::{Timestamp, TopicPartition};
 use uuid::Uuid;
 
+use super::trash::size_of_dir;
 use super::unopened::{Deleted, Found};
 use super::{LogManager, PartitionLog};
 use crate::checkpoint::partition_metadata;
@@ -21,7 +22,7 @@ use crate::fs::EntryKind;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::files::{is_of_a_log, remove_deleted_dirs};
 use crate::log::truncate::{remove_file, remove_garbage};
-use crate::log_dir::{DELETE_SUFFIX, DirName, meta_properties};
+use crate::log_dir::{DELETE_SUFFIX, DirName, STRAY_SUFFIX, meta_properties};
 
 /// A disk with fewer free bytes counts as full. A voter on it waits for that much room.
 const FULL_BELOW: u64 = 16 << 20;
@@ -71,6 +72,31 @@ impl LogManager {
             self.dirs[dir].logs.fetch_sub(1, Ordering::Relaxed);
         }
         has_vanished
+    }
+
+    /// Keep a log that could not be opened as a stray, so that [`Self::create`] begins an empty one. Returns its new path.
+    /// Nothing changes if a second copy of the log would take more than half of the free space.
+    pub fn set_aside(&self, partition: &TopicPartition) -> io::Result<Option<PathBuf>> {
+        let found = self.unopened.get(partition);
+        let found = found.ok_or(io::ErrorKind::NotFound)?;
+        let dir = &self.dirs[found.dir];
+        let needed = 2 * size_of_dir(&*self.fs, &self.path_of(partition, found.dir));
+        // The copy comes to one of these two data directories.
+        let emptiest = self.choose_dir(None).map_or(dir, |(it, _)| &self.dirs[it]);
+        if dir.log_dir.available()?.min(emptiest.log_dir.available()?) < needed {
+            let what = format!("a new copy needs {needed} free bytes");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, what));
+        }
+        let found = self.unopened.take(partition);
+        let found = found.ok_or(io::ErrorKind::NotFound)?;
+        let kept = (self.rename_dir(partition, found.dir, STRAY_SUFFIX))
+            .inspect_err(|_| self.unopened.put_back(partition, found))?;
+        self.end_move_of(partition);
+        let _of_the_old_log = self.journals[found.dir].take_durable_end(partition);
+        let synced = self.sync_data_dir(found.dir);
+        lock(&dir.checkpoints).unopened.remove(partition);
+        synced.map_err(|error| dir.failure.report_error(error))?;
+        Ok(kept)
     }
 
     pub(super) fn delete_unopened(

@@ -486,7 +486,7 @@ impl Log {
 }
 
 /// Size of the files in a directory, in bytes.
-fn size_of_dir(fs: &dyn Fs, dir: &Path) -> u64 {
+pub(super) fn size_of_dir(fs: &dyn Fs, dir: &Path) -> u64 {
     let entries = fs.list(dir).unwrap_or_default();
     let stats = (entries.iter()).filter_map(|entry| fs.stat(&dir.join(&entry.name)).ok()?);
     stats.filter(|stat| !stat.is_dir).map(|stat| stat.len).sum()

@@ -21,6 +21,7 @@ use crate::replica::tests::node::Setup;
 const ONE: BrokerId = BROKERS[0];
 const TWO: BrokerId = BROKERS[1];
 const THREE: BrokerId = BROKERS[2];
+const FIRST_SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 
 impl Simulation {
     /// Broker 1 leads, `min.insync.replicas` is 2, and all have three records.
@@ -104,6 +105,21 @@ impl Simulation {
         cluster
     }
 
+    /// Kill a broker, with a bad sector in the part of its log that the next start has to read.
+    fn kill_with_bad_sector(&mut self, id: BrokerId) {
+        let disk = &self.running(id).unwrap().disk;
+        disk.set_bad_byte(Path::new(FIRST_SEGMENT), Some(0))
+            .unwrap();
+        self.is_damaged = true;
+        self.kill(id);
+    }
+
+    fn strays(&self, id: BrokerId) -> Vec<String> {
+        let mut names = self.names(id, "/data");
+        names.retain(|name| name.ends_with("-stray"));
+        names
+    }
+
     /// The names in a directory of a broker.
     fn names(&self, id: BrokerId, dir: &str) -> Vec<String> {
         let entries = self.running(id).unwrap().disk.list(Path::new(dir)).unwrap();
@@ -180,6 +196,45 @@ fn a_leader_whose_log_has_disappeared_gives_way_and_copies_it_again() {
     let all = |id| content(&cluster.replica(id), Offset(4));
     assert_eq!(all(ONE), all(TWO));
     assert_eq!(all(ONE).1, Offset(4));
+}
+
+#[test]
+fn an_unreadable_log_is_kept_and_copied_again_once_there_is_space() {
+    let mut cluster = Simulation::calm();
+    cluster.kill_with_bad_sector(ONE);
+    cluster.until("it has started", |cluster| cluster.running(ONE).is_some());
+    let disk = cluster.running(ONE).unwrap().disk.clone();
+    for _ in 0..60 {
+        disk.set_available(Some(100));
+        cluster.round();
+    }
+    assert_eq!(cluster.isr(), [TWO, THREE]);
+    assert!(cluster.strays(ONE).is_empty());
+
+    disk.set_available(None);
+    cluster.write_and_commit();
+    cluster.until("it is back", Simulation::is_settled);
+    let all = |id| content(&cluster.replica(id), Offset(4));
+    assert_eq!(all(ONE), all(TWO));
+    assert_eq!(all(ONE).1, Offset(4));
+    assert_eq!(cluster.strays(ONE).len(), 1);
+}
+
+#[test]
+fn unreadable_logs_stay_in_place_if_no_replica_is_readable() {
+    let mut cluster = Simulation::calm();
+    let before = content(&cluster.replica(ONE), Offset(3));
+    for id in BROKERS {
+        cluster.kill_with_bad_sector(id);
+    }
+    (0..100).for_each(|_| cluster.round());
+    for id in BROKERS {
+        assert!(cluster.strays(id).is_empty(), "{id}");
+        let disk = &cluster.running(id).unwrap().disk;
+        disk.set_bad_byte(Path::new(FIRST_SEGMENT), None).unwrap();
+    }
+    cluster.until("all are back", Simulation::is_settled);
+    assert_eq!(content(&cluster.replica(ONE), Offset(3)), before);
 }
 
 #[test]
