@@ -17,6 +17,9 @@ use crate::lock::lock;
 /// How long a sign of life counts that the active controller has answered. The controller waits twice as long for the next.
 const PRESENCE_LEASE: Duration = Duration::from_millis(SILENCE_LIMIT.as_millis() as u64 / 2);
 
+/// The time that a broker gets to read the metadata that it has missed. The controller lets it in again without waiting for that.
+const CATCH_UP_TIME: Duration = Duration::from_secs(5);
+
 /// A follower gets this much time between two fetches, even if its fetches do not wait.
 const MIN_FETCH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -26,6 +29,8 @@ const MIN_FETCH_INTERVAL: Duration = Duration::from_millis(250);
 pub struct Lease {
     /// 0 until it is first renewed.
     end_ms: AtomicU64,
+    /// Until then the metadata may lack elections from the time when the broker was cut off.
+    behind_until_ms: AtomicU64,
     /// Until then the controller may fence this broker before its session has expired, so heartbeats promise nothing.
     watched_until_ms: AtomicU64,
     /// Until when each broker counts as a follower of this one.
@@ -46,8 +51,17 @@ impl Lease {
 
     /// Something that repeats after `interval` at the latest has shown at `now` that the broker is part of the cluster.
     fn renew(&self, now: Duration, interval: Duration) {
+        if self.has_expired(now) {
+            self.note_missed_metadata(now);
+        }
         let end = (now + 2 * interval).as_millis() as u64;
-        self.end_ms.fetch_max(end, Ordering::Relaxed);
+        self.end_ms.fetch_max(end, Ordering::Release);
+    }
+
+    /// The broker may have missed changes of the metadata up to `now`.
+    pub fn note_missed_metadata(&self, now: Duration) {
+        let until = (now + CATCH_UP_TIME).as_millis() as u64;
+        self.behind_until_ms.fetch_max(until, Ordering::Relaxed);
     }
 
     /// The controller has answered a heartbeat that was sent at `sent`.
@@ -88,7 +102,13 @@ impl Lease {
 
     /// Whether the controller may have elected other leaders by now.
     pub fn has_expired(&self, now: Duration) -> bool {
-        (1..now.as_millis() as u64).contains(&self.end_ms.load(Ordering::Relaxed))
+        (1..now.as_millis() as u64).contains(&self.end_ms.load(Ordering::Acquire))
+    }
+
+    /// Whether the broker still leads all that its metadata says.
+    pub fn is_valid(&self, now: Duration) -> bool {
+        !self.has_expired(now)
+            && now.as_millis() as u64 >= self.behind_until_ms.load(Ordering::Relaxed)
     }
 }
 
@@ -104,6 +124,16 @@ mod tests {
         lease.renew(seconds(101), seconds(1));
         assert!(!lease.has_expired(seconds(104)));
         assert!(lease.has_expired(seconds(105)));
+    }
+
+    #[test]
+    fn after_a_lapse_it_waits_for_the_metadata() {
+        let (lease, seconds) = (Lease::default(), Duration::from_secs);
+        let is_valid = [100, 102, 120, 122, 124, 126].map(|sent| {
+            lease.renew_by_heartbeat(seconds(sent), seconds(2));
+            lease.is_valid(seconds(sent))
+        });
+        assert_eq!(is_valid, [true, true, false, false, false, true]);
     }
 
     #[test]

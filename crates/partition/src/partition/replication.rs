@@ -73,7 +73,7 @@ impl Partition {
 
     /// Whether another broker may lead the partition by now, without the knowledge of this one.
     pub fn may_be_deposed(&self, lease: &Lease, now: Duration) -> bool {
-        if !self.has_followers() || !lease.has_expired(now) {
+        if !self.has_followers() || lease.is_valid(now) {
             return false;
         }
         let successors = self

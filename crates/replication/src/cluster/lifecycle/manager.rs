@@ -244,6 +244,9 @@ impl Session {
         let event = match ResponseError::try_from_code(response.error_code) {
             None => {
                 self.answered();
+                if self.with.status.has_observer_fault() {
+                    self.with.epoch.lease().note_missed_metadata(now);
+                }
                 if !response.is_fenced {
                     (self.with.epoch.lease()).renew_by_heartbeat(sent, self.with.interval);
                 }
