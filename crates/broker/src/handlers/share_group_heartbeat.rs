@@ -48,10 +48,7 @@ impl Handler for ShareGroupHeartbeat {
             return refused(ResponseError::GroupAuthorizationFailed);
         }
         if !is_valid_member_id(&request.member_id) {
-            return ShareGroupHeartbeatResponse {
-                error_message: Some("Invalid member id in the request.".to_owned()),
-                ..refused(ResponseError::InvalidRequest)
-            };
+            return refused(ResponseError::InvalidRequest);
         }
         let may_describe =
             |topic: &String| broker.authorize(context, Operation::Describe, Resource::Topic(topic));
