@@ -27,6 +27,8 @@ const NAMED: usize = 10;
 pub const NO_CONTROLLER: &str = "It does not hear from the controllers";
 /// How the problem of a node begins whose schema registry cannot use its topic.
 pub const NO_REGISTRY: &str = "Schemas cannot be registered";
+/// How the problem of a node begins that is short of disk space. It is urgent once producers are refused.
+pub const DISK_SPACE: &str = "The disk of";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -142,6 +144,7 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
             &mut findings,
         );
     }
+    findings.extend(causes::reported(cluster, Severity::Problem));
     findings.extend(of_shared_addresses(&cluster.brokers));
     of_controllers(&cluster.controllers, &mut findings);
     of_partitions(&cluster.topics, &mut findings);

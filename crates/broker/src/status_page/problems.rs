@@ -6,7 +6,7 @@ use ottla_protocol::declared::ottla_status::NodeProblem;
 
 use super::history::Refusals;
 use super::units::{bytes, counted, duration};
-use crate::cluster_health::{NO_CONTROLLER, NO_REGISTRY};
+use crate::cluster_health::{DISK_SPACE, NO_CONTROLLER, NO_REGISTRY};
 use crate::partition::log_dirs::LogDirState;
 
 /// A disk with less free space than this share is reported.
@@ -160,7 +160,7 @@ fn finding(name: &str) -> (&'static str, &'static str) {
     match name {
         "partitions" => (
             "Partitions are offline",
-            "Their clients receive errors. If files, memory or disk space were short, the broker opens them again by itself; otherwise the log says what to repair.",
+            "Their clients receive errors unless another replica leads. The broker opens a log again if files or space were short, and copies one with a bad sector from its leader. Otherwise run `ottla log verify`.",
         ),
         "tiered storage" => (
             "Tiered storage has a problem",
@@ -207,7 +207,7 @@ fn of_directory(directory: &Directory) -> Option<(bool, String, &'static str)> {
     match (directory.state, directory.space) {
         (LogDirState::Full, _) => Some((
             true,
-            format!("The disk of {path} is full.{free}"),
+            format!("{DISK_SPACE} {path} is full.{free}"),
             "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.",
         )),
         (LogDirState::Available, Some((free_bytes, total)))
@@ -215,7 +215,7 @@ fn of_directory(directory: &Directory) -> Option<(bool, String, &'static str)> {
         {
             Some((
                 false,
-                format!("The disk of {path} is almost full.{free}"),
+                format!("{DISK_SPACE} {path} is almost full.{free}"),
                 "Shorten retention.ms, delete topics, or add space before producers are refused.",
             ))
         }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    About, ClusterState, Finding, Harm, NO_CONTROLLER, NO_REGISTRY, Severity, Standing, assess,
-    listed,
+    About, ClusterState, DISK_SPACE, Finding, Harm, NO_CONTROLLER, NO_REGISTRY, Severity, Standing,
+    assess, listed,
 };
 use crate::telemetry::events::words::counted;
 
@@ -46,7 +46,8 @@ impl Cause {
         });
         let effect = effects.collect::<Vec<_>>().join(", ");
         Self {
-            severity: finding.severity,
+            severity: (consequences.iter())
+                .fold(finding.severity, |worst, it| worst.min(it.severity)),
             is_urgent: finding.is_urgent || consequences.iter().any(|it| it.is_urgent),
             is_outage: matches!(finding.about, About::Absence(_) | About::Quorum),
             text: finding.text,
@@ -60,7 +61,7 @@ impl Cause {
 /// All findings of [`assess`], and what the brokers report about themselves. The worst cause comes first.
 pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     let mut findings = assess(cluster);
-    findings.extend(reported(cluster));
+    findings.extend(reported(cluster, Severity::Warning));
     let mut causes = Vec::from_iter(outage(cluster, &mut findings));
     while let Some(at) = findings
         .iter()
@@ -90,8 +91,8 @@ impl Finding {
     }
 }
 
-/// These do not make a cluster unhealthy for `ottla cluster status`, which not every broker tells them.
-fn reported(cluster: &ClusterState) -> Vec<Finding> {
+/// What the brokers report about themselves, as far as it has this severity. Only a full disk makes the cluster unhealthy.
+pub(super) fn reported(cluster: &ClusterState, wanted: Severity) -> Vec<Finding> {
     let mut findings = Vec::new();
     for broker in &cluster.brokers {
         for problem in &broker.reported {
@@ -100,7 +101,11 @@ fn reported(cluster: &ClusterState) -> Vec<Finding> {
                 1 => what.to_owned(),
                 _ => format!("node {}: {what}", broker.id),
             };
-            let finding = Finding::new(Severity::Warning, text, &problem.advice);
+            let severity = match problem.is_urgent && what.starts_with(DISK_SPACE) {
+                true => Severity::Problem,
+                false => Severity::Warning,
+            };
+            let finding = Finding::new(severity, text, &problem.advice);
             findings.push(match problem.is_urgent {
                 _ if what.starts_with(NO_CONTROLLER) => finding.about(About::CutOff),
                 _ if what.starts_with(NO_REGISTRY) => finding.about(About::Registry).urgent(true),
@@ -109,6 +114,7 @@ fn reported(cluster: &ClusterState) -> Vec<Finding> {
             });
         }
     }
+    findings.retain(|finding| finding.severity == wanted);
     findings
 }
 

@@ -1,3 +1,4 @@
+use ottla_protocol::declared::ottla_status::NodeProblem;
 use ottla_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
 use ottla_protocol::messages::{BrokerId, DescribeQuorumResponse};
 use ottla_protocol::testing::{Random, seeds};
@@ -302,5 +303,20 @@ fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
             is_urgent || !state.impact().is_affected,
             "seed {seed}: {state:?}"
         );
+    }
+}
+
+#[test]
+fn a_disk_that_refuses_producers_is_a_problem() {
+    for (is_urgent, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
+        let mut state = cluster(1, Vec::new());
+        state.brokers[0].reported = vec![NodeProblem {
+            is_urgent,
+            what: format!("{DISK_SPACE} /data is short of space."),
+            advice: String::new(),
+        }];
+        assert_eq!(assess(&state).len(), usize::from(is_urgent));
+        let causes = explain(&state).into_iter().map(|it| it.severity);
+        assert_eq!(Vec::from_iter(causes), [severity]);
     }
 }
