@@ -27,8 +27,8 @@ const NAMED: usize = 10;
 pub const NO_CONTROLLER: &str = "It does not hear from the controllers";
 /// How the problem of a node begins whose schema registry cannot use its topic.
 pub const NO_REGISTRY: &str = "Schemas cannot be registered";
-/// How the problem of a node begins that is short of disk space. It is urgent once producers are refused.
-pub const DISK_SPACE: &str = "The disk of";
+/// The advice of a node whose disk is full.
+pub const NO_SPACE: &str = "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -97,12 +97,12 @@ impl StartupTopics {
                 tokio::time::timeout(OTHERS_LIMIT, other_brokers(&self.broker)).await;
         }
         while self.are_missing() {
-            let mut obstacle = None;
+            let mut first_failure = None;
             for topic in self.topics.iter().filter(|topic| !self.exists(topic)) {
                 let reason = create(&self.broker, topic).await?;
-                obstacle = obstacle.or(reason.map(|reason| (topic, reason)));
+                first_failure = first_failure.or(reason.map(|reason| (topic, reason)));
             }
-            if let Some((topic, reason)) = obstacle {
+            if let Some((topic, reason)) = first_failure {
                 self.report(topic, &reason);
             }
             if self.are_missing() {

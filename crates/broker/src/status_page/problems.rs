@@ -6,7 +6,7 @@ use ottla_protocol::declared::ottla_status::NodeProblem;
 
 use super::history::Refusals;
 use super::units::{bytes, counted, duration};
-use crate::cluster_health::{DISK_SPACE, NO_CONTROLLER, NO_REGISTRY};
+use crate::cluster_health::{NO_CONTROLLER, NO_REGISTRY, NO_SPACE};
 use crate::partition::log_dirs::LogDirState;
 
 /// A disk with less free space than this share is reported.
@@ -160,7 +160,7 @@ fn finding(name: &str) -> (&'static str, &'static str) {
     match name {
         "partitions" => (
             "Partitions are offline",
-            "Their clients receive errors unless another replica leads. The broker opens a log again if files or space were short, and copies one with a bad sector from its leader. Otherwise run `ottla log verify`.",
+            "Their clients receive errors unless another replica leads. The broker opens a log again if files or space were short. It copies one with a bad sector if two other replicas are in sync. Otherwise run `ottla log verify`.",
         ),
         "tiered storage" => (
             "Tiered storage has a problem",
@@ -205,17 +205,15 @@ fn of_directory(directory: &Directory) -> Option<(bool, String, &'static str)> {
         )
     });
     match (directory.state, directory.space) {
-        (LogDirState::Full, _) => Some((
-            true,
-            format!("{DISK_SPACE} {path} is full.{free}"),
-            "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.",
-        )),
+        (LogDirState::Full, _) => {
+            Some((true, format!("The disk of {path} is full.{free}"), NO_SPACE))
+        }
         (LogDirState::Available, Some((free_bytes, total)))
             if (free_bytes as f64) < total as f64 * LOW_DISK =>
         {
             Some((
                 false,
-                format!("{DISK_SPACE} {path} is almost full.{free}"),
+                format!("The disk of {path} is almost full.{free}"),
                 "Shorten retention.ms, delete topics, or add space before producers are refused.",
             ))
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    About, ClusterState, DISK_SPACE, Finding, Harm, NO_CONTROLLER, NO_REGISTRY, Severity, Standing,
+    About, ClusterState, Finding, Harm, NO_CONTROLLER, NO_REGISTRY, NO_SPACE, Severity, Standing,
     assess, listed,
 };
 use crate::telemetry::events::words::counted;
@@ -101,7 +101,7 @@ pub(super) fn reported(cluster: &ClusterState, wanted: Severity) -> Vec<Finding>
                 1 => what.to_owned(),
                 _ => format!("node {}: {what}", broker.id),
             };
-            let severity = match problem.is_urgent && what.starts_with(DISK_SPACE) {
+            let severity = match problem.advice == NO_SPACE {
                 true => Severity::Problem,
                 false => Severity::Warning,
             };

@@ -308,14 +308,14 @@ fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
 
 #[test]
 fn a_disk_that_refuses_producers_is_a_problem() {
-    for (is_urgent, severity) in [(true, Severity::Problem), (false, Severity::Warning)] {
+    for (advice, severity) in [(NO_SPACE, Severity::Problem), ("", Severity::Warning)] {
         let mut state = cluster(1, Vec::new());
         state.brokers[0].reported = vec![NodeProblem {
-            is_urgent,
-            what: format!("{DISK_SPACE} /data is short of space."),
-            advice: String::new(),
+            is_urgent: true,
+            what: "The disk of /data has a fault.".to_owned(),
+            advice: advice.to_owned(),
         }];
-        assert_eq!(assess(&state).len(), usize::from(is_urgent));
+        assert_eq!(assess(&state).len(), usize::from(advice == NO_SPACE));
         let causes = explain(&state).into_iter().map(|it| it.severity);
         assert_eq!(Vec::from_iter(causes), [severity]);
     }

@@ -17,7 +17,8 @@ use crate::lock::lock;
 /// How long a sign of life counts that the active controller has answered. The controller waits twice as long for the next.
 const PRESENCE_LEASE: Duration = Duration::from_millis(SILENCE_LIMIT.as_millis() as u64 / 2);
 
-/// The time that a broker gets to read the metadata that it has missed. The controller lets it in again without waiting for that.
+/// The time that a broker gets to read the metadata that it has missed. The controller lets it in again without waiting
+/// for that, and does not say how much there is to read.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// A follower gets this much time between two fetches, even if its fetches do not wait.

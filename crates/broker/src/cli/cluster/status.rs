@@ -245,7 +245,13 @@ impl Status {
                 (self.cluster.unchecked).push(format!("replicas of broker {id}: {error}"))
             }
         }
-        broker.reported = urgent_problems(client, broker).await.unwrap_or_default();
+        match urgent_problems(client, broker).await {
+            Ok(problems) => broker.reported = problems,
+            Err(ClientError::Unsupported { .. }) => {}
+            Err(error) => {
+                (self.cluster.unchecked).push(format!("disk space of broker {id}: {error}"))
+            }
+        }
         if layout::are_cordoned(&dirs) {
             broker.standing = Standing::Cordoned;
         }
