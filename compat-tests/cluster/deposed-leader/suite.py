@@ -89,6 +89,8 @@ def state_is_restored_whole(context: Context) -> None:
     wait_for_output()
     context.note(application.tail())
     assert counts() == list(range(1, written + 1)), counts()
+    application.close()
+    context.brokers.close_fresh()
 
 
 @SUITE.case
