@@ -25,6 +25,16 @@
 //! | `error`, `lock` | errors of a log; locks that ignore poisoning, which the other crates use as well |
 //! | `platform` | the calls for files that only Linux has, each with a portable alternative |
 //!
+//! # The journal
+//!
+//! `Journal::commit` takes each log's batches that are not durable yet, from their requests or else from the page cache,
+//! and writes them to the journal with their positions, in one direct, synchronous write. `Log::durable_offset` then
+//! advances, while the recovery point waits for the next flush. A roll needs no sync, because a replay creates the new
+//! segment if it is missing. Another thread syncs the segments and frees the ring (`Journal::maintain`).
+//!
+//! A log that the journal does not take is flushed. Many such logs share one sync of the file system, as do the logs of
+//! a checkpoint (`log_dir/log_manager/shared_sync.rs`).
+//!
 //! # Compaction
 //!
 //! The broker's `housekeeping/cleaner.rs` runs the module `cleaner`. In it, `manager` lists the logs that are due by
