@@ -6,8 +6,6 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicId};
 
-use crate::fs::is_unreadable;
-
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -49,11 +47,6 @@ impl OpenError {
             Self::Corrupt { .. } => false,
             Self::Io { error, .. } => !matches!(error.kind(), InvalidData | UnexpectedEof),
         }
-    }
-
-    /// Whether the disk could not read a part of the log, as at a bad sector.
-    pub fn is_unreadable(&self) -> bool {
-        matches!(self, Self::Io { error, .. } if is_unreadable(error))
     }
 }
 

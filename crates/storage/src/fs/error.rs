@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
+use crate::error::OpenError;
+
 /// Add the path to an error, keeping its kind.
 pub(super) fn at_path(error: io::Error, path: &Path) -> io::Error {
     io::Error::new(
@@ -44,6 +46,13 @@ struct Unreadable(io::Error);
 /// other files.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|it| it.is::<Unreadable>())
+}
+
+impl OpenError {
+    /// Whether the disk could not read a part of the log, as at a bad sector.
+    pub fn is_unreadable(&self) -> bool {
+        matches!(self, Self::Io { error, .. } if is_unreadable(error))
+    }
 }
 
 /// Whether the process or the system has run out of file descriptors, which is a transient error and no disk failure.
