@@ -296,8 +296,8 @@ impl<'a> Walk<'a> {
         let header = batch.header;
         // The checksum covers neither the base offset nor the leader epoch.
         let overlaps = self.overlapped_by(&batch).is_some();
-        let is_from_the_future = (self.latest_epoch).is_some_and(|it| header.leader_epoch() > it);
-        if overlaps || is_from_the_future || header.next_offset() > self.end {
+        let epochs = LeaderEpoch::NONE..=self.latest_epoch.unwrap_or(LeaderEpoch(i32::MAX));
+        if overlaps || !epochs.contains(&header.leader_epoch()) || header.next_offset() > self.end {
             return None;
         }
         let mut checksum = Checksum::new(&header);

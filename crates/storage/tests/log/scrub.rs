@@ -171,6 +171,14 @@ impl Replicas for Others<'_> {
 }
 
 #[test]
+fn a_leader_epoch_with_a_flipped_sign_is_mended() {
+    let (damaged, intact) = (Replica::simulated(1), Replica::simulated(1));
+    damaged.flip(Offset(0), 12, 7);
+    damaged.heal(&[&intact]);
+    assert!(damaged.content() == intact.content());
+}
+
+#[test]
 fn three_replicas_with_damage_in_different_places_all_become_whole() {
     for seed in seeds(150) {
         let mut random = Random(seed);
