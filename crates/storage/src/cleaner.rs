@@ -42,5 +42,5 @@ mod transactions;
 pub use clean::{CleanStats, Cleaned, CleanerLimits};
 pub use cleanable::Cleanable;
 pub use error::CleanError;
-pub(crate) use manager::flush;
-pub use manager::{LogCleaner, LogToClean, mark_as_dirty};
+pub use manager::{LogCleaner, LogToClean};
+pub(crate) use manager::{flush, mark_as_dirty};

@@ -46,6 +46,12 @@ struct CleanedLog {
     upto: Offset,
 }
 
+impl CleanedLog {
+    fn is_current(&self, logs: &LogManager) -> bool {
+        self.log.upgrade().is_some_and(|log| is_current(logs, &log))
+    }
+}
+
 /// The log to clean next.
 pub struct LogToClean {
     /// The log.
@@ -316,7 +322,7 @@ impl LogCleaner {
             return Ok(());
         }
         state.cleaned.retain(|_, cleaned| {
-            let current = (cleaned.log.upgrade()).is_some_and(|log| is_current(logs, &log));
+            let current = cleaned.is_current(logs);
             if !current {
                 dirs.insert(cleaned.dir);
             }
@@ -345,12 +351,12 @@ impl State {
             .cleaned
             .iter()
             .filter(|(_, cleaned)| cleaned.dir == dir);
-        let offsets: Offsets = (here.clone())
-            .map(|(tp, cleaned)| (tp.clone(), cleaned.upto))
-            .collect();
-        if let Some(log_dir) = logs.dirs().nth(dir) {
-            log_dir.write_checkpoint(CLEANER_FILE, &offsets)?;
-        }
+        logs.checkpoint_cleaned_offsets(dir, || {
+            (here.clone())
+                .filter(|(_, cleaned)| cleaned.is_current(logs))
+                .map(|(tp, cleaned)| (tp.clone(), cleaned.upto))
+                .collect()
+        })?;
         for log in here.filter_map(|(_, cleaned)| cleaned.log.upgrade()) {
             *lock(&log.unsaved_compaction) = None;
         }
@@ -370,7 +376,7 @@ fn is_marked_as_dirty(log: &PartitionLog) -> bool {
 }
 
 /// Have a log cleaned from its start also after a restart, because it is about to get records that it may have removed.
-pub fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
+pub(crate) fn mark_as_dirty(log: &PartitionLog) -> io::Result<()> {
     let (fs, path) = dirty_mark(log);
     write_atomically(&*fs, &path, &[])
 }

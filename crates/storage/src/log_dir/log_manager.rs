@@ -25,6 +25,7 @@ use crate::log_dir::LogDir;
 
 mod abandoned;
 mod checkpoints;
+mod cleaned_offsets;
 mod close;
 mod duplicates;
 mod future_log;
@@ -246,6 +247,8 @@ struct Dir {
     /// Checkpointed high watermarks; `None` until they are needed, which is only the case for partitions with several
     /// replicas.
     high_watermarks: Mutex<Option<Offsets>>,
+    /// Content of the cleaner's checkpoint; `None` until the next log is created.
+    cleaned_offsets: Mutex<Option<Offsets>>,
     /// Logs whose log start offsets are waiting to be checkpointed by [`LogManager::checkpoint_log_starts`].
     pending_starts: Mutex<Vec<LogStart>>,
 }

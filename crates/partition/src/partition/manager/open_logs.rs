@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
-use ottla_storage::cleaner::mark_as_dirty;
 use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog};
 use uuid::Uuid;
 
@@ -56,13 +55,6 @@ impl PartitionManager {
             {
                 let rules = topic.rules.load_full();
                 let created = self.create_partition(id, topic.id, &rules);
-                // The cleaner's checkpoint may still have the offset of a log that this one replaces.
-                if let Ok(new) = &created
-                    && rules.log.compact
-                    && let Err(error) = mark_as_dirty(new.log())
-                {
-                    ottla_runtime::warn!(partition = %id, %error, "cannot mark the new log as not compacted");
-                }
                 self.finish_open(id, slot, created);
             }
         }

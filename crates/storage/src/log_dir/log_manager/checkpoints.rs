@@ -225,13 +225,14 @@ impl LogManager {
         if checkpoints.unopened.contains(partition) {
             return Ok(());
         }
+        let unopened = &checkpoints.unopened;
+        let exists = |tp: &TopicPartition| unopened.contains(tp) || self.get(tp).is_some();
         dir.forget_high_watermark(partition)?;
+        dir.forget_cleaned_offset(partition, exists)?;
         let known = |offsets: &Offsets| offsets.contains_key(partition);
         if !(known(&checkpoints.starts) || known(&checkpoints.recovery_points)) {
             return Ok(());
         }
-        let unopened = &checkpoints.unopened;
-        let exists = |tp: &TopicPartition| unopened.contains(tp) || self.get(tp).is_some();
         // `offsets` changes only after the file was written, so that the next attempt deletes the entries if this one
         // fails.
         let remove_stale = |offsets: &mut Offsets, file| {

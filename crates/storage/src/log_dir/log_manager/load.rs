@@ -126,6 +126,7 @@ impl LogManager {
                     unopened: BTreeSet::new(),
                 }),
                 high_watermarks: Mutex::default(),
+                cleaned_offsets: Mutex::default(),
                 pending_starts: Mutex::default(),
             });
         }

@@ -106,6 +106,27 @@ fn runs_write_no_checkpoint_of_their_own_and_survive_a_power_cut() {
 }
 
 #[test]
+fn a_new_log_does_not_inherit_the_cleaned_offset_of_a_deleted_one() {
+    let disk = CrashFs::default();
+    let (manager, logs) = dirty_logs(&disk);
+    let cleaner = LogCleaner::new(&manager);
+    while let Some(target) = cleaner.next(logs.iter().map(with_end), NOW) {
+        (cleaner.clean(&manager, &target, &LIMITS, NOW, &|_| true)).unwrap();
+    }
+    let (replaced, other) = (logs[0].topic_partition(), logs[1].topic_partition());
+    manager.delete(replaced, NOW).unwrap();
+    let restarted_disk = disk.kill();
+    let restarted = restart(restarted_disk.clone());
+    for (disk, manager) in [(disk, manager), (restarted_disk, restarted)] {
+        overwrite(&manager.create(replaced, None, config(), NOW).unwrap(), 5);
+        let manager = restart(disk.kill());
+        let cleaner = LogCleaner::new(&manager);
+        let cleaned = |id| cleaner.cleaned_up_to(&manager.get(id).unwrap());
+        assert_eq!((cleaned(replaced), cleaned(other)), (None, Some(Offset(3))));
+    }
+}
+
+#[test]
 fn many_logs_share_the_flush_before_their_runs() {
     let disk = CrashFs::default();
     let (manager, logs) = dirty_logs(&disk);

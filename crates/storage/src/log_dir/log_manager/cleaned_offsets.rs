@@ -1,0 +1,45 @@
+//! Writes `cleaner-offset-checkpoint`, and keeps a new log from inheriting the entry of an earlier one with its name.
+//! Compaction would take the new records for clean, and could remove a tombstone without the values before it.
+
+use std::io;
+
+use ottla_protocol::ids::TopicPartition;
+
+use super::{Dir, LogManager};
+use crate::checkpoint::{CLEANER_FILE, Offsets};
+use crate::lock::lock;
+
+impl LogManager {
+    /// Replace the checkpoint of a data directory. No log is created between the call of `offsets` and the write.
+    pub(crate) fn checkpoint_cleaned_offsets(
+        &self,
+        dir: usize,
+        offsets: impl FnOnce() -> Offsets,
+    ) -> io::Result<()> {
+        let dir = &self.dirs[dir];
+        let mut known = lock(&dir.cleaned_offsets);
+        *known = None;
+        dir.log_dir.write_checkpoint(CLEANER_FILE, &offsets())
+    }
+}
+
+impl Dir {
+    /// If `partition` has an entry, remove the entries of all logs that no longer exist.
+    pub(super) fn forget_cleaned_offset(
+        &self,
+        partition: &TopicPartition,
+        exists: impl Fn(&TopicPartition) -> bool,
+    ) -> io::Result<()> {
+        let mut known = lock(&self.cleaned_offsets);
+        // The cleaner ignores a file that it cannot read, too.
+        let read = || self.log_dir.read_checkpoint(CLEANER_FILE);
+        let known = known.get_or_insert_with(|| read().unwrap_or_default());
+        if known.contains_key(partition) {
+            let mut kept = known.clone();
+            kept.retain(|other, _| exists(other));
+            self.log_dir.write_checkpoint(CLEANER_FILE, &kept)?;
+            *known = kept;
+        }
+        Ok(())
+    }
+}
