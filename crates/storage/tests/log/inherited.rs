@@ -200,6 +200,40 @@ fn a_bad_sector_costs_no_record_and_no_other_log() {
 }
 
 #[test]
+fn recovery_gives_no_offset_twice_whichever_batch_is_corrupt() {
+    let disk = CrashFs::default();
+    let life = Life::start(&disk);
+    (0..8).for_each(|_| life.produce(0, 100));
+    life.manager.close(1).unwrap();
+    let disk = disk.kill();
+    let life = Life::start(&disk);
+    life.produce(0, 100);
+    for corrupt in 1..=9 {
+        let disk = with(&disk, ".log", |bytes| {
+            let last = bytes.len() / 9 * corrupt - 1;
+            bytes[last] ^= 1;
+        });
+        let end = Life::start(&disk).log.reader().log_end_offset();
+        let report = verify_dir(&disk, Path::new("/data"), 1).unwrap();
+        assert_eq!(end, report.logs[&tp("t", 0)].end, "batch {corrupt}");
+    }
+}
+
+#[test]
+fn an_unreadable_old_segment_does_not_stop_appends() {
+    let segment = Path::new("/data/t-0/00000000000000000000.log");
+    for disk in stopped_and_killed() {
+        disk.set_bad_byte(segment, Some(0)).unwrap();
+        let life = Life::start(&disk);
+        let end = life.log.reader().log_end_offset();
+        life.produce(0, 100);
+        assert_eq!(life.log.reader().log_end_offset(), end.plus(1));
+        disk.set_bad_byte(segment, None).unwrap();
+        life.check();
+    }
+}
+
+#[test]
 fn an_unreadable_first_batch_does_not_stop_appends() {
     let disk = CrashFs::default();
     let life = Life::start(&disk);

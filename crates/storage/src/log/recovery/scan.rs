@@ -225,7 +225,8 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// `position` if the batch there ends at `last_offset` as in the index, otherwise 0.
+    /// `position` if the batch there is intact and ends at `last_offset` as in the index, otherwise 0. A scan that
+    /// stopped at its first batch would not know the offset at which the batches before it end.
     fn verified(
         &self,
         segment: &Segment,
@@ -234,7 +235,11 @@ impl Loading<'_> {
     ) -> Result<u64, ReadError> {
         let file = segment.log.get()?;
         match segment.header_at(&*file, position, segment.size(), Source::Disk) {
-            Ok(batch) if batch.header.last_offset() == last_offset => Ok(position.into()),
+            Ok(batch) if batch.header.last_offset() == last_offset => {
+                let is_intact =
+                    BatchScan::whole(&*file, batch.position, batch.end()).has_valid_crc(&batch)?;
+                Ok(if is_intact { batch.position } else { 0 })
+            }
             Err(ReadError::Io(error)) => Err(error.into()),
             _ => Ok(0),
         }
