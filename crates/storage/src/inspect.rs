@@ -12,6 +12,7 @@ use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::stored::Prefix;
 use ottla_protocol::record::{BatchHeader, EndTxnMarker};
 
+use self::entries::Entries;
 use crate::checkpoint::{self, partition_metadata};
 use crate::fs::{File, Source, read_up_to};
 use crate::log::leader_epoch;
@@ -19,6 +20,7 @@ use crate::log::producer_state::snapshot;
 use crate::log::recovery::files::is_removed;
 use crate::log_dir::{self, meta_properties};
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
+use crate::segment::offset_index::OffsetPosition;
 use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, parse_offset};
 
 pub mod entries;
@@ -147,6 +149,30 @@ impl<'a> BatchWalk<'a> {
                 header: found.header,
             }
         }))
+    }
+
+    /// Go on with the next intact batch that the offset index names, and return it, unless it begins above `limit`.
+    /// The bytes are not searched for one, because a record's value may be a batch.
+    fn skip_damage(
+        &mut self,
+        index: &mut Entries<'_, OffsetPosition>,
+        limit: Option<Offset>,
+    ) -> io::Result<Option<Batch>> {
+        while let Some(entry) = index.next_entry()? {
+            let position = u64::from(entry.position);
+            let mut scan =
+                BatchScan::headers(self.file, position, self.end).not_below(self.next_offset);
+            if position > self.position()
+                && let Some(batch) = scan.next()?
+                && batch.header.base_offset() <= entry.offset
+                && limit.is_none_or(|limit| batch.header.base_offset() <= limit)
+                && scan.has_valid_crc(&batch)?
+            {
+                *self = Self::from(self.file, self.next_offset, position)?;
+                return self.next_batch();
+            }
+        }
+        Ok(None)
     }
 
     /// Whether the CRC of `batch` is valid.

@@ -225,6 +225,10 @@ fn verify_finds_errors_and_repair_fixes_them_only_with_yes() {
 
     let (code, out, err) = ottla(&["repair", "--yes"], dir.path());
     assert_eq!((code, err.as_str()), (0, ""), "{out}");
+    assert!(
+        out.contains("records in the removed bytes are lost"),
+        "{out}"
+    );
     assert_eq!(fs::read(&file).unwrap(), sound[..150]);
     let kept = dir
         .path()

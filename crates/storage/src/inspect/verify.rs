@@ -45,8 +45,7 @@ pub enum Severity {
 pub enum Remedy {
     /// Truncate the segment at the position: the data after it cannot be read.
     Truncate,
-    /// Remove the batch at the position from the segment. It has this size in bytes, and the batches around it are
-    /// intact.
+    /// Remove this many bytes at the position from the segment: a corrupt batch, or all up to the next intact one.
     RemoveBatch(u64),
     /// Rebuild the file from the batches, during the repair or at the next start.
     Rebuild,

@@ -11,7 +11,7 @@ use ottla_storage::inspect::verify::dir::verify_dir;
 use ottla_storage::inspect::verify::{LogReport, Severity, verify_log};
 use ottla_storage::{AppendOrigin, Log, OsFs};
 
-use crate::support::{Opening, open, read_on, small_config};
+use crate::support::{Opening, append, end_txn, open, produce, read_on, small_config};
 
 const CLEAN: Opening = Opening {
     clean: true,
@@ -215,12 +215,74 @@ fn repair_removes_only_the_corrupt_batch_and_keeps_a_copy_of_it() {
 }
 
 #[test]
+fn a_damaged_header_costs_the_rest_of_its_segment_only_where_a_gap_would_mislead() {
+    let (with_gaps, truncated) = (&[0, 1, 3, 4, 7, 8][..], &[0, 1][..]);
+    for (name, opening, expected) in [
+        ("t-0", CLEAN, with_gaps),
+        ("t-0", Opening::UNKNOWN, truncated),
+        ("__cluster_metadata-0", CLEAN, truncated),
+    ] {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join(name);
+        let mut log = open(&dir, small_config(), Opening::UNKNOWN);
+        for sequence in 0..9 {
+            let mut batch =
+                BatchBuilder::new().producer(ProducerId(7), ProducerEpoch(0), Sequence(sequence));
+            batch.append(Timestamp(1), None, Some(&[1; 300]));
+            append(&mut log, batch.build().unwrap());
+        }
+        log.close().unwrap();
+        let path = first(&dir, "log");
+        let mut bytes = fs::read(&path).unwrap();
+        let size = bytes.len() / 9;
+        bytes[2 * size..2 * size + 100].fill(0);
+        bytes[5 * size + 100..6 * size + 100].fill(0);
+        fs::write(&path, &bytes).unwrap();
+
+        let report = verify_log(&OsFs, &dir, &opening).unwrap();
+        let words = if expected == truncated {
+            "from offset 2 on"
+        } else {
+            "offsets 2 to 2"
+        };
+        assert!(report.findings[0].what.ends_with(words), "{report:#?}");
+        for step in plan(report.findings.iter(), &OsFs, None).unwrap() {
+            step.perform(&OsFs).unwrap();
+        }
+        let log = open(&dir, small_config(), Opening::UNKNOWN);
+        let left = read_on(&log.reader(), Offset(0), 1000);
+        let left = left.iter().map(|(header, _)| header.base_offset().0);
+        assert_eq!(Vec::from_iter(left), expected, "{name} {opening:?}");
+    }
+}
+
+#[test]
+fn no_commit_is_kept_after_a_lost_abort_marker() {
+    for (committed, end) in [(true, 12), (false, 3)] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path(), small_config(), Opening::UNKNOWN);
+        for sequence in 0..6 {
+            produce(&mut log, 7, sequence, true).unwrap();
+            end_txn(&mut log, 7, committed || sequence != 1);
+        }
+        let all = read_on(&log.reader(), Offset(0), 1000);
+        log.close().unwrap();
+        let marker = all[..3].iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
+        let path = first(dir.path(), "log");
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[marker..marker + 61].fill(0);
+        fs::write(&path, &bytes).unwrap();
+        assert_eq!(repair(dir.path()).end, Offset(end));
+    }
+}
+
+#[test]
 fn damage_after_the_recovery_point_is_left_to_recovery() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = sound_log(dir.path());
     log.flush().unwrap();
     let recovery_point = log.recovery_point();
-    crate::support::append(&mut log, crate::support::batch(&mut Random(1), 3, 20, 500));
+    append(&mut log, crate::support::batch(&mut Random(1), 3, 20, 500));
     let end = log.log_end_offset();
     drop(log);
     let mut logs: Vec<_> = fs::read_dir(dir.path())

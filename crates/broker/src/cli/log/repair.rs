@@ -67,7 +67,10 @@ pub(super) fn run(dirs: &[PathBuf], yes: bool, json: bool) -> io::Result<Exit> {
                 step.perform(&OsFs)?;
             }
         }
-        if unrepairable(&report).next().is_some() || (!yes && !lines.is_empty()) {
+        if unrepairable(&report).next().is_some()
+            || is_partial(&report)
+            || (!yes && !lines.is_empty())
+        {
             exit = Exit::Failure;
         }
     }
@@ -121,13 +124,18 @@ fn lock(data: &Path) -> Result<Box<dyn LockGuard>, (Exit, String)> {
 
 /// Whether the repair removes batches that were on disk, as opposed to a torn tail.
 fn removes_records(report: &DirReport) -> bool {
-    report.all_findings().any(|finding| {
-        let removes = matches!(
-            finding.remedy,
-            Some(Remedy::Truncate | Remedy::RemoveBatch(_))
-        );
-        removes && finding.severity == Severity::Error
-    })
+    removals(report).any(|finding| finding.severity == Severity::Error)
+}
+
+/// The findings whose repair removes bytes from a segment.
+fn removals(report: &DirReport) -> impl Iterator<Item = &Finding> {
+    let findings = report.all_findings();
+    findings.filter(|it| matches!(it.remedy, Some(Remedy::Truncate | Remedy::RemoveBatch(_))))
+}
+
+/// Whether a log has more findings than its report can hold.
+fn is_partial(report: &DirReport) -> bool {
+    report.logs.values().any(|log| log.more_findings > 0)
 }
 
 /// Errors without a known repair.
@@ -152,6 +160,12 @@ fn plan_text(dir: &Path, report: &DirReport, steps: &[String], yes: bool) -> Str
     text += &begin;
     for step in steps {
         text += &format!("  {step}\n");
+    }
+    if removals(report).next().is_some() {
+        text += "any records in the removed bytes are lost, unless another replica or a backup has them\n";
+    }
+    if is_partial(report) {
+        text += "there is more damage than one run repairs: run the command again afterwards\n";
     }
     for finding in unrepairable(report) {
         text += &format!("no known repair for: {}\n", finding_text(finding));

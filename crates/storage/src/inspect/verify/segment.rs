@@ -1,7 +1,7 @@
 //! Checks a segment in one pass: the checksum of every batch, and the index entries for it.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
@@ -10,6 +10,7 @@ use crate::fs::File;
 use crate::inspect::entries::{self, Entries};
 use crate::inspect::{Batch, BatchWalk};
 use crate::log::leader_epoch;
+use crate::log_dir::METADATA_TOPIC;
 use crate::segment::offset_index::OffsetPosition;
 use crate::segment::time_index::TimestampOffset;
 use crate::segment::transaction_index::AbortedTxn;
@@ -76,7 +77,9 @@ fn check_batches(
     let mut end = base;
     let mut epoch_fault = None;
     let mut has_cleared_epochs = false;
-    while let Some(batch) = walk.next_batch()? {
+    let index = log.open(&file_name(base, INDEX_SUFFIX))?;
+    let mut index = index.as_deref().map(|it| entries::offset_index(it, base));
+    while let Some(batch) = next_batch(log, &path, &mut walk, index.as_mut(), aborted, active)? {
         let header = &batch.header;
         log.report.batches += 1;
         log.report.records += u64::try_from(header.records_count()).unwrap_or(0);
@@ -127,7 +130,7 @@ fn check_batches(
             path,
             position: Some(walk.position()),
             what: format!(
-                "{what}; {} bytes from there to the end",
+                "{what}; {} bytes from there to the end, with any records of this segment from offset {end} on",
                 walk.file_len() - walk.position()
             ),
             remedy: is_damage.then_some(Remedy::Truncate),
@@ -135,6 +138,58 @@ fn check_batches(
     }
     log.report.findings.extend(epoch_fault);
     Ok(is_damage.then_some(end))
+}
+
+/// The next batch of the walk. If a header is damaged and the log can do without that part, the damage is reported, and
+/// the walk goes on after it.
+fn next_batch(
+    log: &mut LogCheck<'_>,
+    path: &Path,
+    walk: &mut BatchWalk<'_>,
+    index: Option<&mut Entries<'_, OffsetPosition>>,
+    aborted: &mut TxnCheck<'_>,
+    active: bool,
+) -> io::Result<Option<Batch>> {
+    if let Some(batch) = walk.next_batch()? {
+        return Ok(Some(batch));
+    }
+    let (position, from) = (walk.position(), walk.next_offset);
+    let (Some(what), Some(index)) = (walk.fault()?, index) else {
+        return Ok(None);
+    };
+    if !may_have_gap(log, from) || walk.is_at_later_format()? {
+        return Ok(None);
+    }
+    // Without an abort marker, the producer's next commit would count for the aborted records. A truncation prevents
+    // that only in the last segment.
+    let next_abort = match aborted.peek(log)? {
+        Some(txn) => Some(txn.last_offset),
+        None => aborted.done.then_some(from),
+    };
+    let Some(batch) = walk.skip_damage(index, next_abort.filter(|_| active))? else {
+        return Ok(None);
+    };
+    let (len, until) = (batch.position - position, batch.header.base_offset());
+    log.report.add(Finding {
+        severity: Severity::Error,
+        path: path.to_owned(),
+        position: Some(position),
+        what: format!(
+            "{what}; {len} bytes from there, with the offsets {from} to {}",
+            until.plus(-1)
+        ),
+        remedy: Some(Remedy::RemoveBatch(len)),
+    });
+    Ok(Some(batch))
+}
+
+/// Whether a repair may keep the batches after damage that begins at `offset`.
+fn may_have_gap(log: &LogCheck<'_>, offset: Offset) -> bool {
+    // After a hole that a power cut has left, nothing was acknowledged.
+    let may_be_torn = log.severity_at(offset) == Severity::Warning;
+    // Its records build on each other.
+    let is_metadata = log.dir.ends_with(format!("{METADATA_TOPIC}-0"));
+    !(may_be_torn || is_metadata)
 }
 
 /// Compare the leader epoch of a batch with the leader epoch checkpoint.
@@ -436,8 +491,8 @@ impl<'a> TxnCheck<'a> {
         (self.next, self.done) = (None, true);
         let ProducerId(id) = txn.producer_id;
         let what = format!(
-            "the entry for an aborted transaction of producer {id} ends at offset {}, {what}",
-            txn.last_offset
+            "the entry for an aborted transaction of producer {id} ends at offset {}, {what}; if the marker is lost, its records from offset {} on can count as committed",
+            txn.last_offset, txn.first_offset
         );
         let severity = log.severity_at(txn.last_offset);
         log.report
@@ -447,7 +502,7 @@ impl<'a> TxnCheck<'a> {
 }
 
 /// Report bytes after the last whole entry of an index. They are harmless.
-fn check_surplus(log: &mut LogCheck<'_>, path: &std::path::Path, bytes: u64) -> io::Result<()> {
+fn check_surplus(log: &mut LogCheck<'_>, path: &Path, bytes: u64) -> io::Result<()> {
     if bytes > 0 {
         let what = format!("{bytes} extra bytes after the last complete entry");
         log.report.add_finding(
