@@ -149,6 +149,23 @@ fn records_that_went_missing_during_a_stop_are_copied_back() {
 }
 
 #[test]
+fn a_scrub_fails_if_a_replica_is_offline() {
+    let (mut nodes, _) = filled();
+    stop(&mut nodes);
+    fs::write(
+        log_dir(&nodes[2]).join("partition.metadata"),
+        "version: 9\nother: text\n",
+    )
+    .unwrap();
+    start(&mut nodes[..2]);
+    nodes[2].start();
+    eventually(|| match nodes[0].ask("cluster scrub", "") {
+        Err(said) if said.contains("broker 3 cannot check") && said.contains("t-0") => Ok(()),
+        Ok(said) | Err(said) => Err(said),
+    });
+}
+
+#[test]
 fn the_rest_is_served_if_the_first_segment_was_removed_on_all_nodes() {
     let (mut nodes, lines) = filled();
     let rest = segments(&log_dir(&nodes[0])).split_off(1);

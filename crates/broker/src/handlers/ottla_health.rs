@@ -65,12 +65,14 @@ impl Handler for OttlaHealth {
         }
         let (health, scrub) = (partitions.replica_health(), partitions.scrub_progress());
         let (now, times) = (broker.now(), lock(partitions.disk_health()).times());
+        let offline = request.lists_offline.then(|| partitions.offline_summary());
         let reports = slow.problems().into_iter();
         OttlaHealthResponse {
             error_code: 0,
             now_ms: now.0,
             problems: health.problems,
             warnings: Vec::from_iter(broker.config.warning_of_siblings()),
+            offline: offline.flatten().unwrap_or_default(),
             damaged_replicas: health.damaged as i64,
             mended_segments: health.mended_segments.cast_signed(),
             scrubbed_bytes: scrub.bytes_read.cast_signed(),

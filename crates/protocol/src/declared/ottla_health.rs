@@ -11,6 +11,8 @@ messages! {
         starts_scrub: bool [0+],
         /// Places at which the broker has sent a follower a corrupt batch.
         suspects: Vec<SuspectOffset> [0+],
+        /// Look for offline replicas, which takes a pass over all partitions.
+        lists_offline: bool [0+] tag 0,
         /// The broker that asks, if it has something to say about its disks.
         disk_reports: Vec<DiskReport> [0+] tag 10,
     }
@@ -55,6 +57,8 @@ messages! {
         warnings: Vec<String> [0+] tag 0,
         /// What it waits for, if it has not started or has no active controller; else empty.
         waits_for: String [0+] tag 1,
+        /// Its offline replicas in words, if they were asked for; else empty.
+        offline: String [0+] tag 2,
         /// The typical time of a flush on its slowest disk, µs; -1 if that is unknown.
         flush_us: i64 [0+] tag 10 = -1,
         /// How long the current flush on one of its disks has waited, ms.

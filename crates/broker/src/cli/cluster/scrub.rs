@@ -45,6 +45,12 @@ pub(super) async fn run(client: &Client, starts: bool, json: bool) -> Result<Exi
                 continue;
             }
         };
+        if !health.offline.is_empty() {
+            problems.push(format!(
+                "broker {id} cannot check all its replicas: {}",
+                health.offline
+            ));
+        }
         let is_scrubbing = health.unscrubbed_bytes >= 0;
         table.row([
             id.into(),
@@ -80,6 +86,7 @@ pub(super) async fn ask(
 ) -> Result<OttlaHealthResponse, ClientError> {
     let request = OttlaHealthRequest {
         starts_scrub,
+        lists_offline: true,
         ..Default::default()
     };
     let response = client.broker(BrokerId(id)).await?.call(&request, 0).await?;
