@@ -7,6 +7,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
 };
+use uuid::Uuid;
 
 /// How long they are valid. Some clients reject more than 398 days.
 const VALID: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -35,7 +36,8 @@ impl TrialCertificates {
     /// # Errors
     /// Fails when a host is not a valid name.
     pub fn new(hosts: &[String], user: &str, now: Timestamp) -> Result<Self, rcgen::Error> {
-        let mut ca = params("Ottla trial CA", now);
+        // During a renewal, a truststore has two of these CAs. OpenSSL would try only the first one with the same name.
+        let mut ca = params(&format!("Ottla trial CA {}", Uuid::new_v4()), now);
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let ca_key = KeyPair::generate()?;
@@ -56,6 +58,8 @@ impl TrialCertificates {
         ];
         let signed = |mut params: CertificateParams| {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+            // Strict checks, which Python makes from 3.13 on, require it.
+            params.use_authority_key_identifier_extension = true;
             let key = KeyPair::generate()?;
             let certificate = params.signed_by(&key, &issuer)?;
             Ok::<_, rcgen::Error>(key.serialize_pem() + &certificate.pem())
