@@ -27,7 +27,7 @@ const NAMED: usize = 10;
 pub const NO_CONTROLLER: &str = "It does not hear from the controllers";
 /// How the problem of a node begins whose schema registry cannot use its topic.
 pub const NO_REGISTRY: &str = "Schemas cannot be registered";
-/// The advice of a node whose disk is full.
+/// The advice of a node whose disk is full. Do not reword it: this text is how nodes of all releases report that.
 pub const NO_SPACE: &str = "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.";
 
 /// How bad a finding is.
