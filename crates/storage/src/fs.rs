@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 
+mod cached_read;
 pub mod crash;
 mod error;
 pub mod fault;
@@ -123,7 +124,7 @@ pub trait File: Send + Sync {
     /// file.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// As [`Self::read_at`], but from the page cache only. Fails with `WouldBlock` if the thread would have to wait for
-    /// the disk.
+    /// the disk. It may read fewer bytes than the file has, but 0 only at its end.
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// As [`Self::read_cached_at`], but fills `bufs` one after the other.
     fn read_cached_vectored_at(&self, bufs: &mut [IoSliceMut<'_>], at: u64) -> io::Result<usize> {

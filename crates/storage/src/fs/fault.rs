@@ -3,12 +3,12 @@
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use ottla_protocol::ids::Timestamp;
 
-use super::{Entry, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs};
+use super::{Entry, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, cached_read};
 use crate::lock::lock;
 
 /// How a call fails.
@@ -47,6 +47,8 @@ struct Plan {
     failing_syncs: AtomicU64,
     /// Number of following reads from the page cache that succeed.
     cached: AtomicU64,
+    /// Unless it is 0, the most bytes that a read from the page cache returns.
+    short_reads: AtomicUsize,
     /// Number of calls that may have waited for a disk read.
     waits: AtomicU64,
 }
@@ -66,6 +68,7 @@ impl FaultFs {
                 released: Condvar::new(),
                 failing_syncs: AtomicU64::new(0),
                 cached: AtomicU64::new(u64::MAX),
+                short_reads: AtomicUsize::new(0),
                 waits: AtomicU64::new(0),
             }),
         }
@@ -104,6 +107,12 @@ impl FaultFs {
     /// Let only the next `count` reads from the page cache succeed.
     pub fn cache(&self, count: u64) {
         self.plan.cached.store(count, Ordering::SeqCst);
+    }
+
+    /// Let the system under this file system behave like Linux 5.10: a read from the page cache returns at most `bytes`, and
+    /// 0 instead of an error if the data is not there. With 0, it behaves like later versions again.
+    pub fn shorten_cached_reads(&self, bytes: usize) {
+        self.plan.short_reads.store(bytes, Ordering::SeqCst);
     }
 
     /// Number of calls so far that may have waited for a disk read: opening files, and reading their metadata or data.
@@ -306,10 +315,15 @@ impl File for FaultFile {
     fn read_cached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         let decrement = |count: u64| count.checked_sub(1);
         let cached = &self.plan.cached;
-        match cached.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement) {
-            Ok(_) => self.inner.read_cached_at(buf, at),
-            Err(_) => Err(io::ErrorKind::WouldBlock.into()),
-        }
+        let hit = cached.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement);
+        let wanted = buf.len();
+        let read = match (hit, self.plan.short_reads.load(Ordering::SeqCst)) {
+            (Ok(_), 0) => self.inner.read_cached_at(buf, at)?,
+            (Ok(_), most) => (self.inner).read_cached_at(&mut buf[..most.min(wanted)], at)?,
+            (Err(_), 0) => return Err(io::ErrorKind::WouldBlock.into()),
+            (Err(_), _) => 0,
+        };
+        cached_read::checked(&*self.inner, at, wanted, read)
     }
 
     fn tells_cached(&self) -> bool {

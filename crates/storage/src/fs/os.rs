@@ -17,6 +17,7 @@ use rustix::fs::{AtFlags, CWD};
 use rustix::io::Errno;
 
 use super::FILE_MODE;
+use super::cached_read;
 use super::error::at_path;
 use super::open_files::making_room;
 use super::{Entry, EntryKind, File, Fs, LockError, LockGuard, OpenMode, Stat, WholeFs, lock};
@@ -317,7 +318,7 @@ impl File for OsFile {
                 let in_memory = *self.without_nowait.get_or_init(|| self.is_in_memory());
                 self.read_without_nowait(in_memory, bufs, at)
             }
-            result => result,
+            read => cached_read::checked(self, at, bufs.iter().map(|buf| buf.len()).sum(), read?),
         }
     }
 

@@ -17,7 +17,7 @@ use ottla_storage::{Log, LogConfig, LogReader};
 use crate::support::{Opening, append, batch, end_txn, open, produce, small_config};
 
 /// More page cache reads than any operation needs.
-const ENOUGH: u64 = 100;
+const ENOUGH: u64 = 300;
 
 /// Position and length of each range, the next offset, and the aborted transactions.
 type Found = (Vec<(u64, u32)>, Offset, Vec<AbortedTransaction>);
@@ -70,8 +70,20 @@ fn fill(log: &mut Log) {
 
 #[test]
 fn page_cache_reads_equal_disk_reads_or_need_the_disk() {
+    compare_with_disk_reads(0);
+}
+
+#[test]
+fn short_and_empty_page_cache_reads_are_not_the_end_of_a_file() {
+    for most_bytes in [50, 4096] {
+        compare_with_disk_reads(most_bytes);
+    }
+}
+
+fn compare_with_disk_reads(most_bytes: usize) {
     let disk = CrashFs::default();
     let fs = FaultFs::new(Arc::new(disk), Fault::Error(io::ErrorKind::Other));
+    fs.shorten_cached_reads(most_bytes);
     let mut log = open_on(&fs);
     fill(&mut log);
     let end = log.log_end_offset();
