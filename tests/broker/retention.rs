@@ -102,7 +102,7 @@ async fn size_on_disk(client: &mut Client, topic: &str) -> i64 {
 
 #[tokio::test]
 async fn expired_batches_are_deleted_one_by_one_and_consumers_continue_at_the_earliest() {
-    let mut broker = TestBroker::start_with(&[CHECKS]).await;
+    let mut broker = TestBroker::start_with(&[CHECKS, ("ottla.retention.mode", "strict")]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[("retention.ms", "-1")]).await;
     let now = records::max_timestamp(&records::batch(&["now"]));
@@ -153,8 +153,8 @@ async fn expired_batches_are_deleted_one_by_one_and_consumers_continue_at_the_ea
 }
 
 #[tokio::test]
-async fn new_readers_skip_expired_batches_that_others_can_read_until_they_are_deleted() {
-    let mut broker = TestBroker::start_with(&[CHECKS]).await;
+async fn with_grace_new_readers_skip_expired_batches_that_others_can_still_read() {
+    let mut broker = TestBroker::start_with(&[CHECKS, ("ottla.retention.mode", "grace")]).await;
     let mut client = broker.client().await;
     client.create_topic("t", 1, &[]).await;
     assert_eq!(client.list_offset("t", 0, EARLIEST).await.offset, 0);

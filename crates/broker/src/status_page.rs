@@ -267,6 +267,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     caveats(cluster, &reports, Line::of_missing(&groups), html);
     let figures = reports.topics(std::slice::from_ref(&topic)).remove(0);
     let row = cluster.row(&topic, &figures);
+    let expired_records = cluster.expired_records(&topic);
     let partitions = topic.partitions.into_iter().zip(figures.partitions);
     let partitions = partitions.map(|(known, reported)| PartitionRow {
         known,
@@ -274,6 +275,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     });
     let details = TopicDetails {
         row,
+        expired_records,
         partitions: partitions.collect(),
         configs: Vec::from_iter(cluster.image.configs.topic(name).clone()),
         has_all_groups: groups.missing_shards.is_empty(),

@@ -9,6 +9,8 @@ use ottla_tiering::record::TOPIC as TIER_MAP;
 
 pub use self::causes::{Cause, explain};
 pub use self::controllers::{Controllers, MAX_LAG_MS, Voter};
+#[doc(hidden)]
+pub use self::expired_records::ExpiredRecords;
 pub use self::impact::Impact;
 pub use self::state::{
     BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
@@ -17,6 +19,7 @@ pub use self::state::{
 
 mod causes;
 mod controllers;
+mod expired_records;
 mod impact;
 mod state;
 

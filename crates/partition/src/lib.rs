@@ -29,7 +29,7 @@
 //!
 //! | Question | File |
 //! |---|---|
-//! | When is an expired record deleted? | `partition/retention/check.rs`; `partition/manager/retention_checkpoint.rs` notices a directory from Apache Kafka |
+//! | When is an expired record deleted? | `partition/retention/check.rs`; `expired_records.rs` beside it tells that in advance |
 //! | Where does a partition learn that it leads? | `partition/role.rs` |
 //! | Which partitions does the next fetch of a session read? | `partition/fetch_session.rs` |
 //! | Which replicas are in sync, and which records committed? | `partition/leader_state/`: `shrink_isr.rs`, `expand_isr.rs`, `high_watermark.rs`, `min_insync_replicas.rs` |
@@ -47,7 +47,7 @@ pub mod partition;
 pub mod quota;
 
 use ottla_config::config;
-use ottla_metadata::metadata;
+use ottla_metadata::{cluster_health, metadata};
 use ottla_runtime::{clock, computation, platform, shutdown};
 use ottla_storage::lock;
 use ottla_telemetry::{memory_limit, telemetry};

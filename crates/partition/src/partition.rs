@@ -25,7 +25,8 @@ use crate::partition::disk_space::DiskSpace;
 use crate::partition::flushed_offset::FlushedOffset;
 use crate::partition::flusher::Flusher;
 use crate::partition::replication::Replication;
-use crate::partition::retention::state::RetentionState;
+use crate::partition::retention::expired_records::ExpiredInTier;
+use crate::partition::retention::grace::GraceState;
 use crate::partition::role::{Assignment, AtomicAssignment, Role};
 use crate::partition::topic_rules::TopicRules;
 use crate::partition::verification::{VerificationGuard, Verifications};
@@ -191,7 +192,8 @@ pub struct Partition {
     rules: ArcSwap<TopicRules>,
     delivery_delay: DeliveryDelay,
     /// Never held during I/O.
-    retention: Mutex<RetentionState>,
+    grace: Mutex<GraceState>,
+    expired_in_tier: ExpiredInTier,
     waiters: Waiters,
     /// Locked only while the log's lock is held.
     verifications: Mutex<Verifications>,
@@ -232,7 +234,8 @@ impl Partition {
             high_watermark: AtomicI64::new(end.0),
             delivery_delay: DeliveryDelay::new(rules.delivery_delay_ms),
             rules: ArcSwap::new(rules),
-            retention: Mutex::default(),
+            grace: Mutex::default(),
+            expired_in_tier: ExpiredInTier::default(),
             waiters: Waiters::default(),
             verifications: Mutex::default(),
             read_failures: Repeats::new(60_000),
@@ -259,8 +262,7 @@ impl Partition {
     pub fn set_rules(&self, rules: Arc<TopicRules>) {
         rules.apply_to(&mut self.lock_log());
         self.delivery_delay.set(rules.delivery_delay_ms);
-        self.rules.store(rules);
-        self.update_inheritance();
+        self.change_retention(&self.rules.swap(rules));
         self.waiters.wake_all();
     }
 

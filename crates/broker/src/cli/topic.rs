@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use ottla_protocol::ids::TopicId;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use ottla_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -26,9 +26,11 @@ use crate::client::{
     Client, ClientError, Move, OffsetQuery, broker_ids, check, is_unknown, topic_name,
     topic_partition,
 };
+use crate::cluster_health::ExpiredRecords;
 use crate::partition::trash::ONLY;
 
 mod deleted;
+mod expired;
 mod replicas;
 mod trim;
 
@@ -53,7 +55,8 @@ pub(super) enum TopicCommand {
         #[arg(long, conflicts_with = "internal")]
         deleted: bool,
     },
-    /// Show the partitions of topics with their offsets, and the configs that differ from the defaults
+    /// Show the partitions of topics with their offsets, the configs that differ from the defaults, and when expired
+    /// records will be deleted
     Describe {
         #[command(flatten)]
         common: Common,
@@ -306,6 +309,7 @@ async fn describe(
         ],
     );
     let mut configs = Table::new(false, &["topic", "config", "value"]);
+    let mut notes = Vec::new();
     let metadata = client.metadata(Some(names), false).await?;
     let logs = client.current_logs(names, OffsetQuery::EARLIEST).await?;
     for topic in &metadata.topics {
@@ -315,13 +319,15 @@ async fn describe(
         let mut details = Vec::new();
         let mut known: Vec<_> = topic.partitions.iter().collect();
         known.sort_by_key(|known| known.partition_index);
+        let log_of = |index| logs.get(&topic_partition(&name, index));
+        let with_records = (known.iter().copied())
+            .filter(|it| log_of(it.partition_index).is_some_and(|log| !log.is_empty()));
+        let expired = expired::of(client, &name, with_records).await;
+        let found = Vec::from_iter(expired.values().copied());
+        notes.extend(ExpiredRecords::explain(&name, known.len(), &found));
         for known in known {
-            let partition = TopicPartition {
-                topic: name.clone(),
-                partition: PartitionIndex(known.partition_index),
-            };
-            let log = logs.get(&partition);
-            let detail = json!({
+            let log = log_of(known.partition_index);
+            let mut detail = json!({
                 "partition": known.partition_index,
                 "leader": Some(known.leader_id.0).filter(|leader| *leader >= 0),
                 "replicas": broker_ids(&known.replica_nodes),
@@ -329,6 +335,12 @@ async fn describe(
                 "startOffset": log.map(|log| log.start.0),
                 "endOffset": log.map(|log| log.end.0),
             });
+            if let Some(expired) = expired.get(&known.partition_index) {
+                detail["expiredRecords"] = json!({
+                    "deletedIfIdleMs": expired.if_idle_ms,
+                    "deletedWithinMs": expired.at_most_ms,
+                });
+            }
             partitions.row([
                 name.clone().into(),
                 detail["partition"].clone(),
@@ -362,6 +374,9 @@ async fn describe(
         let mut shown = partitions.text(to_terminal);
         if !configs.is_empty() {
             shown += &format!("\n{}", configs.text(to_terminal));
+        }
+        for note in notes {
+            shown += &format!("\n{note}\n");
         }
         stdout().write_all(shown.as_bytes())?;
     }

@@ -27,8 +27,10 @@ use ottla_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use super::{Api, Errors, Handler, ResponseFuture, ThrottleTime};
 use crate::broker::Broker;
+use crate::cluster_health::ExpiredRecords;
 use crate::computation::spawn;
 use crate::error_code;
+use crate::partition::retention::Asker;
 use crate::partition::topic::Topic;
 use crate::partition::{Isolation, Partition};
 use crate::request::RequestContext;
@@ -81,19 +83,18 @@ pub(super) struct ListOffsets;
 
 /// What the sender of a request sees of a log.
 #[derive(Clone, Copy)]
-struct View {
+struct View<'a> {
     /// `None` for a follower, which sees the end of the log.
     isolation: Option<Isolation>,
-    skips_expired: bool,
+    asker: Asker<'a>,
 }
 
-/// Whether a client is to begin after the expired records that can still be read. Followers and tools that use the replica
-/// id for debugging want the whole log. And sarama takes each offset below the answer for deleted without trying to fetch
-/// it, so that its groups would jump to the end of the log.
-fn skips_expired(context: &RequestContext<'_>, replica_id: i32) -> bool {
-    let software = context.connection.software.get().map_or("", String::as_str);
-    let is_sarama = software.starts_with("sarama ") || context.client() == "sarama";
-    replica_id == CONSUMER_REPLICA_ID && !is_sarama
+fn asker<'a>(context: &'a RequestContext<'_>, replica_id: i32) -> Asker<'a> {
+    Asker {
+        is_consumer: replica_id == CONSUMER_REPLICA_ID,
+        client_id: context.client(),
+        software: context.connection.software.get().map_or("", String::as_str),
+    }
 }
 
 /// The record or offset found, or `None` if there is none.
@@ -118,7 +119,7 @@ impl Handler for ListOffsets {
         let is_consumer = request.replica_id.0 < 0;
         let view = View {
             isolation: is_consumer.then(|| Isolation::from_wire(request.isolation_level)),
-            skips_expired: skips_expired(context, request.replica_id.0),
+            asker: asker(context, request.replica_id.0),
         };
         let mut topics = Vec::with_capacity(request.topics.len());
         for wanted in request.topics {
@@ -171,7 +172,7 @@ async fn answer(
     broker: &Broker,
     topic: Option<&Topic>,
     version: i16,
-    view: View,
+    view: View<'_>,
     query: &ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse {
     let partition = match topic {
@@ -214,7 +215,7 @@ fn unique(
 async fn find(
     broker: &Broker,
     partition: &Arc<Partition>,
-    view: View,
+    view: View<'_>,
     query: &ListOffsetsPartition,
 ) -> Result<Found, ResponseError> {
     let visible = partition.visible(broker.clock().as_ref()).await;
@@ -234,7 +235,7 @@ async fn find(
         ))
     };
     let copied_until = || (partition.copied_until()).map_err(|error| error_code::of_read(&error));
-    let earliest = || match view.skips_expired {
+    let earliest = || match partition.hides_expired_from(&view.asker) {
         true => partition.offer_earliest_offset(broker.now()).min(end),
         false => visible.offsets.log_start,
     };
@@ -248,6 +249,7 @@ async fn find(
         LATEST_TIERED => Ok(copied_until()?.and_then(|next| at(next.plus(-1)))),
         EARLIEST_PENDING_UPLOAD if partition.tier().is_none() => Ok(None),
         EARLIEST_PENDING_UPLOAD => Ok(at(copied_until()?.unwrap_or(visible.offsets.log_start))),
+        ExpiredRecords::QUERY => expired_records(broker, partition).await,
         timestamp => match search(broker, partition, earliest(), end, timestamp).await {
             // The record may be one that this leader does not count as committed yet.
             Ok(None) if is_behind => Err(ResponseError::OffsetNotAvailable),
@@ -271,10 +273,25 @@ fn is_known_to(version: i16, timestamp: i64) -> bool {
         EARLIEST_LOCAL => 8,
         LATEST_TIERED => 9,
         EARLIEST_PENDING_UPLOAD => 11,
-        0.. | LATEST | EARLIEST => 1,
+        0.. | LATEST | EARLIEST | ExpiredRecords::QUERY => 1,
         _ => i16::MAX,
     };
     version >= since
+}
+
+/// When the expired records of the partition will be deleted, if it has any.
+async fn expired_records(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+) -> Result<Found, ResponseError> {
+    let (partition, now) = (Arc::clone(partition), broker.now());
+    let expired = spawn::blocking(move || partition.expired_records(now)).await;
+    let expired = expired.map_err(|_| ResponseError::UnknownServerError)?;
+    let expired = expired.map_err(|error| error_code::of_read(&error))?;
+    Ok(expired.map(|expired| {
+        let (timestamp, offset) = expired.to_wire();
+        (timestamp, offset, LeaderEpoch::NONE)
+    }))
 }
 
 /// Search the log, on a thread that may block on disk reads.

@@ -55,6 +55,11 @@ pub fn start(broker: &Arc<Broker>) {
     spawn::task(async move {
         while backoff(&broker).await {
             pass(&broker, &cleaner).await;
+            let partitions = Arc::clone(broker.partitions());
+            let expire = move || partitions.apply_retention_to_compacted();
+            if let Err(error) = spawn::blocking(expire).await {
+                tracing::error!(%error, "log cleaner thread failed");
+            }
         }
         drop(broker);
         drop(busy);

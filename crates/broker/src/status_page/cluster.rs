@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
-use ottla_protocol::ids::BrokerId;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::event_exchange::{Asked, EventExchange};
 use super::events::Events;
@@ -16,7 +16,7 @@ use super::peers::{Absence, Peers};
 use super::reader::Reader;
 use super::reports::{Groups, Reports, TopicFigures};
 use super::topics::{Retention, TopicRow};
-use crate::cluster_health::{Controllers, PartitionState, TopicState};
+use crate::cluster_health::{Controllers, ExpiredRecords, PartitionState, TopicState};
 use crate::computation::in_order::InOrder;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
@@ -147,6 +147,29 @@ impl Cluster<'_> {
             is_tiered: rules.is_some_and(|rules| rules.remote.is_some()),
             partitions: partitions.collect(),
         }
+    }
+
+    /// When the expired records of a topic will be deleted, if its leaders know of any.
+    pub(super) fn expired_records(&self, topic: &TopicState) -> Option<String> {
+        let broker = self.reader.broker;
+        let served = broker.partitions().topic(&topic.name)?;
+        let (mut found, mut asked) = (Vec::new(), Vec::new());
+        let by_leader = topic.partitions.iter().map(|it| (it.leader, it.index));
+        for (leader, indexes) in by_leader.grouped() {
+            if leader == self.own_id() {
+                let own = indexes
+                    .iter()
+                    .map(|it| served.partition(PartitionIndex(*it)));
+                found.extend(own.filter_map(|it| it.ok()?.expired_records(broker.now()).ok()?));
+            } else if leader >= 0 {
+                let request = ExpiredRecords::request(&topic.name, &indexes);
+                asked.push(self.peers.ask(leader, request, ExpiredRecords::VERSION));
+            }
+        }
+        let responses = asked.into_iter().filter_map(|it| it.wait().ok());
+        let told = responses.flat_map(ExpiredRecords::in_response);
+        found.extend(told.map(|(_, expired)| expired));
+        ExpiredRecords::explain(&topic.name, topic.partitions.len(), &found)
     }
 
     /// A topic as lists show it.

@@ -16,6 +16,8 @@ use crate::cluster_health::PartitionState;
 pub(super) struct TopicDetails {
     /// The topic as in the list.
     pub(super) row: TopicRow,
+    /// When its expired records will be deleted, if it has any.
+    pub(super) expired_records: Option<String>,
     /// All partitions.
     pub(super) partitions: Vec<PartitionRow>,
     /// Settings that differ from the broker's.
@@ -79,7 +81,11 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
             .text(value)
             .markup("</dd></div>");
     }
-    html.markup("</dl></section><section id=\"groups\" data-live><h2>Consumer groups</h2>");
+    html.markup("</dl>");
+    if let Some(text) = &topic.expired_records {
+        html.markup("<p class=\"note\">").text(text).markup("</p>");
+    }
+    html.markup("</section><section id=\"groups\" data-live><h2>Consumer groups</h2>");
     match topic.groups.is_empty() {
         false => groups::table(groups::OF_TOPIC, &topic.groups, None, html),
         true if topic.has_all_groups => {

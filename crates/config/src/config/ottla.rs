@@ -115,9 +115,9 @@ config_keys! {
         /// A disk counts as slow if a flush usually takes more than this many ms, and ten times as long as on most other
         /// brokers. Its broker then leaves the ISRs that can do without it. 0 turns this off.
         Long "ottla.disk.slow.ms" = 50, ClusterWide, AtLeast(0), Applied;
-        /// What happens to expired records, in topics that do not set the config of the same name: `grace`, `strict` or
-        /// `kafka`.
-        String "ottla.retention.mode" = "grace", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied;
+        /// What happens to expired records, in topics that do not set the config of the same name: `kafka`, `strict` or
+        /// the deprecated `grace`.
+        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied;
         /// How fast the scrubber reads the logs of a broker, in bytes a second. With 0 it pauses.
         Long "ottla.scrub.bytes.per.second" = 8388608, ClusterWide, AtLeast(0), Applied;
         /// Time from the end of one pass of the scrubber to the start of the next, in ms. With -1, only

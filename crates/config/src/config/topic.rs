@@ -88,10 +88,10 @@ config_keys! {
         /// How long the broker keeps the segments of a tiered topic on its own disk, in ms. -2 means the value of
         /// retention.ms.
         Long "local.retention.ms" = "-2", ClusterWide, AtLeast(-2), Applied, from [same("log.local.retention.ms")];
-        /// What happens to expired records. With `grace`, new readers skip them, but they stay readable for an hour or a
-        /// tenth of retention.ms, whichever is less. With `strict`, the next retention check deletes them. With `kafka`,
-        /// all readers see them until their whole segment has expired, as in Apache Kafka.
-        String "ottla.retention.mode" = "grace", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied, from [same("ottla.retention.mode")];
+        /// What happens to expired records. With `kafka`, they can be read until their whole segment has expired, as in Apache
+        /// Kafka. With `strict`, the next retention check deletes them. `grace` is deprecated: new readers skip them, but
+        /// they stay readable for a while.
+        String "ottla.retention.mode" = "kafka", ClusterWide, OneOf(&["grace", "strict", "kafka"]), Applied, from [same("ottla.retention.mode")];
         /// How many bytes of newer segments must follow a segment before the broker copies it to remote storage. 0
         /// means no delay, and -1 means the value of local.retention.bytes. The broker copies the segment as soon as
         /// either this key or remote.copy.lag.ms allows it.

@@ -38,6 +38,7 @@ use crate::partition::kept_tail::KeptTails;
 use crate::partition::log_dirs::{Fatal, LogDirs};
 use crate::partition::offline::OfflinePartitions;
 use crate::partition::replication::{ReplicaContext, ReplicaEvent};
+use crate::partition::retention::grace::GraceFiles;
 use crate::partition::role::{Assignment, Role, with_other_replicas};
 use crate::partition::topic::Topic;
 use crate::partition::topic_rules::TopicRules;
@@ -55,7 +56,6 @@ mod moves;
 mod open_logs;
 mod replaced_logs;
 mod replicas;
-mod retention_checkpoint;
 mod returned_replicas;
 mod scrubber;
 mod tiering;
@@ -67,7 +67,6 @@ pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use health::describe_clock;
 pub use moves::{AssignReplica, PaceMove};
-use retention_checkpoint::RetentionFiles;
 use returned_replicas::ReturnedReplicas;
 use scrubber::Scrubber;
 
@@ -104,7 +103,7 @@ pub struct PartitionManager {
     scrubber: Scrubber,
     /// The file with the records that recovery has cut off the metadata log of a single node.
     lost_metadata: Option<PathBuf>,
-    retention: RetentionFiles,
+    grace: GraceFiles,
     trash: Trash,
     deleted: DeletedTopics,
     tier: Option<Arc<Tier>>,
@@ -176,7 +175,7 @@ impl PartitionManager {
     ) -> io::Result<Self> {
         let threads =
             usize::try_from(config.log.num_recovery_threads_per_data_dir).unwrap_or(1) * dirs.len();
-        let retention = RetentionFiles::open(&*fs, &dirs, image, config.node_id());
+        let grace = GraceFiles::open(Arc::clone(&fs), &dirs, image, &config);
         let logs = LogManager::find(Arc::clone(&fs), dirs, threads, clock.now())?;
         logs.use_journals(u64::try_from(config.ottla.ottla_journal_bytes).unwrap_or(0));
         let flush_threads = usize::try_from(config.ottla.ottla_flush_threads).unwrap_or(1);
@@ -221,7 +220,7 @@ impl PartitionManager {
             unchecked: UncheckedTopics::default(),
             returned: ReturnedReplicas::default(),
             kept_tails: KeptTails::default(),
-            retention,
+            grace,
             trash,
             deleted: DeletedTopics::default(),
         };
@@ -360,6 +359,21 @@ impl PartitionManager {
             ottla_runtime::error!(%error, "cannot checkpoint recovery points");
         }
         self.checkpoint_retention();
+    }
+
+    /// Save what retention remembers over a restart, if it has changed.
+    pub(super) fn checkpoint_retention(&self) {
+        let cluster = self.replicas.cluster();
+        let epoch = cluster
+            .broker(self.config.node_id())
+            .map_or(-1, |own| own.epoch());
+        drop(cluster);
+        self.checkpoint_retention_at(epoch);
+    }
+
+    /// Save what retention remembers over a restart, with the epoch that the clean shutdown marker is going to have.
+    pub fn checkpoint_retention_at(&self, broker_epoch: i64) {
+        self.grace.save(self, broker_epoch);
     }
 
     /// Remove deleted files whose `file.delete.delay.ms` has elapsed, and topics whose time in the trash is over.

@@ -50,6 +50,8 @@ pub(super) struct Replication {
     pub(super) refused_write: Mutex<Option<RefusedWrite>>,
     /// The log start offset that a leader has last told this follower.
     pub(super) leader_start: AtomicI64,
+    /// Whether this replica follows a broker of Apache Kafka.
+    pub(super) follows_kafka: AtomicBool,
     /// Only for followers of compacted topics.
     pub(super) catch_up: Mutex<CatchUp>,
     context: Option<Arc<ReplicaContext>>,

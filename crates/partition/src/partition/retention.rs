@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, Timestamp};
-use ottla_storage::checkpoint::retention_checkpoint::RetentionEntry;
 use ottla_storage::error::{AppendError, ReadError};
 use ottla_storage::fs::Source;
 use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
@@ -15,10 +14,17 @@ use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
 use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
+use crate::partition::topic::Topic;
+use crate::partition::topic_rules::TopicRules;
+use rules::RetentionMode;
 
 mod check;
+pub(super) mod expired_records;
+pub(super) mod grace;
 pub(super) mod rules;
-pub(super) mod state;
+
+#[doc(hidden)]
+pub use grace::Asker;
 
 /// Why DeleteRecords failed for a partition.
 #[derive(Debug, thiserror::Error)]
@@ -55,13 +61,34 @@ impl DeleteRecordsError {
 const HIGH_WATERMARK: Offset = Offset(-1);
 
 impl Partition {
-    /// The offset at which a new reader is to begin. It stays readable for the grace period.
+    /// The offset at which a new reader is to begin. That is the log start offset, except in the mode `grace`.
     pub fn offer_earliest_offset(&self, now: Timestamp) -> Offset {
-        let grace_ms = rules::grace_ms(self.rules().retention_limits().ms);
-        let mut state = lock(&self.retention);
-        let earliest = self.reader().earliest_offset();
-        state.record_answer(earliest, grace_ms, now);
-        earliest
+        match self.has_grace() {
+            true => self.offer_with_grace(now),
+            false => self.reader().log_start_offset(),
+        }
+    }
+
+    /// Whether the topic has the deprecated mode `grace`.
+    pub(super) fn has_grace(&self) -> bool {
+        self.rules().retention.mode == RetentionMode::Grace
+    }
+
+    /// Note whether the leader that this replica follows from now on is a broker of Apache Kafka.
+    pub(super) fn set_follows_kafka(&self, follows_kafka: bool) {
+        (self.replication.follows_kafka).store(follows_kafka, Ordering::Relaxed);
+        if self.has_grace() {
+            self.update_inheritance();
+        }
+    }
+
+    /// The rules have replaced `old`.
+    pub(super) fn change_retention(&self, old: &TopicRules) {
+        if self.has_grace() {
+            self.update_inheritance();
+        } else if old.retention.mode == RetentionMode::Grace {
+            self.leave_grace();
+        }
     }
 
     /// The log start offset of the leader, as far as this replica knows it.
@@ -86,9 +113,8 @@ impl Partition {
         // This comes first, so that it notices segments that leave for the tier after the next line.
         let records = LocalLog::new(reader, self.offsets().high_watermark, now);
         if self.is_remote(reader.log_start_offset()) {
-            // The leader applies a change, and this replica must not do so again when it is elected much later.
-            if !self.assignment().is_leader() {
-                lock(&self.retention).record_check(self.rules().log.retention_ms);
+            if self.has_grace() && !self.assignment().is_leader() {
+                self.skip_check_with_grace();
             }
             return Ok(());
         }
@@ -113,63 +139,6 @@ impl Partition {
             now,
         };
         check.run()
-    }
-
-    fn set_earliest_offset(&self, offset: Offset) {
-        if offset != self.reader().earliest_offset() {
-            let _no_truncation = lock(&self.replication.role_change);
-            let mut log = self.lock_log();
-            log.set_earliest_offset(offset.min(self.offsets().high_watermark));
-        }
-    }
-
-    /// Note whether the leader that this replica follows from now on is a broker of Apache Kafka.
-    pub(super) fn set_follows_kafka(&self, follows_kafka: bool) {
-        lock(&self.retention).follows_kafka = follows_kafka;
-        self.update_inheritance();
-    }
-
-    /// Note whether the next records are inherited, after the rules or the leader have changed.
-    pub(super) fn update_inheritance(&self) {
-        let mut state = lock(&self.retention);
-        let rules = self.rules();
-        let is_inheriting = state.follows_kafka || rules.retention.is_up_to_source;
-        state.set_inheriting(
-            is_inheriting,
-            self.reader().log_end_offset(),
-            rules.log.retention_ms,
-        );
-    }
-
-    /// What retention has to remember over a restart.
-    pub(super) fn retention_entry(&self) -> RetentionEntry {
-        let state = lock(&self.retention);
-        let mut entry = RetentionEntry::default();
-        entry.inherited_below = state.inherited_below;
-        entry.retention_ms = state.checked_ms;
-        // The log start offset has a checkpoint of its own.
-        let earliest = self.reader().earliest_offset();
-        if earliest > self.reader().log_start_offset() {
-            entry.earliest = earliest;
-        }
-        // A follower notes the current offset at each check, and will do so again.
-        let leads = self.assignment().is_leader();
-        entry.answer = (state.oldest_answer()).filter(|(offset, _)| leads || *offset < earliest);
-        entry
-    }
-
-    /// Continue with a result of [`Self::retention_entry`], before the partition has a role.
-    pub(super) fn restore_retention(&self, entry: &RetentionEntry) {
-        // Otherwise the log is not the one that the entry describes.
-        if entry.earliest <= self.reader().log_end_offset() {
-            self.lock_log().set_earliest_offset(entry.earliest);
-        }
-        let mut state = lock(&self.retention);
-        state.inherited_below = entry.inherited_below;
-        state.checked_ms = entry.retention_ms;
-        if let Some((offset, time)) = entry.answer {
-            state.record_answer(offset, 0, time);
-        }
     }
 
     /// Delete what was found to have expired. That was done without the log's lock: a follower may have truncated its log
@@ -236,9 +205,24 @@ pub enum ExpireError {
 impl PartitionManager {
     /// Delete expired records in all partitions.
     pub fn apply_retention(&self) {
+        self.expire_topics(&|_| true);
+        self.checkpoint_retention();
+    }
+
+    /// Delete expired segments of the topics with `cleanup.policy=compact,delete`. In Apache Kafka the cleaner does that after
+    /// each pass, and so far more often than for other topics.
+    #[doc(hidden)]
+    pub fn apply_retention_to_compacted(&self) {
+        self.expire_topics(&|topic| {
+            let rules = topic.rules();
+            rules.compact && rules.log.delete && rules.retention.mode == RetentionMode::Kafka
+        });
+    }
+
+    fn expire_topics(&self, is_wanted: &dyn Fn(&Topic) -> bool) {
         let now = self.cluster_clock().deletion_time();
         let mut changed = Vec::new();
-        for topic in self.topics() {
+        for topic in self.topics().iter().filter(|topic| is_wanted(topic)) {
             for partition in topic.partitions() {
                 let reader = partition.reader();
                 let offsets = || (reader.log_start_offset(), reader.first_and_active_base());
@@ -255,7 +239,6 @@ impl PartitionManager {
         if let Err(error) = self.logs().release(&changed) {
             ottla_runtime::error!(%error, "cannot checkpoint log start offsets: expired segments are not deleted");
         }
-        self.checkpoint_retention();
     }
 
     /// Delete the records below the given offsets; -1 is the high watermark. Returns the new log start offset of each

@@ -1,5 +1,5 @@
-//! Rolls a segment before `segment.ms`, so that a slow log frees the space of its expired records soon. A segment is
-//! rolled early when it is a tenth of `retention.ms` old.
+//! Rolls a segment before `segment.ms`, for the deprecated retention mode `grace`, so that a slow log frees the space of its
+//! expired records soon. A segment is rolled early when it is a tenth of `retention.ms` old.
 //!
 //! Retention by size must not delete more often because of these small segments. So a log that is about to reach
 //! `retention.bytes` is not rolled early, and segments that were rolled early count as one for that limit.

@@ -1,5 +1,8 @@
-//! Retention: finds the first batch that has not expired (`UnifiedLog.deleteOldSegments`, but for single batches instead
-//! of segments). The caller decides when the batches before it are deleted.
+//! Retention: finds the first segment or the first batch that has not expired. The caller decides when the records before it
+//! are deleted.
+//!
+//! [`LogReader::expired_segments`] follows `UnifiedLog.deleteOldSegments`, and needs only the size and the largest timestamp of
+//! each segment. The rest of this text is about [`LogReader::expired`], which applies the same limits to single batches.
 //!
 //! **By time**, a batch expires when its largest timestamp is more than `retention.ms` ago. The search stops at the
 //! first batch that has not expired. As in Kafka, a batch with a timestamp in the future therefore
@@ -18,6 +21,7 @@
 //! cached, so that the next check reads nothing.
 
 use std::cell::Cell;
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,6 +33,7 @@ use crate::fs::{File, Source};
 use crate::log::Log;
 use crate::log::read::LogReader;
 use crate::log::retention_cache::FirstBatch;
+use crate::log::roll::first_timestamp;
 use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
 use crate::segment::segment_set::SegmentSet;
@@ -52,7 +57,7 @@ pub struct Retention {
 pub trait RetainedLog {
     /// The offset of the first batch that `limits` keep.
     fn first_batch(&self, limits: &Retention) -> Result<Offset, ReadError>;
-    /// The offset at which the segment with that batch begins.
+    /// The offset at which the first segment that `limits` keep begins, or the log start offset if that is higher.
     fn first_segment(&self, limits: &Retention) -> Result<Offset, ReadError>;
 }
 
@@ -82,28 +87,26 @@ impl<'a> LocalLog<'a> {
     pub fn has_read_files(&self) -> bool {
         self.has_read_files.get()
     }
+
+    fn start_of(&self, expiry: Expiry) -> Offset {
+        self.has_read_files.update(|before| before || expiry.looked);
+        // If segments have left for the tier meanwhile, the result is not about the first records.
+        match self.reader.remote_below.load(Ordering::Acquire) == self.remote_below {
+            true => expiry.start,
+            false => self.reader.log_start_offset(),
+        }
+    }
 }
 
 impl RetainedLog for LocalLog<'_> {
     fn first_batch(&self, limits: &Retention) -> Result<Offset, ReadError> {
         let expiry = self.reader.expired(limits, self.high_watermark, self.now)?;
-        self.has_read_files.update(|before| before || expiry.looked);
-        // If segments have left for the tier meanwhile, the result is not about the first records.
-        Ok(
-            match self.reader.remote_below.load(Ordering::Acquire) == self.remote_below {
-                true => expiry.start,
-                false => self.reader.log_start_offset(),
-            },
-        )
+        Ok(self.start_of(expiry))
     }
 
     fn first_segment(&self, limits: &Retention) -> Result<Offset, ReadError> {
-        let first = self.first_batch(limits)?;
-        let view = self.reader.view()?;
-        Ok(match first >= view.end {
-            true => first,
-            false => view.set.from(first)[0].base().max(view.start).min(first),
-        })
+        let expiry = (self.reader).expired_segments(limits, self.high_watermark, self.now)?;
+        Ok(self.start_of(expiry))
     }
 }
 
@@ -172,6 +175,64 @@ impl LogReader {
             start,
             roll: view.is_roll_due(start),
             looked: !kept,
+        })
+    }
+
+    /// As [`Self::expired`], but for whole segments, and exactly as Apache Kafka does it: first those that are beyond the size,
+    /// then those whose newest record has expired. The active segment is rolled only if it is among them.
+    pub fn expired_segments(
+        &self,
+        policy: &Retention,
+        below: Offset,
+        now: Timestamp,
+    ) -> Result<Expiry, ReadError> {
+        let view = self.view()?;
+        let all = view.set.all();
+        let end_of = |index: usize| all.get(index + 1).map_or(view.end, |next| next.base());
+        let may_delete = |index: usize| {
+            let is_empty_and_active = index + 1 == all.len() && all[index].base() >= view.end;
+            index < all.len() && end_of(index) <= below && !is_empty_and_active
+        };
+        let (mut kept, mut size, mut looked) = (0, view.total, false);
+        while kept < all.len() {
+            let is_deleted = kept + 1 < all.len() && end_of(kept) <= view.start;
+            let rest = size.saturating_sub(all[kept].size().into());
+            let is_excess = u64::try_from(policy.bytes).is_ok_and(|limit| rest >= limit);
+            if !(is_deleted || is_excess && may_delete(kept)) {
+                break;
+            }
+            (kept, size) = (kept + 1, rest);
+        }
+        while policy.ms >= 0 && may_delete(kept) {
+            looked |= all[kept].max_timestamp_via(Source::PageCache).is_err();
+            if !has_expired(&all[kept], policy, now)? {
+                break;
+            }
+            (kept, looked) = (kept + 1, true);
+        }
+        let start = all.get(kept).map_or(view.end, |segment| segment.base());
+        Ok(Expiry {
+            start: start.max(view.start),
+            roll: kept == all.len(),
+            looked,
+        })
+    }
+
+    /// The time by which the local segment with `offset` expires, and if it is the active one, the time from which its
+    /// `segment.ms` counts. This may read from disk.
+    #[doc(hidden)]
+    pub fn segment_times(
+        &self,
+        offset: Offset,
+    ) -> Result<(Timestamp, Option<Timestamp>), ReadError> {
+        self.retry_if_replaced(|set| {
+            let segment = &set.from(offset)[0];
+            let newest = expiry_time(segment)?;
+            if !Arc::ptr_eq(segment, set.active()) {
+                return Ok((newest, None));
+            }
+            let first = first_timestamp(segment)?;
+            Ok((newest, Some(if first.0 >= 0 { first } else { newest })))
         })
     }
 
@@ -294,6 +355,24 @@ impl View {
         }
         Ok(self.end)
     }
+}
+
+/// `LogSegment.largestTimestamp`. A segment that compaction has emptied has the time of its file.
+fn expiry_time(segment: &Segment) -> io::Result<Timestamp> {
+    match segment.size() {
+        0 => segment.log.modified(),
+        _ => segment.newest_timestamp(),
+    }
+}
+
+fn has_expired(segment: &Segment, policy: &Retention, now: Timestamp) -> Result<bool, ReadError> {
+    let is_in_doubt = segment.has_unchecked_indexes() || segment.has_wrong_indexes();
+    let is_expired = || Ok(policy.is_expired(expiry_time(segment)?, now));
+    // Nothing is deleted on the word of an index that a power cut may have shortened.
+    if is_in_doubt && is_expired()? {
+        segment.check_indexes()?;
+    }
+    is_expired()
 }
 
 /// As [`View::start_by_time`], for these offsets of one segment. `None` if all of them have expired.

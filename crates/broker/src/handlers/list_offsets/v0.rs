@@ -18,6 +18,7 @@ use crate::computation::spawn;
 use crate::error_code;
 use crate::handlers::{Reply, RequestError};
 use crate::partition::Partition;
+use crate::partition::retention::Asker;
 use crate::partition::topic::Topic;
 use crate::request::RequestContext;
 use crate::response_budget::ResponseBudget;
@@ -33,7 +34,7 @@ pub(super) async fn respond(
     request: ListOffsetsRequestV0,
 ) -> Result<Reply, RequestError> {
     let now = broker.now();
-    let skips_expired = super::skips_expired(context, CONSUMER_REPLICA_ID);
+    let asker = super::asker(context, CONSUMER_REPLICA_ID);
     let mut budget = ResponseBudget::default();
     let mut topics = Vec::with_capacity(request.topics.len());
     for queries in request.topics {
@@ -43,7 +44,7 @@ pub(super) async fn respond(
         let mut partitions = Vec::with_capacity(queries.partitions.len());
         for query in queries.partitions {
             let found = match may_describe {
-                true => find(broker, topic.as_deref(), &query, now, skips_expired).await,
+                true => find(broker, topic.as_deref(), &query, now, &asker).await,
                 false => Err(ResponseError::TopicAuthorizationFailed),
             };
             let found = found.and_then(|offsets| {
@@ -77,7 +78,7 @@ async fn find(
     topic: Option<&Topic>,
     query: &Query,
     now: Timestamp,
-    skips_expired: bool,
+    asker: &Asker<'_>,
 ) -> Result<Vec<Offset>, ResponseError> {
     let at = query.timestamp;
     if at.0 < EARLIEST {
@@ -98,7 +99,7 @@ async fn find(
         // The remote tier counts as one segment.
         offsets.push(start);
     }
-    if at.0 == EARLIEST && skips_expired {
+    if at.0 == EARLIEST && partition.hides_expired_from(asker) {
         offsets = vec![partition.offer_earliest_offset(now)];
     } else if at.0 == EARLIEST {
         offsets.drain(..offsets.len().saturating_sub(1));

@@ -229,7 +229,7 @@ impl PartitionManager {
             Arc::clone(&self.flusher),
             space,
         );
-        self.restore_retention(&partition);
+        self.grace.restore(&partition);
         Arc::new(partition.with_context(Arc::clone(&self.replicas)))
     }
 

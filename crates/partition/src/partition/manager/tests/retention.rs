@@ -34,6 +34,10 @@ impl Node {
         Self::start(Arc::new(CrashFs::default()), clock, image)
     }
 
+    fn with_grace(configs: &[(&str, &str)]) -> Self {
+        Self::new(&[&[(MODE, "grace")], configs].concat())
+    }
+
     fn start(fs: Arc<dyn Fs>, clock: Arc<ManualClock>, image: MetadataImage) -> Self {
         let settings = [
             ("log.retention.check.interval.ms", "1000"),
@@ -139,12 +143,155 @@ impl Node {
     }
 }
 
+/// A segment as Apache Kafka would have it.
+#[derive(Clone, Copy, Debug)]
+struct KafkaSegment {
+    base: i64,
+    size: i64,
+    first: i64,
+    newest: i64,
+}
+
+#[test]
+fn the_default_rolls_and_deletes_as_apache_kafka_does() {
+    const SEGMENT_MS: i64 = 40 * SECOND;
+    const SEGMENT_BYTES: i64 = 1 << 20;
+    for seed in seeds(8) {
+        let mut random = Random(seed);
+        let mut node = Node::new(&[("segment.ms", "40000"), ("segment.bytes", "1048576")]);
+        let (mut segments, mut start, mut end) = (Vec::<KafkaSegment>::new(), 0, 0);
+        let (mut ms, mut bytes) = (RETENTION, -1);
+        for step in 0..300 {
+            match random.below(20) {
+                0 => {
+                    ms = [-1, 5 * SECOND, RETENTION][random.index(3)];
+                    node.set("retention.ms", Some(&ms.to_string()));
+                }
+                1 => {
+                    bytes = [-1, -1, 0, 1_500_000][random.index(4)];
+                    node.set("retention.bytes", Some(&bytes.to_string()));
+                }
+                2 => {
+                    start = end.min(start + random.below_i64(20));
+                    let trim = [(node.partition(), Offset(start))];
+                    node.manager.delete_records(&trim).remove(0).unwrap();
+                }
+                3 => node = node.restart(-1),
+                4..8 => node.clock.advance(Duration::from_secs(random.below(40))),
+                8..17 => {
+                    let age = [0, 0, 3 * RETENTION, 50 * SECOND, -30 * SECOND][random.index(5)];
+                    let before = node.partition().reader().size();
+                    node.write(age, [10, 10, 300_000][random.index(3)]);
+                    let size = (node.partition().reader().size() - before) as i64;
+                    let at = node.clock.now().0 - age;
+                    match segments.last_mut() {
+                        Some(it)
+                            if it.size + size <= SEGMENT_BYTES && at - it.first <= SEGMENT_MS =>
+                        {
+                            (it.size, it.newest) = (it.size + size, it.newest.max(at));
+                        }
+                        _ => segments.push(KafkaSegment {
+                            base: end,
+                            size,
+                            first: at,
+                            newest: at,
+                        }),
+                    }
+                    end += 1;
+                }
+                _ => {
+                    node.check();
+                    let now = node.clock.now().0;
+                    while segments.get(1).is_some_and(|next| next.base <= start) {
+                        segments.remove(0);
+                    }
+                    let rest =
+                        |all: &[KafkaSegment]| all[1..].iter().map(|it| it.size).sum::<i64>();
+                    while bytes >= 0 && !segments.is_empty() && rest(&segments) >= bytes {
+                        segments.remove(0);
+                    }
+                    while ms >= 0 && segments.first().is_some_and(|it| now - it.newest > ms) {
+                        segments.remove(0);
+                    }
+                    start = start.max(segments.first().map_or(end, |it| it.base));
+                }
+            }
+            let active = node.partition().reader().first_and_active_base().1.0;
+            assert_eq!(
+                (node.offsets(), node.ask().0, active),
+                (
+                    (start, start),
+                    start,
+                    segments.last().map_or(end, |it| it.base)
+                ),
+                "seed {seed}, step {step}"
+            );
+        }
+        let file = Path::new("/data/ottla.retention-checkpoint");
+        assert_eq!(node.fs.stat(file).unwrap(), None);
+    }
+}
+
+#[test]
+fn the_cleaner_deletes_expired_segments_of_compacted_topics_only() {
+    for (policy, start) in [("compact,delete", 1), ("compact", 0), ("delete", 0)] {
+        let node = Node::new(&[("cleanup.policy", policy)]);
+        node.write(2 * RETENTION, 10);
+        node.manager.apply_retention_to_compacted();
+        assert_eq!(node.offsets(), (start, start), "{policy}");
+    }
+}
+
+#[test]
+fn expired_records_go_within_the_time_that_was_told() {
+    for (writes, segment_ms) in [(false, "500000"), (true, "500000"), (true, "60000")] {
+        let node = Node::new(&[("segment.ms", segment_ms)]);
+        let told = || node.partition().expired_records(node.clock.now()).unwrap();
+        node.trickle(100);
+        assert_eq!(told(), None);
+        node.trickle(20);
+        let told = told().unwrap();
+        assert_eq!(
+            told.at_most_ms == Some(told.if_idle_ms),
+            segment_ms == "60000"
+        );
+        let (ms, wait): (_, fn(&Node, i64)) = match writes {
+            true => (told.at_most_ms.unwrap(), Node::trickle),
+            false => (told.if_idle_ms, Node::idle),
+        };
+        wait(&node, ms / SECOND - 1);
+        assert_eq!(node.offsets(), (0, 0));
+        wait(&node, 1);
+        assert!(node.offsets().0 > 20);
+    }
+}
+
+#[test]
+fn records_that_grace_has_hidden_are_seen_at_once_in_another_mode() {
+    for restarts in [false, true] {
+        let mut node = Node::with_grace(&[]);
+        node.trickle(105);
+        assert_eq!(node.offsets(), (0, 5));
+        if restarts {
+            // As after an upgrade, the checkpoint is from a time when the topic had this mode.
+            let kafka = config(ConfigResource::topic("t"), MODE, "kafka");
+            node.image = delta(&node.image, &[kafka]).image().clone();
+            node = node.restart(-1);
+        } else {
+            node.set(MODE, None);
+        }
+        assert_eq!((node.offsets(), node.ask()), ((0, 0), Offset(0)));
+        node.check();
+        assert_eq!(node.offsets(), (0, 0));
+    }
+}
+
 #[test]
 fn an_earliest_offset_is_exact_and_stays_readable_and_its_bytes_go_soon() {
     for seed in seeds(6) {
         let mut random = Random(seed);
         let is_compacted = seed % 3 == 2;
-        let mut node = Node::new(&[(
+        let mut node = Node::with_grace(&[(
             "cleanup.policy",
             if is_compacted {
                 "compact,delete"
@@ -195,7 +342,7 @@ fn an_earliest_offset_is_exact_and_stays_readable_and_its_bytes_go_soon() {
 
 #[test]
 fn records_that_arrive_expired_stay_only_if_a_reader_was_sent_to_them() {
-    let node = Node::new(&[]);
+    let node = Node::with_grace(&[]);
     node.write(5 * RETENTION, 10);
     node.check();
     assert_eq!(node.offsets(), (1, 1));
@@ -214,7 +361,7 @@ fn records_that_arrive_expired_stay_only_if_a_reader_was_sent_to_them() {
 
 #[test]
 fn an_answer_outlives_a_restart_before_the_next_check() {
-    let node = Node::new(&[]);
+    let node = Node::with_grace(&[]);
     node.write(5 * RETENTION, 10);
     assert_eq!(node.ask(), Offset(0));
     node.manager.checkpoint();
@@ -225,7 +372,7 @@ fn an_answer_outlives_a_restart_before_the_next_check() {
 
 #[test]
 fn adding_the_policy_delete_is_no_purge() {
-    let mut node = Node::new(&[("cleanup.policy", "compact")]);
+    let mut node = Node::with_grace(&[("cleanup.policy", "compact")]);
     node.write(5 * RETENTION, 10);
     node.check();
     assert_eq!(node.ask(), Offset(0));
@@ -280,7 +427,7 @@ fn retention_by_size_deletes_what_kafka_deletes() {
 #[test]
 fn a_lowered_retention_purges_at_once_also_over_a_restart() {
     for restarts in [false, true] {
-        let mut node = Node::new(&[]);
+        let mut node = Node::with_grace(&[]);
         node.trickle(8);
         node.set("retention.ms", Some("2000"));
         if restarts {
@@ -296,7 +443,7 @@ fn a_lowered_retention_purges_at_once_also_over_a_restart() {
 
 #[test]
 fn purged_records_do_not_return_but_a_longer_retention_saves_expired_ones() {
-    let mut node = Node::new(&[]);
+    let mut node = Node::with_grace(&[]);
     node.trickle(105);
     assert_eq!(node.offsets(), (0, 5));
     node.set("retention.ms", Some("-1"));
@@ -313,7 +460,7 @@ fn purged_records_do_not_return_but_a_longer_retention_saves_expired_ones() {
 
 #[test]
 fn a_slightly_lower_retention_keeps_what_a_reader_was_told() {
-    let mut node = Node::new(&[]);
+    let mut node = Node::with_grace(&[]);
     node.trickle(105);
     let told = node.ask();
     node.set("retention.ms", Some("50000"));
@@ -349,7 +496,7 @@ fn follow(node: &mut Node, incarnation_id: Uuid) {
 
 #[test]
 fn a_new_leader_keeps_what_the_old_one_may_have_told() {
-    let mut node = Node::new(&[]);
+    let mut node = Node::with_grace(&[]);
     node.write(5 * RETENTION, 10);
     follow(&mut node, incarnation::new_id());
     node.idle(10);
@@ -368,7 +515,7 @@ fn inherited_records_expire_with_the_segment_that_kafka_would_have_written() {
         "cluster of Ottla",
         "directory of Ottla",
     ] {
-        let mut node = Node::new(&[("segment.ms", "500000")]);
+        let mut node = Node::with_grace(&[("segment.ms", "500000")]);
         if way == "returning directory" {
             node.check();
         } else if way == "new directory" {

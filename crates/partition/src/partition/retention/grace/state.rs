@@ -1,13 +1,13 @@
-//! What retention remembers of a replica between two checks. No I/O.
+//! What the mode `grace` remembers of a replica between two checks. No I/O.
 
 use std::collections::VecDeque;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
-use super::rules::MAX_GRACE_MS;
-
+/// The longest grace period, in ms.
+const MAX_GRACE_MS: i64 = 3_600_000;
 /// Stands for all offsets, in a log that may still get more inherited records.
-pub(in crate::partition) const WHOLE_LOG: Offset = Offset(i64::MAX);
+pub(super) const WHOLE_LOG: Offset = Offset(i64::MAX);
 /// The answers of one grace period are merged into this many entries.
 const ANSWERS_PER_GRACE: i64 = 8;
 
@@ -38,12 +38,10 @@ pub(super) enum Change {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::partition) struct RetentionState {
+pub(in crate::partition) struct GraceState {
     /// The segments that begin below this offset have records that were written under Apache Kafka's retention, or that of a
     /// mirror's source. They are not rolled early, and expire only as a whole.
     pub(super) inherited_below: Offset,
-    /// Whether this replica follows a broker of Apache Kafka.
-    pub(super) follows_kafka: bool,
     /// The `retention.ms` of the last check, if a change of it is up to this broker.
     pub(super) checked_ms: Option<i64>,
     /// The answers of the last grace period, the oldest first.
@@ -51,12 +49,17 @@ pub(in crate::partition) struct RetentionState {
     purge: Option<Purge>,
 }
 
+/// How long an offset stays readable after a reader was told to begin there, in ms.
+pub(super) fn grace_ms(retention_ms: i64) -> i64 {
+    (retention_ms / 10).clamp(0, MAX_GRACE_MS)
+}
+
 /// Orders values of `retention.ms`, where a negative one is the longest.
 fn length(retention_ms: i64) -> u64 {
     u64::try_from(retention_ms).unwrap_or(u64::MAX)
 }
 
-impl RetentionState {
+impl GraceState {
     /// Note whether the records that follow offset `end` are inherited.
     pub(super) fn set_inheriting(&mut self, is_inheriting: bool, end: Offset, retention_ms: i64) {
         if is_inheriting {
@@ -149,7 +152,7 @@ mod tests {
         const GRACE: i64 = 800;
         for seed in seeds(20) {
             let mut random = Random(seed);
-            let mut state = RetentionState::default();
+            let mut state = GraceState::default();
             let (mut now, mut offset, mut all) = (0, 0, Vec::new());
             for _ in 0..300 {
                 now += random.below_i64(40);
