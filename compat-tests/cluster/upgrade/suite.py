@@ -18,7 +18,7 @@ from harness.voters import REPLICATED, VOTERS, Voters
 from harness.waiting import wait_until
 
 # The commit of the last release.
-RELEASE = "8855f264ab7e418c17f43e817283d401a638fd5b"
+RELEASE = "eba3a7f1288c8511f8ae363eb637fa1741eaba59"
 SUITE = Suite("upgrade", f"Ottla {RELEASE[:7]}", quick=False)
 SUITES = [SUITE]
 # So that the Raft files have a snapshot and a purged log.
