@@ -1,5 +1,5 @@
-"""Topics that are older than their retention: a group that was reset to the earliest offset reads all records, also after Apache
-Kafka has handed the topic over, and a group that retention overtakes is reported."""
+"""Topics that are older than their retention: a group that was reset to the earliest offset reads all records, the operator learns
+when expired records will go, and a group that retention overtakes is reported."""
 
 import subprocess
 import time
@@ -7,9 +7,10 @@ import urllib.request
 from collections.abc import Iterable
 from contextlib import closing
 
+from cluster.upgrade.suite import last_release
 from harness import batch, schema, session, tools, wire
 from harness.broker import ApacheKafka, Started
-from harness.cluster import Cluster, wait_for_partitions
+from harness.cluster import Cluster, launch, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
 from harness.member import Member
@@ -24,6 +25,7 @@ EARLIEST = -2
 DAY_MS = 86_400_000
 BRISK = {"log.retention.check.interval.ms": "300", "log.initial.task.delay.ms": "0", "offsets.topic.num.partitions": "1",
          "group.initial.rebalance.delay.ms": "0"}
+GRACE = BRISK | {"ottla.retention.mode": "grace"}
 EXPIRING, KEPT = 300, 50
 
 
@@ -116,8 +118,7 @@ def a_group_reads_all_records_after_a_reset(context: Context) -> None:
     java, sarama = reset(nodes[1], "orders", ["java", "sarama"])
     nodes[1].stop()
     wait_for_checks(nodes[2], 2)
-    if context.options.broker != "kafka":
-        assert_eventually(lambda: earliest(nodes[2], "orders") > sarama, "new readers begin later", PATIENCE_S)
+    assert (java, sarama, earliest(nodes[2], "orders")) == (0, 0, 0)
     end = EXPIRING + KEPT
     assert read_with_java(nodes[2], "orders", "java", end - java) == list(range(java, end))
     assert read_with_sarama(nodes[2], "orders", "sarama", end - 1) == list(range(sarama, end))
@@ -130,7 +131,7 @@ def write_aged(nodes: list[Started], replicas: list[int]) -> None:
 
 
 def check_inherited(node: Started, number: int) -> None:
-    """The segment of `write_aged` is whole and still active, also after a restart."""
+    """In the mode `grace`, the segment of `write_aged` is whole and still active, also after a restart."""
     for _ in range(2):
         wait_for_checks(node, number)
         assert earliest(node, "invoices") == 0
@@ -145,7 +146,7 @@ def a_directory_of_apache_kafka_keeps_its_records(context: Context) -> None:
     kafka = context.brokers.adopt(ApacheKafka(BRISK)).start()
     write_aged([kafka], [1])
     kafka.stop()
-    ours = context.brokers.adopt(context.brokers.make(BRISK))
+    ours = context.brokers.adopt(context.brokers.make(GRACE))
     ours.data = kafka.data
     check_inherited(ours.start(), 1)
 
@@ -154,7 +155,7 @@ def a_directory_of_apache_kafka_keeps_its_records(context: Context) -> None:
 def a_follower_of_apache_kafka_keeps_its_records(context: Context) -> None:
     only_for_ottla(context)
     cluster = Cluster(context, 1)
-    kafka, ours = cluster.apache_kafka(1, BRISK).start(), cluster.broker(2, BRISK).start()
+    kafka, ours = cluster.apache_kafka(1, BRISK).start(), cluster.broker(2, GRACE).start()
     write_aged([kafka, ours], [1, 2])
     wait_for_checks(ours, 2)
     kafka.stop()
@@ -165,6 +166,50 @@ def page(node: Started, path: str) -> str:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(f"http://{node.properties['ottla.http.listener']}{path}", timeout=30) as answer:
         return answer.read().decode().replace("\xa0", " ")
+
+
+@SUITE.case
+def the_command_and_the_page_say_when_expired_records_go(context: Context) -> None:
+    """Whichever node is asked. The setting that they name deletes these records."""
+    only_for_ottla(context)
+    nodes = Voters(context, dict.fromkeys(VOTERS, REPLICATED | BRISK)).start().nodes
+    write_aged(list(nodes.values()), [1, 2])
+
+    def ottla(*arguments: str) -> str:
+        command = [nodes[3].binary, "topic", *arguments, "invoices", "-b", nodes[3].bootstrap]
+        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=PATIENCE_S).stdout
+
+    def views() -> list[str]:
+        return [ottla("describe"), *(page(node, "/topics/invoices") for node in nodes.values())]
+
+    told = "h if nothing more is written, and otherwise within 8 days. Set ottla.retention.mode=strict"
+    assert_eventually(lambda: all(told in view for view in views()), "the times in each view", PATIENCE_S)
+    ottla("alter", "--config", "ottla.retention.mode=strict")
+    assert_eventually(lambda: earliest(nodes[1], "invoices") == 3, "the deletion of the expired batches", PATIENCE_S)
+    assert not any("older than retention.ms" in view for view in views())
+
+
+@SUITE.case
+def an_upgrade_deletes_nothing_and_shows_what_the_last_release_has_hidden(context: Context) -> None:
+    """The last release has the mode `grace` by default. Each node leads one topic."""
+    only_for_ottla(context)
+    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | BRISK))
+    new = voters.nodes[1].binary
+    for node in voters.nodes.values():
+        node.binary = last_release(context)
+    nodes = voters.start().nodes
+    for number, node in nodes.items():
+        create(list(nodes.values()), f"aged-{number}", [number], {"min.insync.replicas": "1"})
+        write(node, f"aged-{number}", [7 * DAY_MS + 1000, DAY_MS, 0])
+        wait_for_checks(node, number)
+        assert earliest(node, f"aged-{number}") == 1
+    for number, node in nodes.items():
+        node.stop()
+        node.binary = new
+        launch(node)
+        voters.wait_until_whole()
+        wait_for_checks(node, number)
+        assert [earliest(nodes[one], f"aged-{one}") for one in nodes] == [int(one > number) for one in nodes]
 
 
 @SUITE.case
