@@ -20,6 +20,7 @@ mod moves;
 pub(crate) mod replica_health;
 mod returning_topics;
 pub mod scheduler;
+mod state_budget;
 pub(crate) mod tiering;
 
 /// Interval between checks for logs that are due for a flush, unless `log.flush.scheduler.interval.ms` is set.
@@ -119,6 +120,7 @@ pub fn start(broker: &Arc<Broker>) {
     delegation_tokens::start(broker);
     moves::start(broker, assignments_manager::start(broker));
     returning_topics::start(broker);
+    state_budget::start(broker);
 }
 
 /// Starts the jobs of the controller of a voter, whose listeners share `controller`.

@@ -81,6 +81,8 @@ mod siblings;
 mod ssl;
 #[doc(hidden)]
 pub mod startup_topics;
+#[doc(hidden)]
+pub mod state_budget;
 mod supplements;
 mod system_properties;
 #[cfg(test)]
@@ -252,6 +254,7 @@ pub struct BrokerConfig {
     settings: BTreeMap<String, Setting>,
     supplements: Supplements,
     is_voter: bool,
+    state_usage: state_budget::Usage,
 }
 
 impl Default for BrokerConfig {
@@ -302,6 +305,7 @@ impl BrokerConfig {
             settings: BTreeMap::new(),
             supplements,
             is_voter: false,
+            state_usage: state_budget::Usage::default(),
         };
         for (name, setting) in &settings {
             config.assign(name, &setting.value);

@@ -2,12 +2,14 @@
 //!
 //! The owner of a structure estimates its size from above, and reserves the bytes before it allocates them. What is
 //! loaded from a log is counted, but never refused. New entries may fill three quarters of a limit; the rest is kept for
-//! those that exist, so that a flood of new ones does not stop them.
+//! those that exist, so that a flood of new ones does not stop them. On a node with a limit on its memory, all kinds also
+//! share one budget (`config/state_budget.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::clock::{Clock, SystemClock};
+use crate::config::state_budget::{BudgetShare, Urgency};
 use crate::telemetry::LimitUsage;
 use crate::telemetry::log::Repeats;
 
@@ -32,6 +34,9 @@ pub struct MemoryLimit {
     key: &'static str,
     max: usize,
     used: AtomicUsize,
+    share: Option<BudgetShare>,
+    /// False if the budget learns of this kind by measurements, and not from reservations.
+    reports_reservations: bool,
     warnings: Repeats,
 }
 
@@ -48,13 +53,44 @@ pub struct LimitReached {
 impl MemoryLimit {
     /// A limit of `max` bytes for `what`, a plural, which is configured by `key`.
     pub fn new(what: &'static str, key: &'static str, max: i64) -> Arc<Self> {
+        Self::within(None, what, key, max)
+    }
+
+    /// As [`Self::new`], and within the budget of the node if it has one. The reservations count towards that budget.
+    #[doc(hidden)]
+    pub fn within(
+        share: Option<BudgetShare>,
+        what: &'static str,
+        key: &'static str,
+        max: i64,
+    ) -> Arc<Self> {
+        Arc::new(Self::of(share, what, key, max))
+    }
+
+    /// As [`Self::within`], for a kind whose size somebody else measures for the budget.
+    #[doc(hidden)]
+    pub fn measured_within(
+        share: Option<BudgetShare>,
+        what: &'static str,
+        key: &'static str,
+        max: i64,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            reports_reservations: false,
+            ..Self::of(share, what, key, max)
+        })
+    }
+
+    fn of(share: Option<BudgetShare>, what: &'static str, key: &'static str, max: i64) -> Self {
+        Self {
             what,
             key,
             max: usize::try_from(max).unwrap_or(usize::MAX),
             used: AtomicUsize::new(0),
+            share,
+            reports_reservations: true,
             warnings: Repeats::new(WARN_EVERY_MS),
-        })
+        }
     }
 
     /// A reservation of no bytes yet.
@@ -90,17 +126,33 @@ impl MemoryLimit {
 
     fn ceiling(&self, claimant: Claimant) -> usize {
         match claimant {
-            Claimant::New => self.max / 4 * 3,
-            Claimant::Existing => self.max,
+            Claimant::New => self.left_by_others(Urgency::New).min(self.max / 4 * 3),
+            Claimant::Existing => self.left_by_others(Urgency::Existing).min(self.max),
+        }
+    }
+
+    /// How many bytes of the node's budget this kind may use in all.
+    #[doc(hidden)]
+    pub fn left_by_others(&self, urgency: Urgency) -> usize {
+        (self.share.as_ref()).map_or(usize::MAX, |share| share.ceiling(urgency))
+    }
+
+    fn report(&self, before: usize, after: usize) {
+        if let Some(share) = self.share.as_ref().filter(|_| self.reports_reservations) {
+            share.resize(before, after);
         }
     }
 
     /// Log that `name` is refused, and return the error.
     pub fn refuse(&self, claimant: Claimant, name: &str) -> LimitReached {
+        let (key, max) = match self.share.as_ref().and_then(BudgetShare::limiting_memory) {
+            Some(memory) => ("ottla.memory.bytes", memory),
+            None => (self.key, self.max),
+        };
         let reached = LimitReached {
             what: self.what,
-            key: self.key,
-            max: self.max,
+            key,
+            max,
             is_new: claimant == Claimant::New,
         };
         if let Some(suppressed) = self.warnings.pass(SystemClock.now()) {
@@ -147,6 +199,7 @@ impl Reservation {
         (self.limit.used)
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .map_err(|_| self.limit.refuse(claimant, name))?;
+        self.limit.report(0, more);
         self.bytes += more;
         Ok(())
     }
@@ -158,7 +211,10 @@ impl Reservation {
             used.fetch_add(bytes - self.bytes, Ordering::Relaxed);
         } else if bytes < self.bytes {
             used.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
+        } else {
+            return;
         }
+        self.limit.report(self.bytes, bytes);
         self.bytes = bytes;
     }
 }
@@ -178,6 +234,8 @@ pub fn shortened(name: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::BrokerConfig;
+    use crate::config::state_budget::StateKind;
 
     #[test]
     fn the_last_quarter_is_for_existing_entries() {
@@ -205,6 +263,22 @@ mod tests {
         assert!(!limit.has_room(1, Claimant::Existing));
         loaded.set(50);
         assert!(limit.has_room(25, Claimant::New));
+    }
+
+    #[test]
+    fn kinds_within_a_budget_take_room_from_each_other() {
+        let config = BrokerConfig::with_overrides([("ottla.memory.bytes", "1GiB")]).unwrap();
+        let [mut members, mut offsets] = [StateKind::GroupMembers, StateKind::GroupOffsets]
+            .map(|kind| MemoryLimit::within(config.budget_share(kind), "things", "key", i64::MAX))
+            .map(|limit| limit.reservation());
+        assert_eq!(members.grow(400 << 20, Claimant::New, "a"), Ok(()));
+        let refused = offsets.grow(100 << 20, Claimant::New, "b").unwrap_err();
+        let text =
+            "The broker has no memory left for new things: ottla.memory.bytes is 1073741824.";
+        assert_eq!(refused.to_string(), text);
+        assert!(offsets.limit().has_room(100 << 20, Claimant::Existing));
+        drop(members);
+        assert_eq!(offsets.grow(400 << 20, Claimant::New, "b"), Ok(()));
     }
 
     #[test]

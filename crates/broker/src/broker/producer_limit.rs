@@ -14,7 +14,8 @@ use ottla_protocol::ids::ProducerId;
 
 use super::Broker;
 use crate::computation;
-use crate::config::TransactionSettings;
+use crate::config::BrokerConfig;
+use crate::config::state_budget::{StateKind, Urgency};
 use crate::lock::lock;
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit};
 use crate::partition::Partition;
@@ -23,7 +24,7 @@ use crate::request::RequestContext;
 use crate::telemetry::LimitUsage;
 
 /// The memory of one producer in one partition with five batches, in a hash table that has just doubled, bytes.
-const PRODUCER_BYTES: usize = 448;
+pub(crate) const PRODUCER_BYTES: usize = 448;
 /// While producers are refused, they are counted again after this time, because some may have expired.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of producers that are remembered as known to a partition.
@@ -33,7 +34,8 @@ const RECENT: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct ProducerLimit {
     memory: Arc<MemoryLimit>,
-    max: usize,
+    /// How many producers there is room for. That changes with the other state, if the node has a budget.
+    max: AtomicUsize,
     /// There are no more producers than this, besides those that came by replication since the last count.
     estimate: AtomicUsize,
     /// Whether only batches of new producers raise the estimate.
@@ -46,22 +48,32 @@ pub(crate) struct ProducerLimit {
 }
 
 impl ProducerLimit {
-    pub(crate) fn new(settings: &TransactionSettings) -> Self {
-        let (key, bytes) = (
+    pub(crate) fn new(config: &BrokerConfig) -> Self {
+        let memory = MemoryLimit::measured_within(
+            config.budget_share(StateKind::ProducerIds),
+            "producer ids",
             "ottla.producer.ids.memory.bytes",
-            settings.ottla_producer_ids_memory_bytes,
+            config.transactions.ottla_producer_ids_memory_bytes,
         );
-        let memory = MemoryLimit::new("producer ids", key, bytes);
-        let max = memory.max() / PRODUCER_BYTES;
+        let max = capacity(&memory) / PRODUCER_BYTES;
         Self {
             memory,
-            max,
+            max: AtomicUsize::new(max),
             // The logs that were loaded are counted with the first batch.
             estimate: AtomicUsize::new(max),
             is_exact: AtomicBool::new(false),
             counted: Mutex::default(),
             recent: OnceLock::new(),
         }
+    }
+
+    fn max(&self) -> usize {
+        self.max.load(Ordering::Relaxed)
+    }
+
+    /// Follow the room that the other kinds of state leave.
+    pub(crate) fn follow_budget(&self) {
+        (self.max).store(capacity(&self.memory) / PRODUCER_BYTES, Ordering::Relaxed);
     }
 
     /// Whether there is room for a batch. `is_known` tells whether its partition has the producer, `count` how many all
@@ -73,7 +85,7 @@ impl ProducerLimit {
         count: impl FnOnce() -> usize,
     ) -> bool {
         let is_exact = self.is_exact.load(Ordering::Relaxed);
-        if !is_exact && self.estimate.fetch_add(1, Ordering::Relaxed) < self.max / 4 * 3 {
+        if !is_exact && self.estimate.fetch_add(1, Ordering::Relaxed) < self.max() / 4 * 3 {
             return true;
         }
         if is_exact && (is_known() || self.take()) {
@@ -93,7 +105,7 @@ impl ProducerLimit {
                 slot.store(0, Ordering::Relaxed);
             }
             self.estimate.store(producers, Ordering::Relaxed);
-            (self.is_exact).store(producers > self.max / 2, Ordering::Relaxed);
+            (self.is_exact).store(producers > self.max() / 2, Ordering::Relaxed);
             *counted = Some(now);
         }
         is_known() || self.take()
@@ -118,7 +130,7 @@ impl ProducerLimit {
 
     /// Tells how much of the limit a number of producers take.
     pub(crate) fn usage_of(&self) -> impl Fn(usize) -> LimitUsage + Send + use<> {
-        let capacity = self.memory.max();
+        let capacity = capacity(&self.memory);
         move |producers| LimitUsage {
             used: producers * PRODUCER_BYTES,
             capacity,
@@ -127,12 +139,12 @@ impl ProducerLimit {
 
     /// Count a new producer, if there is room for it.
     fn take(&self) -> bool {
-        self.take_below(self.max)
+        self.take_below(self.max())
     }
 
     /// The same for a producer of a super user, after [`Self::admits`] has found no room.
     fn take_reserved(&self) -> bool {
-        self.take_below(self.max + self.max.div_ceil(16))
+        self.take_below(self.max() + self.max().div_ceil(16))
     }
 
     fn take_below(&self, max: usize) -> bool {
@@ -140,6 +152,11 @@ impl ProducerLimit {
         let taken = (self.estimate).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         taken.is_ok()
     }
+}
+
+/// The bytes that producers may use.
+fn capacity(memory: &MemoryLimit) -> usize {
+    memory.max().min(memory.left_by_others(Urgency::New))
 }
 
 impl Broker {
@@ -195,10 +212,24 @@ mod tests {
     use super::*;
 
     fn limit(producers: usize) -> ProducerLimit {
-        ProducerLimit::new(&TransactionSettings {
-            ottla_producer_ids_memory_bytes: (producers * PRODUCER_BYTES) as i64,
-            ..TransactionSettings::default()
-        })
+        let mut config = BrokerConfig::default();
+        config.transactions.ottla_producer_ids_memory_bytes = (producers * PRODUCER_BYTES) as i64;
+        ProducerLimit::new(&config)
+    }
+
+    #[test]
+    fn producers_get_the_room_that_other_state_leaves() {
+        let config = BrokerConfig::with_overrides([("ottla.memory.bytes", "1GiB")]).unwrap();
+        let limit = ProducerLimit::new(&config);
+        let admits =
+            |seconds| limit.admits(|| Duration::from_secs(seconds), || false, || 1_000_000);
+        assert!(admits(0));
+        let offsets = config.budget_share(StateKind::GroupOffsets).unwrap();
+        for (bytes, has_room) in [(100 << 20, false), (0, true)] {
+            offsets.set(bytes);
+            limit.follow_budget();
+            assert_eq!(admits(1), has_room);
+        }
     }
 
     #[test]

@@ -138,7 +138,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
         role: Role::Broker(BrokerParts {
-            producer_limit: ProducerLimit::new(&config.transactions),
+            producer_limit: ProducerLimit::new(&config),
             fetch_sessions: Arc::new(FetchSessionCache::new(&config.network)),
             partitions,
             groups,

@@ -181,7 +181,7 @@ pub(super) fn assemble(
         shutdown: opening.shutdown.clone(),
         metadata,
         role: Role::Broker(BrokerParts {
-            producer_limit: ProducerLimit::new(&config.transactions),
+            producer_limit: ProducerLimit::new(config),
             fetch_sessions: Arc::new(FetchSessionCache::of(config)),
             partitions: Arc::clone(partitions),
             groups,
@@ -208,7 +208,7 @@ fn transaction_coordinator(
 ) -> Arc<TransactionCoordinator> {
     let config = opening.config;
     let write_timeout_ms = u64::try_from(config.network.request_timeout_ms).unwrap_or(0);
-    TransactionCoordinator::with_memory(
+    TransactionCoordinator::of(
         Dependencies {
             config: Arc::new(transaction_config(&config.transactions)),
             max_content: DecompressedLimit::new(&config.ottla).of_stored(),
@@ -221,7 +221,7 @@ fn transaction_coordinator(
             shutdown: opening.shutdown.clone(),
             others,
         },
-        config.transactions.ottla_transactions_memory_bytes,
+        config,
     )
 }
 

@@ -1,15 +1,15 @@
 //! Divides the memory of a node (`ottla.memory.bytes`) among the keys that limit what clients can make grow.
 //!
-//! A key gets its share only if it is not set, and if the share is below its default. The shares add up to more than the
-//! whole: the limits on state count estimates from above, refuse new entries at three quarters, and are rarely all full.
+//! Buffers and requests get fixed shares, unless their keys are set or have lower defaults. All kinds of state share one
+//! budget (`state_budget.rs`), and the key of each becomes the size of that budget unless it is set.
 
 use ottla_quorum::limits::MAX_MESSAGE_LEN;
 
 use super::input::{Input, Settings};
+use super::state_budget::{self, BudgetShare, StateKind};
 use super::{BrokerConfig, Origin, Setting, Value, control_group, key};
 
 const MEMORY: &str = "ottla.memory.bytes";
-const METADATA: &str = "ottla.metadata.memory.bytes";
 const REQUEST: &str = "socket.request.max.bytes";
 const RECEIVE: &str = "ottla.receive.memory.bytes";
 const MIB: i64 = 1 << 20;
@@ -17,7 +17,7 @@ const MIB: i64 = 1 << 20;
 const LEAST: i64 = 64 * MIB;
 
 /// Each key, and the number by which the memory is divided for it.
-const SHARES: [(&str, i64); 15] = [
+const SHARES: [(&str, i64); 8] = [
     (RECEIVE, 8),
     // One request at a time may exceed the previous key.
     (REQUEST, 4),
@@ -26,15 +26,19 @@ const SHARES: [(&str, i64); 15] = [
     // A follower has one response from each leader.
     ("replica.fetch.response.max.bytes", 64),
     ("log.cleaner.dedupe.buffer.size", 16),
-    (METADATA, 4),
-    ("ottla.group.offsets.memory.bytes", 8),
-    ("ottla.group.members.memory.bytes", 16),
-    ("ottla.producer.ids.memory.bytes", 8),
-    ("ottla.transactions.memory.bytes", 32),
-    ("ottla.fetch.sessions.memory.bytes", 32),
-    ("ottla.share.sessions.memory.bytes", 64),
     ("ottla.schema.registry.max.bytes", 32),
     ("ottla.metrics.group.offsets.max", 8192),
+];
+
+/// A kind for each key of state.
+const STATE: [StateKind; 7] = [
+    StateKind::Metadata,
+    StateKind::GroupOffsets,
+    StateKind::GroupMembers,
+    StateKind::ProducerIds,
+    StateKind::TransactionalIds,
+    StateKind::FetchSessions,
+    StateKind::ShareSessions,
 ];
 
 /// Add the settings that follow from the memory, which is that of the control group unless it is set.
@@ -56,25 +60,43 @@ pub(super) fn complete(input: &Input<'_>, settings: &mut Settings) {
         return;
     };
     let memory = memory.max(LEAST);
-    let roles = settings.get("process.roles");
-    let is_broker = roles.is_none_or(|roles| roles.value.to_string().contains("broker"));
+    let is_broker = is_broker(settings);
     let has_queue_limit = (settings.get("queued.max.request.bytes").and_then(limit_of)).is_some();
     let batch = settings.get("message.max.bytes").and_then(limit_of);
     // With less, a voter would refuse to start, or a batch that the operator allows would not fit.
     let least_request = (MAX_MESSAGE_LEN as i64).max(batch.unwrap_or(0) + MIB);
-    for (name, divisor) in SHARES {
-        let share = match name {
-            RECEIVE if has_queue_limit => continue,
-            // A node that is only a controller has little else, and no logs for its partitions.
-            METADATA if !is_broker => memory,
-            REQUEST => (memory / divisor).max(least_request),
-            _ => memory / divisor,
-        };
-        if let Some(value) = below_default(name, share) {
+    let mut derive = |name: &str, value: Option<Value>| {
+        if let Some(value) = value {
             let origin = Origin::Derived(MEMORY);
             (settings.entry(name.to_owned())).or_insert(Setting { value, origin });
         }
+    };
+    for (name, divisor) in SHARES {
+        let share = match name {
+            RECEIVE if has_queue_limit => continue,
+            REQUEST => (memory / divisor).max(least_request),
+            _ => memory / divisor,
+        };
+        derive(name, below_default(name, share));
     }
+    let budget = state_budget::size(memory as usize) as i64;
+    for kind in STATE {
+        let value = match kind {
+            // A node that is only a controller has little else, and no logs for its partitions.
+            StateKind::Metadata if !is_broker => Some(Value::Long(memory)),
+            // Sessions only save work, so they do not take more room from the others than their defaults.
+            StateKind::FetchSessions | StateKind::ShareSessions => {
+                below_default(kind.key(), budget)
+            }
+            _ => Some(Value::Long(budget)),
+        };
+        derive(kind.key(), value);
+    }
+}
+
+fn is_broker(settings: &Settings) -> bool {
+    let roles = settings.get("process.roles");
+    roles.is_none_or(|roles| roles.value.to_string().contains("broker"))
 }
 
 fn limit_of(setting: &Setting) -> Option<i64> {
@@ -97,6 +119,19 @@ fn readable(number: i64) -> String {
 }
 
 impl BrokerConfig {
+    /// The access of `kind` to the budget for state. `None` without a limit on memory, and on a node that is only a controller.
+    #[doc(hidden)]
+    pub fn budget_share(&self, kind: StateKind) -> Option<BudgetShare> {
+        let memory = limit_of(self.setting(MEMORY)?)?.max(LEAST);
+        let own = self.setting(kind.key());
+        is_broker(&self.settings).then(|| BudgetShare {
+            usage: self.state_usage.clone(),
+            kind,
+            memory: memory as usize,
+            is_bound: own.is_none_or(|own| own.origin == Origin::Derived(MEMORY)),
+        })
+    }
+
     /// A line for the log with the limit on memory and the keys that follow from it. `None` without a limit.
     #[doc(hidden)]
     pub fn memory_summary(&self) -> Option<String> {
@@ -106,10 +141,15 @@ impl BrokerConfig {
             let setting = setting.filter(|it| it.origin == Origin::Derived(MEMORY))?;
             Some(format!(" {name}={}", readable(setting.value.as_i64()?)))
         });
+        let state = self.budget_share(StateKind::Metadata).map(|share| {
+            let mib = state_budget::size(share.memory) >> 20;
+            format!("; topics, groups, producers and sessions share {mib} MiB")
+        });
         Some(format!(
-            "the memory limit is {} MiB ({MEMORY}, {}); keys that follow from it:{}",
+            "the memory limit is {} MiB ({MEMORY}, {}){}; keys that follow from it:{}",
             limit_of(memory)? / MIB,
             memory.origin,
+            state.unwrap_or_default(),
             derived.collect::<String>()
         ))
     }
@@ -151,6 +191,20 @@ mod tests {
                 let expected = unlimited.limit(name).map_or(share, |most| most.min(share));
                 assert_eq!(limited.limit(name), Some(expected), "{name} of 2^{bits}");
             }
+        }
+    }
+
+    #[test]
+    fn each_kind_of_state_may_use_the_whole_budget() {
+        for (mib, budget) in [(1, 21), (256, 85), (1024, 624), (16_384, 12_144)] {
+            let limited = config(&(mib * MIB).to_string(), &[]);
+            for kind in &STATE[..5] {
+                assert_eq!(limited.limit(kind.key()).unwrap() >> 20, budget, "{kind:?}");
+            }
+            let sessions = limited.limit(StateKind::FetchSessions.key());
+            assert_eq!(sessions.unwrap() >> 20, budget.min(200));
+            let line = limited.memory_summary().unwrap();
+            assert!(line.contains(&format!(" share {budget} MiB;")), "{line}");
         }
     }
 

@@ -96,7 +96,8 @@ config_keys! {
     }
     without_field {
         /// Memory that the node may use, in bytes. The default is the limit of its control group, such as that of its
-        /// container. The keys that limit memory get shares of it, unless they are set. 0 means no limit.
+        /// container. Buffers get shares of it, and all kinds of state share one budget, unless their keys are set. 0
+        /// means no limit.
         Long "ottla.memory.bytes" = null, ReadOnly, AtLeast(0), Applied;
         /// Memory for socket buffers that are larger than Apache Kafka's, in bytes. When it is in use, further
         /// connections that have a backlog get small buffers. By default there is no limit.

@@ -30,6 +30,7 @@ use crate::client::Brokers;
 use crate::clock::Clock;
 use crate::computation::spawn;
 use crate::config::offset_reset::OffsetReset;
+use crate::config::state_budget::StateKind;
 use crate::config::{BrokerConfig, dynamic_group};
 use crate::coordinator::share::coordinator::ShareCoordinator;
 use crate::coordinator::share::message::{self, SharePartitionKey, StateError, StateUpdate};
@@ -98,7 +99,8 @@ impl SharePartitionManager {
             dependencies,
             // Only a group's own configs name a topic for dead letters.
             defaults: ShareGroupSettings::new(&defaults, false),
-            sessions: ShareSessions::with_memory(
+            sessions: ShareSessions::within(
+                config.budget_share(StateKind::ShareSessions),
                 usize::try_from(max).unwrap_or(0),
                 config.share.ottla_share_sessions_memory_bytes,
             ),

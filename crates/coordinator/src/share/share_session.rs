@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
 
+use crate::config::state_budget::BudgetShare;
 use crate::coordinator::share::message::SharePartitionKey;
 use crate::lock::lock;
 use crate::memory_limit::{Claimant, MemoryLimit, Reservation};
@@ -94,9 +95,15 @@ impl ShareSessions {
 
     /// The same, with at most `bytes` of memory for all of them.
     pub fn with_memory(max: usize, bytes: i64) -> Self {
+        Self::within(None, max, bytes)
+    }
+
+    /// The same, within the budget of the node.
+    pub(super) fn within(share: Option<BudgetShare>, max: usize, bytes: i64) -> Self {
+        let key = "ottla.share.sessions.memory.bytes";
         Self {
             max,
-            memory: MemoryLimit::new("share sessions", "ottla.share.sessions.memory.bytes", bytes),
+            memory: MemoryLimit::within(share, "share sessions", key, bytes),
             sessions: Mutex::default(),
             evictions: AtomicU64::new(0),
         }

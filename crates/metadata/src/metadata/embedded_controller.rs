@@ -75,7 +75,7 @@ impl<L: RecordLog> EmbeddedController<L> {
         let mut controller = Self {
             log,
             loader,
-            size_limit: SizeLimit::new(&config.quorum),
+            size_limit: SizeLimit::new(&config),
             event_log: Arc::new(EventLog::new(config.node_id(), Arc::clone(&clock))),
             config,
             clock,

@@ -6,6 +6,7 @@
 //! shares of their own (`token_shares.rs`). The coordinators' topics are always created.
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::BrokerId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateDelegationTokenResponse;
 use ottla_protocol::messages::create_topics_response::CreatableTopicResult;
@@ -15,7 +16,8 @@ use super::controller_client::ControllerResponse;
 use super::image::{ClientQuotaEntity, ConfigResource, ConfigResourceType, MetadataImage};
 use super::record::{ConfigRecord, DelegationTokenRecord, MetadataRecord};
 use super::topic_name::is_internal;
-use crate::config::{BrokerConfig, QuorumSettings};
+use crate::config::BrokerConfig;
+use crate::config::state_budget::{StateKind, Urgency};
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
 use crate::telemetry::LimitUsage;
 use token_shares::TokenShares;
@@ -26,6 +28,8 @@ mod token_shares;
 
 /// A partition with its log, without the indexes of its segments and its producers, bytes.
 const PARTITION: usize = 8 * 1024;
+/// A partition that has no replica on this broker, bytes.
+const FOREIGN_PARTITION: usize = 512;
 /// A topic with its metrics, bytes.
 const TOPIC: usize = 4 * 1024;
 /// Any other entry without its texts, bytes.
@@ -45,14 +49,16 @@ pub(super) struct SizeLimit {
 }
 
 impl SizeLimit {
-    pub(super) fn new(settings: &QuorumSettings) -> Self {
+    pub(super) fn new(config: &BrokerConfig) -> Self {
         let (what, key) = (
             "topics, ACLs and other metadata",
             "ottla.metadata.memory.bytes",
         );
+        let bytes = config.quorum.ottla_metadata_memory_bytes;
+        let share = config.budget_share(StateKind::Metadata);
         Self {
-            memory: MemoryLimit::new(what, key, settings.ottla_metadata_memory_bytes).reservation(),
-            tokens: TokenShares::new(settings.ottla_metadata_memory_bytes),
+            memory: MemoryLimit::measured_within(share, what, key, bytes).reservation(),
+            tokens: TokenShares::new(bytes),
             is_measured: false,
             has_changed: false,
         }
@@ -95,8 +101,15 @@ impl SizeLimit {
         let share = records
             .iter()
             .map(|record| sixteenths(record, is_super_user))
-            .min();
-        let ceiling = self.memory.limit().max() / 16 * share.unwrap_or(16);
+            .min()
+            .unwrap_or(16);
+        let urgency = match share {
+            ..=12 => Urgency::New,
+            13..=14 => Urgency::Existing,
+            15.. => Urgency::Operator,
+        };
+        let limit = self.memory.limit();
+        let ceiling = (limit.max() / 16 * share).min(limit.left_by_others(urgency));
         let fits = |memory: &Reservation| memory.bytes().saturating_add(more) <= ceiling;
         if !self.is_measured || !fits(&self.memory) && self.has_changed {
             self.memory.set(measure(image));
@@ -139,9 +152,19 @@ fn measure(image: &MetadataImage) -> usize {
     image.to_records().iter().map(bytes).sum()
 }
 
+/// The memory that `image` takes on the broker `node`, which has no logs for the partitions of others.
+#[doc(hidden)]
+pub fn bytes_on(node: BrokerId, image: &MetadataImage) -> usize {
+    let on_node = |record: &MetadataRecord| match record {
+        MetadataRecord::Partition(it) if !it.replicas.contains(&node) => FOREIGN_PARTITION,
+        record => bytes(record),
+    };
+    image.to_records().iter().map(on_node).sum()
+}
+
 /// How much of the limit and of the shares of delegation tokens `image` takes, by the names in the metrics.
 pub fn usage(image: &MetadataImage, config: &BrokerConfig) -> [(&'static str, LimitUsage); 3] {
-    let mut limit = SizeLimit::new(&config.quorum);
+    let mut limit = SizeLimit::new(config);
     limit.memory.set(measure(image));
     let [all, of_one_user] = limit.tokens.usage(image, &config.security);
     [

@@ -99,10 +99,7 @@ impl GroupCoordinator {
     ) -> Self {
         Self {
             config: Arc::new(group_config(&config.groups, &config.share)),
-            limits: GroupLimits::new(
-                config.groups.ottla_group_members_memory_bytes,
-                config.groups.ottla_group_offsets_memory_bytes,
-            ),
+            limits: GroupLimits::of(config),
             max_content,
             write_timeout: Duration::from_millis(
                 u64::try_from(config.groups.offsets_commit_timeout_ms).unwrap_or(0),

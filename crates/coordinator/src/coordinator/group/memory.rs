@@ -10,6 +10,8 @@ use std::sync::Arc;
 use super::footprint::Footprint;
 use super::timer::TimerKey;
 use super::{Group, GroupShard};
+use crate::config::BrokerConfig;
+use crate::config::state_budget::{BudgetShare, StateKind};
 use crate::memory_limit::{Claimant, LimitReached, MemoryLimit, Reservation};
 
 /// From this size on, work in proportion to a group or a shard may take more than a millisecond, bytes.
@@ -25,13 +27,36 @@ pub(super) struct GroupLimits {
 impl GroupLimits {
     /// Limits of this many bytes.
     pub(super) fn new(members: i64, offsets: i64) -> Self {
-        let (of_members, of_offsets) = (
-            "ottla.group.members.memory.bytes",
-            "ottla.group.offsets.memory.bytes",
-        );
+        Self::within(&|_| None, members, offsets)
+    }
+
+    /// The limits of a broker.
+    pub(super) fn of(config: &BrokerConfig) -> Self {
+        Self::within(
+            &|kind| config.budget_share(kind),
+            config.groups.ottla_group_members_memory_bytes,
+            config.groups.ottla_group_offsets_memory_bytes,
+        )
+    }
+
+    fn within(
+        share: &dyn Fn(StateKind) -> Option<BudgetShare>,
+        members: i64,
+        offsets: i64,
+    ) -> Self {
         Self {
-            members: MemoryLimit::new("members of groups", of_members, members),
-            offsets: MemoryLimit::new("groups and offsets", of_offsets, offsets),
+            members: MemoryLimit::within(
+                share(StateKind::GroupMembers),
+                "members of groups",
+                "ottla.group.members.memory.bytes",
+                members,
+            ),
+            offsets: MemoryLimit::within(
+                share(StateKind::GroupOffsets),
+                "groups and offsets",
+                "ottla.group.offsets.memory.bytes",
+                offsets,
+            ),
         }
     }
 }

@@ -17,6 +17,7 @@ use super::state::Partitions;
 use super::verification::Refused;
 use super::{TransactionConfig, TransactionShard};
 use crate::clock::Clock;
+use crate::config::BrokerConfig;
 use crate::config::TransactionSettings;
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::partition_for;
@@ -100,11 +101,21 @@ impl TransactionCoordinator {
 
     /// The same, with at most `bytes` of memory for transactional ids and their transactions.
     pub fn with_memory(dependencies: Dependencies, bytes: i64) -> Arc<Self> {
+        Self::with_limits(dependencies, TransactionLimits::new(bytes))
+    }
+
+    /// The same, with the limits on memory that `config` has.
+    #[doc(hidden)]
+    pub fn of(dependencies: Dependencies, config: &BrokerConfig) -> Arc<Self> {
+        Self::with_limits(dependencies, TransactionLimits::of(config))
+    }
+
+    fn with_limits(dependencies: Dependencies, limits: TransactionLimits) -> Arc<Self> {
         let partitions = Arc::clone(&dependencies.partitions);
         let shards = CurrentRuntime::new(TRANSACTIONS_TOPIC, partitions);
         Arc::new_cyclic(|this| Self {
             dependencies,
-            limits: TransactionLimits::new(bytes),
+            limits,
             runtime: tokio::runtime::Handle::current(),
             shards,
             this: Weak::clone(this),

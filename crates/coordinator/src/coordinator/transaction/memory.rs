@@ -8,6 +8,8 @@ use std::sync::Arc;
 use ottla_protocol::ResponseError;
 
 use super::state::Partitions;
+use crate::config::BrokerConfig;
+use crate::config::state_budget::{BudgetShare, StateKind};
 use crate::memory_limit::{Claimant, MemoryLimit, Reservation};
 
 /// A transactional id without its name, in a hash table that has just doubled, bytes.
@@ -29,13 +31,29 @@ pub(super) struct TransactionLimits {
 impl TransactionLimits {
     /// Limits of this many bytes together.
     pub(super) fn new(bytes: i64) -> Self {
-        let (of_ids, of_partitions) = (
-            "three quarters of ottla.transactions.memory.bytes",
-            "a quarter of ottla.transactions.memory.bytes",
-        );
+        Self::within(&|_| None, bytes)
+    }
+
+    /// The limits of a broker.
+    pub(super) fn of(config: &BrokerConfig) -> Self {
+        let bytes = config.transactions.ottla_transactions_memory_bytes;
+        Self::within(&|kind| config.budget_share(kind), bytes)
+    }
+
+    fn within(share: &dyn Fn(StateKind) -> Option<BudgetShare>, bytes: i64) -> Self {
         Self {
-            ids: MemoryLimit::new("transactional ids", of_ids, bytes / 4 * 3),
-            partitions: MemoryLimit::new("partitions in transactions", of_partitions, bytes / 4),
+            ids: MemoryLimit::within(
+                share(StateKind::TransactionalIds),
+                "transactional ids",
+                "three quarters of ottla.transactions.memory.bytes",
+                bytes / 4 * 3,
+            ),
+            partitions: MemoryLimit::within(
+                share(StateKind::TransactionPartitions),
+                "partitions in transactions",
+                "a quarter of ottla.transactions.memory.bytes",
+                bytes / 4,
+            ),
         }
     }
 }

@@ -15,7 +15,7 @@ impl Metadata {
         let config =
             BrokerConfig::with_overrides([("ottla.metadata.memory.bytes", "1048576")]).unwrap();
         Self {
-            limit: SizeLimit::new(&config.quorum),
+            limit: SizeLimit::new(&config),
             config,
             image: MetadataImage::default(),
             next: 0,
@@ -87,7 +87,7 @@ fn the_tokens_of_one_user_leave_room_for_those_of_others() {
     assert!(metadata.admits(RemoveDelegationTokenRecord { token_id }.into(), false));
     assert_eq!(metadata.fill(false, |id| token("bob", id)), 1);
     // The next controller finds the same shares in the image.
-    metadata.limit = SizeLimit::new(&metadata.config.quorum);
+    metadata.limit = SizeLimit::new(&metadata.config);
     assert_eq!(metadata.fill(false, |id| token("bob", id)), 0);
     let [_, (_, all), (_, of_one)] = usage(&metadata.image, &metadata.config);
     assert_eq!(

@@ -75,7 +75,7 @@ impl ActiveController {
         let mut states = self.quorum.watch();
         states.mark_changed();
         let (mut state, mut seats) = (State::default(), Seats::default());
-        let mut limit = SizeLimit::new(&self.config.quorum);
+        let mut limit = SizeLimit::new(&self.config);
         loop {
             if states.has_changed().unwrap_or(false) {
                 state = states.borrow_and_update().clone();
@@ -90,7 +90,7 @@ impl ActiveController {
                 let followed = match tenure {
                     Some(tenure) => self.follow_voters(tenure, &seats).await,
                     None => {
-                        limit = SizeLimit::new(&self.config.quorum);
+                        limit = SizeLimit::new(&self.config);
                         self.claim(mandate, &seats).await
                     }
                 };

@@ -14,6 +14,7 @@ use std::time::Duration;
 use uuid::Uuid;
 
 use super::{CachedPartitions, FetchSession, NO_SESSION};
+use crate::config::state_budget::StateKind;
 use crate::config::{BrokerConfig, NetworkSettings};
 use crate::lock::unpoisoned;
 use crate::memory_limit::{Claimant, MemoryLimit};
@@ -67,8 +68,9 @@ impl FetchSessionCache {
     /// No sessions, and the limit on their memory that `config` has.
     pub fn of(config: &BrokerConfig) -> Self {
         let max = (config.limit(MEMORY_KEY)).map_or(MAX_BYTES, |max| max as i64);
+        let share = config.budget_share(StateKind::FetchSessions);
         Self {
-            memory: MemoryLimit::new("fetch sessions", MEMORY_KEY, max),
+            memory: MemoryLimit::within(share, "fetch sessions", MEMORY_KEY, max),
             ..Self::new(&config.network)
         }
     }
