@@ -42,12 +42,14 @@ pub struct MemoryLimit {
 
 /// There is no room. The text is for the client and for the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("The broker has no memory left for {}{what}: {key} is {max}.", if *.is_new { "new " } else { "more " })]
+#[error("The broker has no memory left for {}{what}: {key} is {max}{}.", if *.is_new { "new " } else { "more " }, .larger.map(|kind| format!(", and {kind} use the largest part")).unwrap_or_default())]
 pub struct LimitReached {
     what: &'static str,
     key: &'static str,
     max: usize,
     is_new: bool,
+    /// Another kind that has filled the node's budget.
+    larger: Option<&'static str>,
 }
 
 impl MemoryLimit {
@@ -145,14 +147,20 @@ impl MemoryLimit {
 
     /// Log that `name` is refused, and return the error.
     pub fn refuse(&self, claimant: Claimant, name: &str) -> LimitReached {
-        let (key, max) = match self.share.as_ref().and_then(BudgetShare::limiting_memory) {
-            Some(memory) => ("ottla.memory.bytes", memory),
-            None => (self.key, self.max),
+        let share = self.share.as_ref();
+        let (key, max, larger) = match share.and_then(BudgetShare::limiting_memory) {
+            Some(memory) => (
+                "ottla.memory.bytes",
+                memory,
+                share.and_then(BudgetShare::larger_kind),
+            ),
+            None => (self.key, self.max, None),
         };
         let reached = LimitReached {
             what: self.what,
             key,
             max,
+            larger,
             is_new: claimant == Claimant::New,
         };
         if let Some(suppressed) = self.warnings.pass(SystemClock.now()) {
@@ -271,12 +279,11 @@ mod tests {
         let [mut members, mut offsets] = [StateKind::GroupMembers, StateKind::GroupOffsets]
             .map(|kind| MemoryLimit::within(config.budget_share(kind), "things", "key", i64::MAX))
             .map(|limit| limit.reservation());
-        assert_eq!(members.grow(400 << 20, Claimant::New, "a"), Ok(()));
-        let refused = offsets.grow(100 << 20, Claimant::New, "b").unwrap_err();
-        let text =
-            "The broker has no memory left for new things: ottla.memory.bytes is 1073741824.";
-        assert_eq!(refused.to_string(), text);
-        assert!(offsets.limit().has_room(100 << 20, Claimant::Existing));
+        assert_eq!(members.grow(600 << 20, Claimant::New, "a"), Ok(()));
+        let refused = offsets.grow(170 << 20, Claimant::New, "b").unwrap_err();
+        let text = "new things: ottla.memory.bytes is 1073741824, and members of groups use the largest part.";
+        assert!(refused.to_string().ends_with(text), "{refused}");
+        assert!(offsets.limit().has_room(170 << 20, Claimant::Existing));
         drop(members);
         assert_eq!(offsets.grow(400 << 20, Claimant::New, "b"), Ok(()));
     }

@@ -24,7 +24,7 @@ use crate::request::RequestContext;
 use crate::telemetry::LimitUsage;
 
 /// The memory of one producer in one partition with five batches, in a hash table that has just doubled, bytes.
-pub(crate) const PRODUCER_BYTES: usize = 448;
+pub(crate) const PRODUCER_BYTES: usize = 320;
 /// While producers are refused, they are counted again after this time, because some may have expired.
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of producers that are remembered as known to a partition.
@@ -222,7 +222,7 @@ mod tests {
         let config = BrokerConfig::with_overrides([("ottla.memory.bytes", "1GiB")]).unwrap();
         let limit = ProducerLimit::new(&config);
         let admits =
-            |seconds| limit.admits(|| Duration::from_secs(seconds), || false, || 1_000_000);
+            |seconds| limit.admits(|| Duration::from_secs(seconds), || false, || 1_800_000);
         assert!(admits(0));
         let offsets = config.budget_share(StateKind::GroupOffsets).unwrap();
         for (bytes, has_room) in [(100 << 20, false), (0, true)] {

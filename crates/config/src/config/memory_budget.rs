@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_state_may_use_the_whole_budget() {
-        for (mib, budget) in [(1, 21), (256, 85), (1024, 624), (16_384, 12_144)] {
+        for (mib, budget) in [(1, 21), (256, 85), (1024, 756), (16_384, 14_196)] {
             let limited = config(&(mib * MIB).to_string(), &[]);
             for kind in &STATE[..5] {
                 assert_eq!(limited.limit(kind.key()).unwrap() >> 20, budget, "{kind:?}");

@@ -1,18 +1,31 @@
 //! The memory that all kinds of state on a node share, if the node has a limit (`ottla.memory.bytes`).
 //!
-//! Each kind has a small reserve, and may use what the others leave. New entries stop before the budget is full, so that a
-//! flood of one kind does not stop the existing entries of any kind. The counters are in the configuration because all
-//! parts of a node have that, and because one process can run several nodes.
+//! Each kind has a small reserve, and may use what the others leave. The kind that uses most is refused first, so that a flood
+//! of one kind leaves the others room to grow. Within a kind, new entries are refused before existing ones.
+//!
+//! The counters are in the configuration because all parts of a node have that, and because one process can run several nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 const MIB: usize = 1 << 20;
 /// What a small node needs for its code, its connections and the requests in flight, bytes.
-const WORKING_MEMORY: usize = 192 * MIB;
+const WORKING_MEMORY: usize = 160 * MIB;
 /// The budget is divided by this number for the reserve of each kind.
-const RESERVE: usize = 64;
-const KINDS: usize = StateKind::ShareSessions as usize + 1;
+const RESERVE: usize = 16;
+/// The sixteenths of the budget that the largest kind leaves to the others.
+const LEFT_TO_SMALLER: usize = 3;
+/// The kinds in words, in the order of [`StateKind`].
+const KINDS: [&str; 8] = [
+    "topics and other metadata",
+    "groups and offsets",
+    "members of groups",
+    "producer ids",
+    "transactional ids",
+    "partitions in transactions",
+    "fetch sessions",
+    "share sessions",
+];
 
 /// A kind of state that clients can make grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,25 +65,25 @@ impl StateKind {
     }
 }
 
-/// Who asks for memory. The value says how many sixteenths of the budget may be in use afterwards.
+/// Who asks for memory. The value says how many sixteenths of the budget may be in use after the largest kind has got it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     /// An entry that does not exist yet.
-    New = 14,
+    New = 13,
     /// An entry that grows.
-    Existing = 16,
+    Existing = 14,
     /// An operator, who may have to stop the client that has filled the budget.
-    Operator = 17,
+    Operator = 15,
 }
 
 /// The budget of a node that has so many bytes of memory.
 pub(super) fn size(memory: usize) -> usize {
-    (memory / 3).max(memory.saturating_sub(WORKING_MEMORY) / 4 * 3)
+    (memory / 3).max(memory.saturating_sub(WORKING_MEMORY) / 8 * 7)
 }
 
 /// The bytes that each kind uses. They are no part of the configuration's value, so all are equal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Usage(Arc<[AtomicUsize; KINDS]>);
+pub(super) struct Usage(Arc<[AtomicUsize; KINDS.len()]>);
 
 impl PartialEq for Usage {
     fn eq(&self, _: &Self) -> bool {
@@ -105,11 +118,27 @@ impl BudgetShare {
             StateKind::TransactionalIds | StateKind::ProducerIds => Urgency::New,
             _ => urgency,
         };
-        let (budget, own) = (size(self.memory), self.kind as usize);
-        let others = (self.usage.0.iter().enumerate()).filter(|(kind, _)| *kind != own);
-        let taken = others.map(|(_, used)| used.load(Ordering::Relaxed).max(budget / RESERVE));
-        let allowed = budget / 16 * urgency as usize;
-        allowed.saturating_sub(taken.sum()).max(allowed / RESERVE)
+        let others = self.all().filter(|(kind, _)| *kind != self.kind as usize);
+        let (sum, largest) =
+            others.fold((0, 0), |(sum, max), (_, used)| (sum + used, used.max(max)));
+        let allowed = |sixteenths: usize| size(self.memory) / 16 * sixteenths;
+        let as_largest = allowed(urgency as usize).saturating_sub(sum);
+        let as_smaller = allowed(urgency as usize + LEFT_TO_SMALLER).saturating_sub(sum);
+        let reserve = allowed(urgency as usize) / RESERVE;
+        as_largest.max(as_smaller.min(largest)).max(reserve)
+    }
+
+    /// The kind that uses most, in words, unless it is this one.
+    pub fn larger_kind(&self) -> Option<&'static str> {
+        let (kind, used) = self.all().max_by_key(|(_, used)| *used)?;
+        (used > self.used().load(Ordering::Relaxed)).then_some(KINDS[kind])
+    }
+
+    fn all(&self) -> impl Iterator<Item = (usize, usize)> {
+        let counters = self.usage.0.iter();
+        counters
+            .map(|used| used.load(Ordering::Relaxed))
+            .enumerate()
     }
 
     /// A structure of this kind has changed its size.
@@ -145,28 +174,38 @@ mod tests {
     fn one_kind_may_use_what_the_others_leave() {
         let share = node(&[]);
         let alone = share(TransactionalIds).ceiling(Existing);
-        assert_eq!(alone / MIB, 477);
+        assert_eq!(alone / MIB, 614);
         share(GroupOffsets).resize(0, 200 * MIB);
-        assert_eq!(share(TransactionalIds).ceiling(Existing) / MIB, 287);
+        assert_eq!(share(TransactionalIds).ceiling(Existing) / MIB, 414);
         share(GroupOffsets).resize(200 * MIB, 0);
         assert_eq!(share(TransactionalIds).ceiling(Existing), alone);
     }
 
     #[test]
-    fn a_flood_leaves_room_for_reserves_existing_entries_and_operators() {
+    fn floods_leave_room_for_smaller_kinds_and_operators() {
         let share = node(&[]);
+        let room = |kind, urgency| {
+            let used = share(kind).used().load(Ordering::Relaxed);
+            share(kind).ceiling(urgency).saturating_sub(used) / MIB
+        };
+        let flood = |kind| share(kind).set(share(kind).ceiling(New));
         share(Metadata).set(100 * MIB);
         share(GroupOffsets).set(50 * MIB);
-        share(ProducerIds).set(share(ProducerIds).ceiling(Existing));
-        assert_eq!(share(GroupOffsets).ceiling(New), 50 * MIB);
-        assert!(share(GroupMembers).ceiling(New) > 8 * MIB);
-        assert_eq!(share(GroupOffsets).ceiling(Existing), 128 * MIB);
-        share(GroupOffsets).set(128 * MIB);
-        assert_eq!(share(Metadata).ceiling(Existing), 100 * MIB);
-        assert_eq!(share(Metadata).ceiling(Operator), 139 * MIB);
+        flood(ProducerIds);
+        assert_eq!(room(ProducerIds, New), 0);
+        for kind in [Metadata, GroupOffsets, GroupMembers, TransactionalIds] {
+            assert_eq!(room(kind, New), 141, "{kind:?}");
+            assert_eq!(share(kind).larger_kind(), Some("producer ids"));
+        }
+        assert_eq!(share(ProducerIds).larger_kind(), None);
+        flood(TransactionalIds);
+        assert_eq!(
+            [New, Existing, Operator].map(|it| room(Metadata, it)),
+            [0, 47, 94]
+        );
         // State that was loaded can exceed the budget.
         share(GroupOffsets).set(2000 * MIB);
-        assert!(share(GroupMembers).ceiling(New) > 8 * MIB);
+        assert_eq!(room(GroupMembers, New), 38);
     }
 
     #[test]
@@ -174,6 +213,6 @@ mod tests {
         let share = node(&[("ottla.producer.ids.memory.bytes", "900MiB")]);
         assert_eq!(share(ProducerIds).ceiling(New), usize::MAX);
         share(ProducerIds).set(900 * MIB);
-        assert!(share(TransactionalIds).ceiling(New) < 10 * MIB);
+        assert_eq!(share(TransactionalIds).ceiling(New) / MIB, 38);
     }
 }

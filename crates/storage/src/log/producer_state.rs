@@ -113,6 +113,8 @@ impl ProducerEntry {
         if self.batches.len() == BATCHES_RETAINED {
             self.batches.remove(0);
         }
+        // A broker can have millions of entries, most with a single batch.
+        self.batches.reserve_exact(1);
         self.batches.push(batch);
     }
 }
