@@ -320,11 +320,10 @@ async fn describe(
         let mut known: Vec<_> = topic.partitions.iter().collect();
         known.sort_by_key(|known| known.partition_index);
         let log_of = |index| logs.get(&topic_partition(&name, index));
-        let with_records = (known.iter().copied())
-            .filter(|it| log_of(it.partition_index).is_some_and(|log| !log.is_empty()));
-        let expired = expired::of(client, &name, with_records).await;
-        let found = Vec::from_iter(expired.values().copied());
-        notes.extend(ExpiredRecords::explain(&name, known.len(), &found));
+        let answering = (known.iter().copied()).filter(|it| log_of(it.partition_index).is_some());
+        let expired = expired::of(client, &name, answering).await;
+        let told = Vec::from_iter(expired.values().copied());
+        notes.extend(ExpiredRecords::explain(&name, known.len(), &told));
         for known in known {
             let log = log_of(known.partition_index);
             let mut detail = json!({
@@ -335,7 +334,7 @@ async fn describe(
                 "startOffset": log.map(|log| log.start.0),
                 "endOffset": log.map(|log| log.end.0),
             });
-            if let Some(expired) = expired.get(&known.partition_index) {
+            if let Some(Some(expired)) = expired.get(&known.partition_index) {
                 detail["expiredRecords"] = json!({
                     "deletedIfIdleMs": expired.if_idle_ms,
                     "deletedWithinMs": expired.at_most_ms,

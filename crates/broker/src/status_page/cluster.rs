@@ -153,14 +153,14 @@ impl Cluster<'_> {
     pub(super) fn expired_records(&self, topic: &TopicState) -> Option<String> {
         let broker = self.reader.broker;
         let served = broker.partitions().topic(&topic.name)?;
-        let (mut found, mut asked) = (Vec::new(), Vec::new());
+        let (mut known, mut asked) = (Vec::new(), Vec::new());
         let by_leader = topic.partitions.iter().map(|it| (it.leader, it.index));
         for (leader, indexes) in by_leader.grouped() {
             if leader == self.own_id() {
                 let own = indexes
                     .iter()
                     .map(|it| served.partition(PartitionIndex(*it)));
-                found.extend(own.filter_map(|it| it.ok()?.expired_records(broker.now()).ok()?));
+                known.extend(own.filter_map(|it| it.ok()?.expired_records(broker.now()).ok()));
             } else if leader >= 0 {
                 let request = ExpiredRecords::request(&topic.name, &indexes);
                 asked.push(self.peers.ask(leader, request, ExpiredRecords::VERSION));
@@ -168,8 +168,8 @@ impl Cluster<'_> {
         }
         let responses = asked.into_iter().filter_map(|it| it.wait().ok());
         let told = responses.flat_map(ExpiredRecords::in_response);
-        found.extend(told.map(|(_, expired)| expired));
-        ExpiredRecords::explain(&topic.name, topic.partitions.len(), &found)
+        known.extend(told.map(|(_, expired)| expired));
+        ExpiredRecords::explain(&topic.name, topic.partitions.len(), &known)
     }
 
     /// A topic as lists show it.

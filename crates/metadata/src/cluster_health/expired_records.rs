@@ -48,21 +48,21 @@ impl ExpiredRecords {
         )
     }
 
-    /// The partitions of an answer that have expired records.
-    pub fn in_response(response: ListOffsetsResponse) -> impl Iterator<Item = (i32, Self)> {
+    /// The partitions that an answer tells about, and their expired records if they have any.
+    pub fn in_response(response: ListOffsetsResponse) -> impl Iterator<Item = (i32, Option<Self>)> {
         let answers = response.topics.into_iter().flat_map(|it| it.partitions);
-        let answers = answers.filter(|it| it.error_code == 0 && it.timestamp >= 0);
-        answers.map(|it| {
-            let expired = Self {
+        answers.filter(|it| it.error_code == 0).map(|it| {
+            let expired = (it.timestamp >= 0).then_some(Self {
                 if_idle_ms: it.timestamp,
                 at_most_ms: Some(it.offset).filter(|ms| *ms >= 0),
-            };
+            });
             (it.partition_index, expired)
         })
     }
 
-    /// What to tell about a topic with so many partitions, of which those in `found` have expired records.
-    pub fn explain(topic: &str, partitions: usize, found: &[Self]) -> Option<String> {
+    /// What to tell about a topic with so many partitions. `known` has an element for each that its leader has told about.
+    pub fn explain(topic: &str, partitions: usize, known: &[Option<Self>]) -> Option<String> {
+        let found: Vec<_> = known.iter().flatten().collect();
         let if_idle = at_most(found.iter().map(|it| it.if_idle_ms).max()?);
         let limits: Option<Vec<_>> = found.iter().map(|it| it.at_most_ms).collect();
         let limit = limits.and_then(|all| all.into_iter().max()).map(at_most);
@@ -79,8 +79,14 @@ impl ExpiredRecords {
             1 => String::new(),
             _ => format!(" in {} of {partitions} partitions", found.len()),
         };
+        let unknown = match partitions.saturating_sub(known.len()) {
+            0 => String::new(),
+            count => format!(
+                " This leaves out {count} of the partitions, for which no leader has answered."
+            ),
+        };
         Some(format!(
-            "Topic {topic} has records that are older than retention.ms{place}. They go with their whole segment: {when}. \
+            "Topic {topic} begins with records that are older than retention.ms{place}. They go with their whole segment: {when}.{unknown} \
              Set ottla.retention.mode=strict to delete them at the next check, or lower segment.ms so that later records go sooner."
         ))
     }
@@ -110,17 +116,17 @@ mod tests {
                     if_idle_ms,
                     at_most_ms,
                 });
-            ExpiredRecords::explain("t", 3, &Vec::from_iter(found))
+            ExpiredRecords::explain("t", 3, &Vec::from_iter(found.map(Some).chain([None])))
         };
         assert_eq!(explain(&[]), None);
         for (found, expected) in [
             (
                 &[(1500, Some(1500))][..],
-                "1 of 3 partitions. They go with their whole segment: within 2 s. Set",
+                "1 of 3 partitions. They go with their whole segment: within 2 s. This leaves out 1 of",
             ),
             (
                 &[(1, Some(200_000_000)), (7_200_001, Some(7_200_001))],
-                "within 3 h if nothing more is written, and otherwise within 3 days.",
+                "within 3 h if nothing more is written, and otherwise within 3 days. Set",
             ),
             (
                 &[(120_000, None), (1, Some(1))],

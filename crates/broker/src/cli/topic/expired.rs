@@ -13,12 +13,12 @@ use crate::computation::in_order::InOrder;
 /// How long a leader may take to answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Those of `partitions` that have expired records, by index. A leader that does not tell is left out.
+/// The expired records of each of `partitions`, by index. Those whose leader does not tell are left out.
 pub(super) async fn of(
     client: &Client,
     topic: &str,
     partitions: impl Iterator<Item = &MetadataResponsePartition>,
-) -> BTreeMap<i32, ExpiredRecords> {
+) -> BTreeMap<i32, Option<ExpiredRecords>> {
     let by_leader = partitions.map(|it| (it.leader_id, it.partition_index));
     let asked = by_leader.grouped().into_iter().map(|(leader, indexes)| {
         tokio::time::timeout(PATIENCE, async move {
