@@ -1,4 +1,4 @@
-//! LeaveGroup, versions 0-5: removes members from a classic group.
+//! LeaveGroup, versions 0-5: removes members from a classic group or a consumer group.
 //!
 //! *Versions*: v3 supports several members per request, so that an operator can remove static members (KIP-345); v5 adds
 //! a reason (KIP-800).

@@ -385,7 +385,7 @@ impl GroupShard {
                 self.shard.memory.touch(&request.group_id);
                 (Vec::new(), group.leave(&mut self.shard, &request.members))
             }
-            Some(Group::Consumer(group)) => group.classic_leave(&self.shard, &request.members),
+            Some(Group::Consumer(group)) => group.leave_group(&self.shard, &request.members),
             Some(Group::Share(_) | Group::Streams(_)) | None => {
                 (Vec::new(), unknown_members(&request.members))
             }
@@ -397,7 +397,8 @@ impl GroupShard {
             }
             false => LeaveGroupResponse::default().with_members(members),
         };
-        let then = AfterAppend::Reply(reply_to, Box::new(response.into()));
+        let response = (reply_to, Box::new(response.into()));
+        let then = self.after_removal(&request.group_id, &records, Some(response));
         self.shard.append(records, then);
     }
 }

@@ -1,5 +1,5 @@
-//! Members of a consumer group that use the classic protocol (KIP-848, online migration): JoinGroup, SyncGroup,
-//! Heartbeat and LeaveGroup for a group in which the coordinator assigns partitions.
+//! Members of a consumer group that use the classic protocol (KIP-848, online migration): JoinGroup, SyncGroup
+//! and Heartbeat for a group in which the coordinator assigns partitions.
 //!
 //! The generation of such a member is its member epoch. When the group epoch changes, Heartbeat returns
 //! REBALANCE_IN_PROGRESS; the following JoinGroup, with the owned partitions in its subscription, reconciles the member
@@ -10,8 +10,6 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::TopicId;
-use ottla_protocol::messages::leave_group_request::MemberIdentity;
-use ottla_protocol::messages::leave_group_response::MemberResponse;
 use ottla_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
@@ -88,7 +86,7 @@ impl ConsumerGroup {
             .and_then(|()| draft.update_target(shard, is_new))
             .map_err(|HeartbeatError(error, _)| reject(error))?;
         let member = draft.reconcile(&id, Some(&owned));
-        let downgrade = is_replacement.then(|| draft.group.downgrade(shard, None));
+        let downgrade = is_replacement.then(|| draft.group.downgrade(shard, &BTreeSet::new()));
         let downgrade = downgrade.flatten();
         let is_downgrade = downgrade.is_some();
         if let Some(records) = downgrade {
@@ -221,49 +219,6 @@ impl ConsumerGroup {
         let key = TimerKey::ConsumerJoin(self.id.clone(), member.id.clone());
         if shard.timers.get(&key).is_none() {
             shard.set_timer(key, member.rebalance_timeout_ms.into());
-        }
-    }
-
-    /// Handle LeaveGroup: returns the records, and the response for each member.
-    pub(in crate::coordinator::group) fn classic_leave(
-        &self,
-        shard: &ShardState,
-        identities: &[MemberIdentity],
-    ) -> (Vec<GroupRecord>, Vec<MemberResponse>) {
-        let mut leaving: Vec<&str> = Vec::new();
-        let members = identities.iter().map(|identity| {
-            let found = self.leaving_member(identity);
-            let code = found.as_ref().err().map_or(0, |error| error.code());
-            let response = MemberResponse::default()
-                .with_group_instance_id(identity.group_instance_id.clone())
-                .with_error_code(code);
-            match found {
-                Ok(member) => {
-                    if !leaving.contains(&&*member.id) {
-                        leaving.push(&member.id);
-                    }
-                    response.with_member_id(text(&member.id))
-                }
-                Err(_) => response.with_member_id(identity.member_id.clone()),
-            }
-        });
-        let members = members.collect();
-        match leaving.is_empty() {
-            true => (Vec::new(), members),
-            false => (self.removal_records(shard, &leaving), members),
-        }
-    }
-
-    /// An admin client can identify a static member by its instance id alone.
-    fn leaving_member(&self, identity: &MemberIdentity) -> Result<&Member, ResponseError> {
-        let instance_id = identity.group_instance_id.as_deref();
-        match instance_id.filter(|_| identity.member_id.is_empty()) {
-            None => self.classic_member(&identity.member_id, instance_id),
-            Some(instance_id) => {
-                let member_id = self.static_members.get(instance_id);
-                let member_id = member_id.ok_or(ResponseError::UnknownMemberId)?;
-                self.classic_member(member_id, None)
-            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! The downgrade of a consumer group to a classic group when only classic members remain (KIP-848).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::ConsumerGroup;
 use super::member::Member;
@@ -16,30 +16,30 @@ use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
 
 impl ConsumerGroup {
-    /// The records that downgrade the group to a classic one without the member `leaving`
+    /// The records that downgrade the group to a classic one without the members `leaving`
     /// (`validateOnlineDowngradeWithFencedMembers`, `ClassicGroup.fromConsumerGroup`); `None` if a downgrade is not
     /// possible.
     pub(super) fn downgrade(
         &self,
         shard: &ShardState,
-        leaving: Option<&str>,
+        leaving: &BTreeSet<&str>,
     ) -> Option<Vec<GroupRecord>> {
-        let left = leaving.and_then(|id| self.members.get(id));
-        let remaining = self.members.len() - usize::from(left.is_some());
-        let is_classic = left.is_some_and(|member| member.classic.is_some());
+        let left = || leaving.iter().filter_map(|id| self.members.get(*id));
+        let remaining = self.members.len() - left().count();
+        let classic_left = left().filter(|member| member.classic.is_some()).count();
         let is_allowed = shard.config.migration_policy.allows_downgrade()
             && (1..=shard.config.max_size).contains(&remaining)
-            && remaining == self.specific.counts.classic - usize::from(is_classic);
+            && remaining == self.specific.counts.classic - classic_left;
         is_allowed.then(|| computation::run_long(|| self.downgrade_records(shard, leaving)))?
     }
 
     fn downgrade_records(
         &self,
         shard: &ShardState,
-        leaving: Option<&str>,
+        leaving: &BTreeSet<&str>,
     ) -> Option<Vec<GroupRecord>> {
         let remaining: Vec<&Member> = (self.members.values())
-            .filter(|member| Some(&*member.id) != leaving)
+            .filter(|member| !leaving.contains(&*member.id))
             .collect();
         let protocol = select_protocol(&remaining)?;
         let members = remaining

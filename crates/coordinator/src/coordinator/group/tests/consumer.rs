@@ -466,3 +466,60 @@ fn invalid_requests_return_an_error_and_change_nothing() {
     }
     assert_eq!(h.log, before);
 }
+
+#[test]
+fn static_member_can_join_again_with_its_own_id() {
+    for has_left in [false, true] {
+        let mut h = harness();
+        let (mut a, mut b) = (Client::new("a", &["t"]), Client::new("b", &["t"]));
+        a.instance = Some("i".to_owned());
+        heartbeat_until_stable(&mut h, &mut [&mut a]);
+        // It has to give up partitions when it is back.
+        h.sleep(1_000);
+        b.heartbeat(&mut h);
+        a.heartbeat(&mut h);
+        if has_left {
+            assert_eq!(a.leave(&mut h, -2), 0);
+        }
+        a.reset();
+        assert_eq!((a.heartbeat(&mut h), a.epoch > 0), (0, true));
+        heartbeat_until_stable(&mut h, &mut [&mut a, &mut b]);
+        assert_eq!((a.partition_count(), b.partition_count()), (3, 3));
+    }
+}
+
+#[test]
+fn administrator_removes_members_by_member_id_or_instance_id() {
+    let mut h = harness();
+    let [mut a, mut b, mut c, mut d] = ["a", "b", "c", "d"].map(|id| Client::new(id, &["t"]));
+    (b.instance, c.instance) = (Some("i".to_owned()), Some("j".to_owned()));
+    heartbeat_until_stable(&mut h, &mut [&mut a, &mut b, &mut c, &mut d]);
+    // Its partitions would be kept until its session times out.
+    assert_eq!(c.leave(&mut h, -2), 0);
+    let asked = [
+        ("a", None),
+        ("a", None),
+        ("", Some("j")),
+        ("b", Some("i")),
+        ("d", Some("i")),
+        ("", Some("unknown")),
+        ("unknown", None),
+        ("", None),
+    ];
+    let response = h.leave(&asked);
+    let codes: Vec<_> = response.members.iter().map(|it| it.error_code).collect();
+    assert_eq!(
+        (response.error_code, codes),
+        (0, vec![0, 0, 0, 0, 82, 25, 25, 25])
+    );
+    // Java's admin client finds each result by the identity that it has sent.
+    let identities =
+        (response.members.iter()).map(|it| (&*it.member_id, it.group_instance_id.as_deref()));
+    assert_eq!(identities.collect::<Vec<_>>(), asked);
+    assert_eq!((a.heartbeat(&mut h), b.heartbeat(&mut h)), (25, 25));
+    heartbeat_until_stable(&mut h, &mut [&mut d]);
+    assert_eq!(d.partition_count(), 6);
+    h.leave(&[("d", None)]);
+    h.restart();
+    assert_eq!(state(&mut h), "Empty");
+}

@@ -339,3 +339,36 @@ fn invalid_classic_requests_return_an_error_and_change_nothing() {
     assert_eq!(h.leave(&[("nobody", None)]).members[0].error_code, 25);
     assert_eq!(h.log, before);
 }
+
+#[test]
+fn removal_of_the_last_consumers_by_an_administrator_downgrades_the_group() {
+    for (policy, downgrades) in [
+        (MigrationPolicy::Bidirectional, true),
+        (MigrationPolicy::Upgrade, false),
+    ] {
+        let mut h = with_policy(policy);
+        let mut classic = vec![ClassicClient::new(true), ClassicClient::new(true)];
+        run(&mut h, &mut classic, &mut []);
+        let mut consumers = [Client::new("a", &["t"]), Client::new("b", &["t"])];
+        run(&mut h, &mut classic, &mut consumers);
+        let leaving = classic.remove(0);
+        let response = h.leave(&[("a", None), (&leaving.id, None), ("b", None)]);
+        assert!(response.members.iter().all(|member| member.error_code == 0));
+        assert_eq!(is_classic(&h), downgrades);
+        run(&mut h, &mut classic, &mut []);
+    }
+}
+
+/// KAFKA-21303.
+#[test]
+fn classic_member_keeps_its_own_session_timeout_after_a_restart() {
+    let mut h = with_policy(MigrationPolicy::Bidirectional);
+    let mut classic = [ClassicClient::new(true)];
+    run(&mut h, &mut classic, &mut [Client::new("a", &["t"])]);
+    h.restart();
+    h.sleep(join_request("").session_timeout_ms as u64 + 1);
+    assert_eq!(
+        [&*classic[0].id, "a"].map(|id| is_member(&h, id)),
+        [false, true]
+    );
+}
