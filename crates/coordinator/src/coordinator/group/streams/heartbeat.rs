@@ -579,13 +579,14 @@ fn find_member(
         let previous = draft.group.static_members.get(instance_id)?;
         Some((instance_id, previous.clone()))
     });
+    let member = draft.group.members.get(id).cloned();
+    let is_active = (member.as_ref()).is_some_and(|member| member.epoch != LEAVE_STATIC);
     match previous {
-        Some((instance_id, previous)) => draft.replace_static_member(&previous, instance_id, id),
-        // An existing member may rejoin with epoch 0; it then owns no tasks.
-        None => {
-            let member = draft.group.members.get(id).cloned();
-            Ok(member.unwrap_or_else(|| Member::new(id.clone())))
+        Some((instance_id, previous)) if previous != *id || !is_active => {
+            draft.replace_static_member(&previous, instance_id, id)
         }
+        // An existing member may rejoin with epoch 0, also a static one; it then owns no tasks.
+        _ => Ok(member.unwrap_or_else(|| Member::new(id.clone()))),
     }
 }
 

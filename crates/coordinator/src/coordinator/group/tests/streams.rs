@@ -484,3 +484,21 @@ fn invalid_heartbeats_are_rejected() {
         );
     }
 }
+
+#[test]
+fn a_static_member_that_missed_the_response_to_its_join_can_join_again() {
+    let mut h = harness();
+    let thread = || {
+        let mut thread = Thread::new("p", "a");
+        thread.instance = Some("i".into());
+        thread
+    };
+    let (mut first, mut again) = (thread(), thread());
+    heartbeat_until_stable(&mut h, &mut [&mut first]);
+    assert_eq!(again.heartbeat(&mut h).response.error_code, 0);
+    assert_eq!(again.owned, first.owned);
+    assert_eq!(again.leave(&mut h, -2), 0);
+    let mut returned = thread();
+    assert_eq!(returned.heartbeat(&mut h).response.error_code, 0);
+    assert_eq!(returned.owned, first.owned);
+}
