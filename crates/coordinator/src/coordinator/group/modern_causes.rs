@@ -64,6 +64,10 @@ impl GroupShard {
             | R::ShareGroupMetadata(_, Some(_))
             | R::StreamsGroupMetadata(_, Some(_)) => {
                 if batch.causes.is_empty() {
+                    // Nobody rebalances when the offsets of an empty share group are set.
+                    if self.groups.get(id).is_none_or(Group::is_empty) {
+                        return;
+                    }
                     batch.causes.push(
                         "its topics, their partitions or its configs have changed".to_owned(),
                     );

@@ -78,13 +78,18 @@ impl ShareGroup {
                 topic_id: topic.map_or(TopicId::ZERO, |topic| topic.id),
             });
         }
+        // The new epoch fences a leader that still has the old offsets, and late initializations (KAFKA-20910).
+        let state_epoch = self.epoch.saturating_add(1);
         let records = match partitions.is_empty() {
             true => Vec::new(),
             false => {
                 let wanted = self.footprint_with(progress_bytes(&self.id, &progress));
                 let admitted = shard.memory.admit(&self.id, wanted);
                 admitted.map_err(|_| ResponseError::GroupMaxSizeReached)?;
-                vec![self.progress_record(&progress)]
+                vec![
+                    self.epoch_record(state_epoch, self.metadata_hash),
+                    self.progress_record(&progress),
+                ]
             }
         };
         let altered = AlteredOffsets {
@@ -94,7 +99,7 @@ impl ShareGroup {
             },
             initialize: InitializeState {
                 group: Arc::clone(&self.id),
-                state_epoch: self.epoch,
+                state_epoch,
                 partitions,
             },
         };

@@ -340,3 +340,26 @@ fn a_topic_whose_deletion_went_unnoticed_does_not_change_the_group() {
     });
     assert_eq!(epochs.collect::<Vec<_>>(), [3; 6]);
 }
+
+/// KAFKA-20910.
+#[test]
+fn each_change_of_offsets_has_a_new_state_epoch() {
+    let mut h = shared(1);
+    let mut epochs = Vec::new();
+    for _ in 0..3 {
+        let request = GroupRequest::AlterShareGroupOffsets(AlterShareGroupOffsetsRequest {
+            group_id: "g".into(),
+            topics: vec![AlterShareGroupOffsetsRequestTopic {
+                topic_name: "s".into(),
+                partitions: vec![AlterShareGroupOffsetsRequestPartition::default()],
+            }],
+        });
+        let GroupResponse::AlterShareGroupOffsets(Ok(altered)) = h.ask(request) else {
+            panic!("not altered");
+        };
+        epochs.push(altered.initialize.state_epoch);
+        report(&mut h, created(&altered.initialize));
+        h.restart();
+    }
+    assert!(epochs.is_sorted_by(|a, b| a < b), "{epochs:?}");
+}
