@@ -75,8 +75,11 @@ def transactions_version_2(recorder):
     topic, group = recorder.create("bumped", partitions=2), recorder.name("group")
     find_group(recorder, group)
     one = Transactional(recorder, "bumped", 5)
+    # Only ours raises the epoch then, so this producer does nothing else.
+    idle = Transactional(recorder, "idle", 5)
+    idle.init("an idle one begins", 5)
+    idle.end("commits nothing", True)
     one.init("begins", 5)
-    one.end("commits nothing", True)
     one.end("aborts nothing", False)
     one.write("writes", topic, 12)
     one.sequences[topic] -= 1
@@ -96,7 +99,6 @@ def transactions_version_2(recorder):
     one.end("aborts again", False, off=-1)
     one.end("commits what is aborted", True, off=-1)
     one.end("aborts nothing once more", False)
-    one.end("commits nothing once more", True)
     one.write("writes before it is replaced", topic, 12)
     old = (one.producer, one.epoch)
     one.init("is replaced", 5)

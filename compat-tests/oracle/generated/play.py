@@ -147,6 +147,9 @@ class Play:
         body = given(body, self)
         if api is schema.PRODUCE and body.get("acks", 0) == 0:
             return self.unanswered(api, version, body)
+        if api is schema.END_TXN and version >= 5 and self.ends_nothing(body):
+            # Only this broker would commit it (KAFKA-21181), and all later epochs would differ.
+            body = {**body, "committed": False}
         label = str(self.number)
         if api in GROUPS_TOLD:
             self.group_barrier()
@@ -188,6 +191,12 @@ class Play:
             self.without_strangers(str(self.number), api, version, body)
 
     # How it is done.
+
+    def ends_nothing(self, body):
+        """Whether an EndTxn has the current epoch of a producer without an open transaction."""
+        asked = {"transactional_ids": [body.get("transactional_id", "")]}
+        (found,) = self.recorder.connection.call(schema.DESCRIBE_TRANSACTIONS, 0, asked)["transaction_states"]
+        return found["transaction_state"] != "Ongoing" and found["producer_epoch"] == body.get("producer_epoch", 0)
 
     def outcome(self, exchange):
         """What an exchange on the connection came to; a new connection where the old one is spent."""

@@ -2,13 +2,18 @@
 //!
 //! With `transaction.version` 1 the request must carry the current epoch, and a retry after the transaction has ended succeeds. In
 //! version 2 every EndTxn bumps the epoch, so a retry carries the previous one. A request with the current epoch then
-//! refers to the next transaction, which may be aborted even if none of its writes has arrived:
+//! refers to the next transaction, which may be ended even if none of its writes has arrived:
 //!
 //! | state | abort (retry) | abort | commit (retry) | commit |
 //! |---|---|---|---|---|
-//! | Empty | fenced | bump epoch | fenced | invalid |
-//! | CompleteAbort | success | bump epoch | invalid | invalid |
-//! | CompleteCommit | invalid | bump epoch | success | invalid |
+//! | Empty | fenced | bump epoch | fenced | bump epoch |
+//! | CompleteAbort | success | bump epoch | fenced | bump epoch |
+//! | CompleteCommit | invalid | bump epoch | success | bump epoch |
+//!
+//! "Invalid" is fatal for a producer, so it is kept for requests that no correct one sends. A commit can meet an abort
+//! after a timeout (KAFKA-20785). It can also reach a coordinator that has been replaced without knowing it, and has not
+//! seen the transaction begin. That one fails to replicate the new epoch, so the producer looks for its successor
+//! (KAFKA-21181).
 //!
 //! While markers are written, a request has to wait: it may be a retry, or refer to the next transaction.
 
@@ -91,18 +96,15 @@ fn validate_v2(
         return Err(ResponseError::ProducerFenced);
     }
     match (metadata.state, committed) {
-        (TransactionState::Ongoing, _) => Ok(EndTxnAction::Prepare),
         (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false)
             if is_retry =>
         {
             Ok(EndTxnAction::AlreadyEnded)
         }
-        (TransactionState::CompleteCommit | TransactionState::CompleteAbort, false)
-            if !is_retry =>
-        {
-            Ok(EndTxnAction::Prepare)
+        (TransactionState::CompleteAbort, true) if is_retry => Err(ResponseError::ProducerFenced),
+        (TransactionState::CompleteCommit, false) if is_retry => {
+            Err(ResponseError::InvalidTxnState)
         }
-        (TransactionState::Empty, false) => Ok(EndTxnAction::Prepare),
-        _ => Err(ResponseError::InvalidTxnState),
+        _ => Ok(EndTxnAction::Prepare),
     }
 }

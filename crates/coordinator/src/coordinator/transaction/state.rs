@@ -63,8 +63,7 @@ impl TransactionState {
     pub(super) fn may_follow(self, previous: Self) -> bool {
         match self {
             Self::Empty => previous != Self::Ongoing && !previous.is_prepared(),
-            Self::Ongoing | Self::PrepareAbort => !previous.is_prepared(),
-            Self::PrepareCommit => previous == Self::Ongoing,
+            Self::Ongoing | Self::PrepareCommit | Self::PrepareAbort => !previous.is_prepared(),
             Self::CompleteCommit => previous == Self::PrepareCommit,
             Self::CompleteAbort => previous == Self::PrepareAbort,
         }

@@ -111,11 +111,7 @@ fn producer_at_epoch(level: i16, epoch: i16) -> (World, Producer) {
 fn retries_of_end_txn_are_distinguished_from_new_requests() {
     let mut world = World::new(2, 1);
     let first = begin(&mut world);
-    // In version 2 a producer may abort a transaction that may not have started, but not commit it.
-    assert_eq!(
-        end(&mut world, &first, true, V2),
-        Err(Error::InvalidTxnState)
-    );
+    // Only in version 2 may a producer end a transaction that has not started.
     assert_eq!(
         end(&mut world, &first, true, V1),
         Err(Error::InvalidTxnState)
@@ -129,7 +125,7 @@ fn retries_of_end_txn_are_distinguished_from_new_requests() {
     assert_eq!(end(&mut world, &first, false, V2), bumped(1), "retry");
     assert_eq!(
         end(&mut world, &first, true, V2),
-        Err(Error::InvalidTxnState)
+        Err(Error::ProducerFenced)
     );
     let second = producer(first.id, ProducerEpoch(1));
     assert_eq!(add(&mut world, &first, V2), Err(Error::ProducerFenced));
@@ -148,6 +144,66 @@ fn retries_of_end_txn_are_distinguished_from_new_requests() {
     for epoch in [2, 3] {
         let unstarted = producer(first.id, ProducerEpoch(epoch));
         assert_eq!(end(&mut world, &unstarted, false, V2), bumped(epoch + 1));
+    }
+}
+
+/// KAFKA-20785.
+#[test]
+fn commit_after_a_timeout_is_fenced_and_the_producer_can_continue() {
+    let mut world = World::new(2, 1);
+    let late = begin(&mut world);
+    assert_eq!(add(&mut world, &late, V2), Ok(()));
+    world.sleep(TIMEOUT_MS as u64 + 1);
+    world.run_tasks();
+    assert_eq!(metadata(&world).state, TransactionState::CompleteAbort);
+    assert_eq!(end(&mut world, &late, true, V2), Err(Error::ProducerFenced));
+    assert_eq!(
+        end(&mut world, &late, false, V2),
+        Ok((late.id, ProducerEpoch(1)))
+    );
+}
+
+/// KAFKA-21181.
+#[test]
+fn commit_of_a_transaction_that_the_coordinator_has_not_seen_needs_a_write() {
+    for ended in [None, Some(true), Some(false)] {
+        let mut world = World::new(2, 1);
+        let mut current = begin(&mut world);
+        if let Some(committed) = ended {
+            assert_eq!(add(&mut world, &current, V2), Ok(()));
+            current.epoch = end(&mut world, &current, committed, V2).unwrap().1;
+        }
+        world.append_failure = Some(AppendFailure::NotLeader);
+        assert_eq!(
+            end(&mut world, &current, true, V2),
+            Err(Error::NotCoordinator)
+        );
+        world.append_failure = None;
+        let next = Ok((current.id, ProducerEpoch(current.epoch.0 + 1)));
+        assert_eq!(end(&mut world, &current, true, V2), next);
+        assert_eq!(end(&mut world, &current, true, V2), next, "retry");
+        assert_eq!(metadata(&world).state, TransactionState::CompleteCommit);
+    }
+}
+
+/// KAFKA-20357.
+#[test]
+fn initialization_can_be_retried_at_the_next_coordinator() {
+    for epoch in [3, i16::MAX - 1] {
+        let mut world = World::new(2, 1);
+        let previous = (begin(&mut world).id, ProducerEpoch(epoch));
+        let stored = TransactionMetadata {
+            producer_epoch: previous.1,
+            ..metadata(&world)
+        };
+        world.store("id", &stored);
+        let next = initialize(&mut world, Some(previous)).unwrap().unwrap();
+        world.restart();
+        assert_eq!(initialize(&mut world, Some(previous)), Some(Ok(next)));
+        begin(&mut world);
+        world.restart();
+        let replaced = initialize(&mut world, Some(previous));
+        assert_eq!(replaced, Some(Err(Error::ProducerFenced)));
     }
 }
 
