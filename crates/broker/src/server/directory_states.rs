@@ -1,12 +1,11 @@
 //! The states of the data directories, for the heartbeats of a cluster member: the controller moves leaderships away from
 //! failed directories, and puts no new partitions into cordoned ones.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use crate::broker::Broker;
 use crate::cluster::{DirectoryStates, ReadDirectories};
-use crate::config::dynamic::cordoned_log_dirs;
+use crate::config::dynamic::{cordoned_log_dirs, is_cordoned};
 
 /// Reads the states of `broker`'s directories.
 pub(super) fn of(broker: &Broker) -> ReadDirectories {
@@ -22,8 +21,6 @@ pub(super) fn of(broker: &Broker) -> ReadDirectories {
         };
         let image = cache.load();
         let cordoned = cordoned_log_dirs(&image.configs.layers(&config, &()));
-        let is_cordoned =
-            |dir: &Path| (cordoned.iter()).any(|one| one == "*" || Path::new(one) == dir);
         let mut states = DirectoryStates::default();
         let logs = partitions.logs();
         for (dir, failure) in logs.dirs().zip(logs.dir_failures()) {
@@ -33,7 +30,7 @@ pub(super) fn of(broker: &Broker) -> ReadDirectories {
             if failure.error().is_some() {
                 states.offline.push(id);
             }
-            if is_cordoned(dir.path()) {
+            if is_cordoned(&cordoned, dir.path()) {
                 states.cordoned.push(id);
             }
         }

@@ -4,6 +4,7 @@
 //! Pure functions over these layers. The dynamic layers come from `ConfigRecord`s in the metadata image.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
 
 use super::key::{Class, Key, UpdateMode};
 pub use super::quota::DYNAMIC_ONLY_KEYS;
@@ -160,6 +161,14 @@ pub fn cordoned_log_dirs(layers: &Layers<'_>) -> Vec<String> {
     let key = super::key("cordoned.log.dirs");
     let value = key.and_then(|key| key.parse(&broker_text(key, layers)?).ok());
     Vec::<String>::from_value(value.as_ref()).unwrap_or_default()
+}
+
+/// Whether a value of `cordoned.log.dirs` includes a data directory. Either may be relative, as `log.dirs` can be, while
+/// DescribeLogDirs shows absolute paths (KAFKA-20901).
+#[doc(hidden)]
+pub fn is_cordoned(cordoned: &[String], dir: &Path) -> bool {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    (cordoned.iter()).any(|one| one == "*" || absolute(Path::new(one)) == absolute(dir))
 }
 
 /// The effective value of a broker key that is a number and has a default.

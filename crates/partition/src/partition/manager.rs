@@ -9,7 +9,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::config::dynamic::{cordoned_log_dirs, topic_config};
+use crate::config::dynamic::{cordoned_log_dirs, is_cordoned, topic_config};
 use crate::config::mirror_topic::Mirror;
 use crate::lock::{lock, unpoisoned};
 use crate::metadata::delta::{ChangedTopic, MetadataDelta};
@@ -443,10 +443,7 @@ impl PartitionManager {
     fn cordon(&self, image: &MetadataImage) {
         let layers = image.configs.layers(&self.config, &());
         let cordoned = cordoned_log_dirs(&layers);
-        self.logs.cordon(|dir| {
-            let mut cordoned = cordoned.iter();
-            cordoned.any(|one| one == "*" || Path::new(one) == dir)
-        });
+        self.logs.cordon(|dir| is_cordoned(&cordoned, dir));
     }
 
     /// Apply `leader.replication.throttled.rate` and `follower.replication.throttled.rate`.

@@ -229,3 +229,17 @@ fn a_stored_retention_in_hours_keeps_its_records() {
     };
     assert_eq!(topic_config(&layers).retention_ms, 8760 * 3_600_000);
 }
+
+#[test]
+fn a_directory_is_cordoned_by_its_relative_or_its_absolute_path() {
+    let absolute = std::env::current_dir().unwrap().join("data");
+    let names = ["data", "./data/", absolute.to_str().unwrap()];
+    for cordoned in names.map(|name| [name.to_owned()]) {
+        assert!(
+            names
+                .iter()
+                .all(|dir| is_cordoned(&cordoned, Path::new(dir)))
+        );
+        assert!(!is_cordoned(&cordoned, Path::new("/data/other")));
+    }
+}
