@@ -114,7 +114,8 @@ impl ClientMetrics {
         let client = state.client(client, requested, now)?;
         let checked = client.check(push, now);
         client.last_error = checked.err();
-        client.is_terminating = push.is_terminating;
+        // A client whose last push is refused may send it again (KAFKA-20898).
+        client.is_terminating |= push.is_terminating && checked.is_ok();
         checked
     }
 
@@ -304,8 +305,15 @@ mod tests {
             is_terminating: true,
             ..push(10_000)
         };
+        let outdated = Push {
+            is_terminating: true,
+            ..push(5_000)
+        };
+        assert_eq!(accept(outdated, 14), Err(UnknownSubscriptionId));
         assert_eq!(accept(last, 14), Ok(()));
-        assert_eq!(accept(push(10_000), 40), Err(InvalidRequest));
+        for now in [40, 60] {
+            assert_eq!(accept(push(10_000), now), Err(InvalidRequest));
+        }
     }
 
     fn page(metrics: &ClientMetrics, now: u64) -> String {
