@@ -382,3 +382,19 @@ fn gaps_in_a_log_that_is_not_compacted_survive_a_kill() {
         end
     );
 }
+
+/// The leader took it before `segment.bytes` was lowered (KAFKA-17375).
+#[test]
+fn a_follower_takes_a_batch_that_is_larger_than_its_segments() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let mut leader = open(dirs[0].path(), LogConfig::default(), Opening::UNKNOWN);
+    let mut follower = open(dirs[1].path(), small_config(), Opening::UNKNOWN);
+    for _ in 0..3 {
+        let mut builder = BatchBuilder::new();
+        builder.append(NOW, None, Some(&[0; 5000]));
+        let batch = builder.build().unwrap();
+        (leader.append(batch, LeaderEpoch(0), AppendOrigin::Client, NOW)).unwrap();
+    }
+    catch_up(&mut Random(1), &leader, &mut follower, LeaderEpoch(0));
+    assert_eq!(follower.log_end_offset(), Offset(3));
+}
