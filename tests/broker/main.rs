@@ -19,6 +19,7 @@ mod disks;
 mod durability;
 mod fetch_limits;
 mod fetch_sessions;
+mod first_batches;
 mod groups;
 mod handshakes;
 mod journal;

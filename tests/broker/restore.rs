@@ -97,6 +97,19 @@ fn leader_epoch(broker: &TestBroker, partition: i32) -> i32 {
 }
 
 #[tokio::test]
+async fn a_producer_continues_in_a_partition_that_is_empty_in_the_backup() {
+    let mut broker = start().await;
+    let backup = Backup::of(&broker).await;
+    let mut client = broker.client().await;
+    let id = producer_id(&mut client).await;
+    let batch = |sequence| records::idempotent(id, 0, sequence, &["x"]);
+    assert_eq!(client.produce("t", 0, batch(0)).await.error_code, 0);
+    backup.restore(&mut broker).await;
+    let produced = broker.client().await.produce("t", 0, batch(1)).await;
+    assert_eq!((produced.error_code, produced.base_offset), (0, 0));
+}
+
+#[tokio::test]
 async fn producer_ids_and_leader_epochs_are_never_used_again() {
     let mut broker = start().await;
     let mut client = broker.client().await;

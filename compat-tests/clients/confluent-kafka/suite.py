@@ -24,7 +24,7 @@ def undelete(context):
 SUITES = [
     ProgramSuite("confluent-kafka", VERSION, program("client.py"), CONFIG_CASES),
     ProgramSuite("confluent-kafka-versions", VERSION, program("versions.py"), ["version-0.10", "version-2.4", "unserved-version"]),
-    ProgramSuite("confluent-kafka-undelete", VERSION, undelete, ["group-goes-on"]),
+    ProgramSuite("confluent-kafka-undelete", VERSION, undelete, ["group-goes-on", "producer-goes-on"]),
     group_suite("confluent-kafka-group", VERSION, program("member.py")),
     group_suite("confluent-kafka-group-848", VERSION, program("member.py"), protocol="consumer"),
 ]

@@ -1,4 +1,7 @@
-"""A deleted topic is brought back while one consumer of its group is still running; another one starts later."""
+"""A deleted topic is brought back while one consumer of its group is still running; another one starts later.
+
+A deleted topic is created anew while its producer is still running.
+"""
 
 import os
 import time
@@ -67,4 +70,18 @@ def group_goes_on():
         client.close()
 
 
-program.run({"group-goes-on": group_goes_on})
+def producer_goes_on():
+    """Its sequence continues in the empty log. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for it."""
+    topic, admin = f"{PREFIX}-anew", AdminClient({"bootstrap.servers": BOOTSTRAP})
+    client = Producer({"bootstrap.servers": BOOTSTRAP, "enable.idempotence": True})
+    results = []
+    for _ in range(2):
+        admin.create_topics([NewTopic(topic, 1, 1)])[topic].result(30)
+        for value in range(3):
+            client.produce(topic, b"%d" % value, on_delivery=lambda error, message: results.append(error or message.offset()))
+            assert client.flush(60) == 0
+        admin.delete_topics([topic])[topic].result(30)
+    assert results == [0, 1, 2, 0, 1, 2], results
+
+
+program.run({"group-goes-on": group_goes_on, "producer-goes-on": producer_goes_on})

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 
+use self::first_batches::FirstBatches;
 use self::producer_limit::ProducerLimit;
 use self::recent_connections::RecentConnections;
 use crate::clock::Clock;
@@ -30,6 +31,7 @@ use crate::shutdown::Shutdown;
 use crate::telemetry::Telemetry;
 use crate::telemetry::events::{self, NewEvent};
 
+pub(crate) mod first_batches;
 pub(crate) mod producer_limit;
 pub(crate) mod recent_connections;
 
@@ -62,6 +64,7 @@ pub(crate) struct BrokerParts {
     pub(crate) partitions: Arc<PartitionManager>,
     pub(crate) fetch_sessions: Arc<FetchSessionCache>,
     pub(crate) producer_limit: ProducerLimit,
+    pub(crate) first_batches: Arc<FirstBatches>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) mirrors: Arc<Mirrors>,
     pub(crate) leaders: Arc<Leaders>,

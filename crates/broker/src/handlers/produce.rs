@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::ids::{Offset, PartitionIndex, Sequence, Timestamp, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::produce_response::{
@@ -31,6 +31,7 @@ use ottla_storage::error::AppendError;
 use super::current_leader::CurrentLeaders;
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
+use crate::broker::first_batches::Overtaking;
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
@@ -159,6 +160,7 @@ async fn handle(
                 find_topic(broker, context, version, &data).map_err(|error| (error, None))
             }
         };
+        let named = (data.name.as_str(), TopicId(data.topic_id));
         response.partition_responses = match topic {
             Ok(topic) => {
                 let produce = TopicProduce {
@@ -168,6 +170,7 @@ async fn handle(
                     acks: request.acks,
                     transaction: transaction.as_ref(),
                     in_request,
+                    named,
                     topic: &topic,
                 };
                 let at = responses.len();
@@ -178,7 +181,10 @@ async fn handle(
             Err((error, message)) => data
                 .partition_data
                 .iter()
-                .map(|partition| refuse(partition.index, error, message.clone()))
+                .map(|partition| {
+                    note_refusal(broker, named, partition.index, header_of(partition), error);
+                    refuse(partition.index, error, message.clone())
+                })
                 .collect(),
         };
         // As in `KafkaApis.handleProduceRequest`, a topic without partitions is omitted.
@@ -190,6 +196,24 @@ async fn handle(
         ProduceResponse::default().with_responses(responses),
         commits,
     )
+}
+
+fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
+    BatchHeader::read(data.records.as_ref()?)
+}
+
+/// Keep the batches that follow a refused one from overtaking it.
+fn note_refusal(
+    broker: &Broker,
+    topic: NamedTopic<'_>,
+    index: i32,
+    header: Option<BatchHeader>,
+    error: ResponseError,
+) {
+    if let Some(header) = header {
+        let first_batches = &broker.parts().first_batches;
+        first_batches.refused((topic, index), &header, error, broker.now());
+    }
 }
 
 /// How the partitions of a request in this version become part of its transaction.
@@ -249,6 +273,9 @@ fn find_topic(
     (partitions.topic(&data.name)).ok_or(ResponseError::UnknownTopicOrPartition)
 }
 
+/// A topic as a request names it: by name or by id, depending on the version.
+type NamedTopic<'a> = (&'a str, TopicId);
+
 /// The part of a request for one topic.
 struct TopicProduce<'a> {
     broker: &'a Broker,
@@ -259,6 +286,7 @@ struct TopicProduce<'a> {
     transaction: Option<&'a TransactionalWrites>,
     /// Index of the topic in the request.
     in_request: usize,
+    named: NamedTopic<'a>,
     topic: &'a Topic,
 }
 
@@ -275,7 +303,8 @@ impl TopicProduce<'_> {
             let index = data.index;
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
             let position = (self.in_request, responses.len());
-            responses.push(match self.append(data, position) {
+            let header = header_of(&data);
+            responses.push(match self.append(data, header, position) {
                 Ok((partition, Produced { info, commit_upto })) => {
                     match commit_upto {
                         Some(upto) if self.acks == ACKS_NONE => partition.commit_soon(upto),
@@ -289,6 +318,7 @@ impl TopicProduce<'_> {
                     accept(index, &info)
                 }
                 Err(failure) => {
+                    note_refusal(self.broker, self.named, index, header, failure.cause);
                     self.log_rejection(index, bytes, &failure);
                     failure.response(index)
                 }
@@ -301,6 +331,7 @@ impl TopicProduce<'_> {
     fn append(
         &self,
         data: PartitionProduceData,
+        header: Option<BatchHeader>,
         position: Position,
     ) -> Result<(&Arc<Partition>, Produced), Failure> {
         let partition = self.topic.partition(PartitionIndex(data.index))?;
@@ -308,7 +339,6 @@ impl TopicProduce<'_> {
         let mut records = data.records.unwrap_or_default();
         let is_conditional = self.broker.config().is_schema_topic(&self.topic.name);
         let expected = is_conditional.then(|| take_base_offset(&mut records));
-        let header = BatchHeader::read(&records);
         let (rules, limit) = {
             let of_topic = partition.rules();
             let rules = of_topic.batch_rules(self.version, now, records.len());
@@ -344,6 +374,9 @@ impl TopicProduce<'_> {
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let stored_codec = batch.header().codec_id();
         let producer = batch.header().producer_id();
+        (self.broker.parts().first_batches)
+            .check((self.named, data.index), batch.header(), partition, now)
+            .map_err(|overtaking| Failure::of_overtaking(overtaking, batch.header(), partition))?;
         if let Err(reached) = self
             .broker
             .admit_producer(partition, producer, self.context)
@@ -543,6 +576,27 @@ impl Failure {
             is_lost_race: false,
             log_start_offset: (!record_errors.is_empty()).then(|| partition.offsets().log_start),
             record_errors,
+        }
+    }
+
+    fn of_overtaking(overtaking: Overtaking, batch: &BatchHeader, partition: &Partition) -> Self {
+        match overtaking {
+            Overtaking::BehindRefused => {
+                let reason = "an earlier batch of the producer was refused, and has to come first";
+                Self {
+                    message: Some(format!("Try again: {reason}")),
+                    reason: reason.to_owned(),
+                    ..ResponseError::NotEnoughReplicas.into()
+                }
+            }
+            Overtaking::NotFirst => {
+                let error = AppendError::OutOfOrderSequence {
+                    producer_id: batch.producer_id(),
+                    found: batch.base_sequence(),
+                    last: Sequence::NONE,
+                };
+                Self::of_append(&error, partition)
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use ottla_storage::fs::crash::CrashFs;
 use ottla_storage::log_dir::LogDir;
 
 use super::{Handler, Response};
+use crate::broker::first_batches::FirstBatches;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::broker::{Broker, BrokerParts, Role};
 use crate::clock::{Clock, ManualClock};
@@ -135,6 +136,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
         clock: Arc::clone(&clock),
         shutdown: shutdown.clone(),
     });
+    let first_batches = Arc::new(FirstBatches::new(&metadata, &metadata.image()));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
         role: Role::Broker(BrokerParts {
@@ -147,6 +149,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             shares,
             share_partitions,
             transactions,
+            first_batches,
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
         }),

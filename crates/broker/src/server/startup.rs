@@ -18,6 +18,7 @@ use super::samples::BrokerSamples;
 use super::voter::RunningVoter;
 use super::{StartError, embedded_controller, scram_users};
 use crate::banner::local_address;
+use crate::broker::first_batches::FirstBatches;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::broker::{Broker, BrokerParts, Role};
 use crate::client::Brokers;
@@ -173,6 +174,7 @@ pub(super) fn assemble(
         clock: Arc::clone(clock),
         shutdown: opening.shutdown.clone(),
     });
+    let first_batches = Arc::new(FirstBatches::new(&metadata, source.image()));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     let broker = Broker {
         config: Arc::clone(config),
@@ -190,6 +192,7 @@ pub(super) fn assemble(
             shares,
             share_partitions,
             transactions,
+            first_batches,
             left_groups: Default::default(),
             committed_from_outside: Default::default(),
         }),
@@ -267,8 +270,9 @@ pub(super) fn publish_metadata(
     voter: Option<&RunningVoter>,
 ) -> Result<JoinHandle<()>, StartError> {
     let elections = Arc::new(UncleanElections::default());
-    // The partitions change their roles first, then the coordinators follow.
+    // A replaced topic is noted before it takes records. The partitions change their roles before the coordinators.
     let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
+        broker.parts().first_batches.clone(),
         broker.parts().partitions.clone(),
         broker.parts().groups.clone(),
         Arc::new(Arc::downgrade(&broker.parts().transactions)),

@@ -52,6 +52,12 @@ impl ProducerIdManager {
             .ok_or(ResponseError::UnknownServerError)
     }
 
+    /// The ids of the current block that no producer has yet; none while an id is being given out.
+    #[doc(hidden)]
+    pub fn unused(&self) -> Range<i64> {
+        self.block.try_lock().map_or(0..0, |block| block.clone())
+    }
+
     async fn allocate(&self) -> Result<Range<i64>, ResponseError> {
         let request = AllocateProducerIdsRequest::default()
             .with_broker_id(messages::BrokerId(self.broker.0))
