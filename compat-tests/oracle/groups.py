@@ -277,10 +277,27 @@ def consumer_groups(recorder):
         recorder.call(f"of the new protocol {version}", schema.DELETE_GROUPS, 2, {"groups_names": [group]})
 
 
+def removed_consumers(recorder):
+    """An administrator removes members of the new protocol with LeaveGroup."""
+    name, group = topic(recorder, "removed"), recorder.name("removed-from")
+    find(recorder, group)
+    for member, instance in (("a", None), ("b", "i"), ("c", "j"), ("d", None)):
+        recorder.connection.call(schema.CONSUMER_GROUP_HEARTBEAT, 1, {
+            "group_id": group, "member_id": member, "instance_id": instance, "member_epoch": 0, "rebalance_timeout_ms": 60000,
+            "subscribed_topic_names": [name], "topic_partitions": []})
+    asked = [("a", None), ("a", None), ("", "i"), ("d", "j"), ("c", "j"), ("", "nobody"), ("nobody", None)]
+    for what in ("several", "again"):
+        recorder.call(what, schema.LEAVE_GROUP, 5, {
+            "group_id": group, "members": [{"member_id": member, "group_instance_id": instance} for member, instance in asked]})
+    recorder.call("the last", schema.LEAVE_GROUP, 2, {"group_id": group, "member_id": "d"})
+    described(recorder, "empty", group)
+
+
 def described(recorder, what, group):
     for version in range(2):
         recorder.call(what, schema.CONSUMER_GROUP_DESCRIBE, version, {"group_ids": [group]})
     recorder.call(what, schema.DESCRIBE_GROUPS, 6, {"groups": [group]})
 
 
-SCRIPTS = [coordinators, classic_joins, classic_members, static_members, offsets, described_groups, consumer_groups]
+SCRIPTS = [coordinators, classic_joins, classic_members, static_members, offsets, described_groups, consumer_groups,
+           removed_consumers]
