@@ -142,7 +142,7 @@ async fn a_transaction_is_aborted_after_its_timeout() {
         assert_eq!(data.last_stable_offset, 2);
         assert_eq!(committed_values(&mut client, "t").await, [""; 0]);
         let commit = slow.end(true).await;
-        assert_eq!(commit, if version == Version::V1 { 90 } else { 48 });
+        assert_eq!(commit, 90, "PRODUCER_FENCED");
         if version == Version::V2 {
             // The producer gets its new epoch when it aborts, and continues.
             assert_eq!(slow.end(false).await, 0);
