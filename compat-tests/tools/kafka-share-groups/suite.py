@@ -116,7 +116,11 @@ def reset_offsets(context: Context) -> None:
     same(context, "--reset-offsets --group {one} --topic {t}:0,2 --to-earliest --execute",
          "--reset-offsets --group {one} --topic {t}:1 --topic {u} --to-latest --execute",
          "--reset-offsets --group {one} --all-topics --to-earliest --execute", "--describe --group {one}",
-         "--describe --group {one} --state --verbose", "--list --state")
+         "--describe --group {one} --state", "--list --state")
+    # Ours raises the group's epoch with each reset, as Apache Kafka does after 4.4.0 (KAFKA-20910).
+    words = "--describe --group {one} --state --verbose".format(**NAMES).split()
+    ours, theirs = ([re.sub(r"Empty \d+", "Empty EPOCH", line) for line in normal(side.tool.run(words)[0])] for side in SIDES)
+    assert ours == theirs, (ours, theirs)
 
 
 @SUITE.case
