@@ -158,6 +158,11 @@ impl LogDir {
         checkpoint::read_offsets(&*self.fs, &self.path, file)
     }
 
+    /// Whether a checkpoint file exists and has at least its header.
+    pub(crate) fn has_checkpoint(&self, file: &str) -> bool {
+        matches!(self.fs.stat(&self.path.join(file)), Ok(Some(stat)) if stat.len > 0)
+    }
+
     /// Replace a checkpoint file.
     pub(crate) fn write_checkpoint(&self, file: &str, offsets: &Offsets) -> io::Result<()> {
         checkpoint::write_offsets(&*self.fs, &self.path, file, offsets)

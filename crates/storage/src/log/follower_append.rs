@@ -64,9 +64,9 @@ impl Log {
         while let Some(first) = next.first() {
             let is_roll_due = self.should_roll(&first.header, first.size(), 0, now);
             if is_roll_due.map_err(|error| self.io_error(error))? {
-                // A topic that was compacted earlier has gaps. Between its segments, recovery would take one for damage.
+                // The leader's log may have gaps. Between two segments, one would look like a lost segment.
                 let is_near = first.header.last_offset().0 - self.end.0 <= i64::from(i32::MAX);
-                let base = if is_near && !self.config.compact {
+                let base = if is_near {
                     self.end
                 } else {
                     first.segment_base(self.end)

@@ -86,6 +86,8 @@ pub(crate) struct Loading<'a> {
     pub(crate) opening: Opening,
     /// The log may start below its first segment.
     pub(crate) is_tiered: bool,
+    /// Compaction may have left gaps below this offset, whatever the policy is now.
+    pub(crate) gaps_below: Offset,
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) epochs_changed: bool,
@@ -106,15 +108,15 @@ impl Log {
         opening: Opening,
         now: Timestamp,
     ) -> Result<(Self, Recovered), OpenError> {
-        Self::open_as(fs, dir, topic_id, (config, false), opening, now)
+        Self::open_as(fs, dir, topic_id, (config, false, Offset(0)), opening, now)
     }
 
-    /// As [`Self::open`]. `config` also says whether the log is tiered.
+    /// As [`Self::open`]. `config` also says whether the log is tiered, and below which offset it may be compacted.
     pub(crate) fn open_as(
         fs: Arc<dyn Fs>,
         dir: &Path,
         topic_id: Option<TopicId>,
-        config: (LogConfig, bool),
+        config: (LogConfig, bool, Offset),
         opening: Opening,
         now: Timestamp,
     ) -> Result<(Self, Recovered), OpenError> {
@@ -137,7 +139,7 @@ impl Log {
         dir: &Path,
         found: Option<TopicId>,
         topic_id: Option<TopicId>,
-        (config, is_tiered): (LogConfig, bool),
+        (config, is_tiered, gaps_below): (LogConfig, bool, Offset),
         opening: Opening,
         now: Timestamp,
     ) -> Result<(Self, Recovered), OpenError> {
@@ -153,6 +155,7 @@ impl Log {
             config: &config,
             opening,
             is_tiered,
+            gaps_below,
             segments: Vec::new(),
             epochs: LeaderEpochs::default(),
             epochs_changed: false,

@@ -236,6 +236,10 @@ struct Dir {
     whole_fs: Option<Box<dyn WholeFs>>,
     /// The last shutdown was clean.
     was_clean: bool,
+    /// The start has found a checkpoint of the recovery points.
+    had_recovery_points: bool,
+    /// The cleaner's checkpoint at the start.
+    compacted_at_start: Offsets,
     lost_records: LostRecords,
     recovery_sync: RecoverySync,
     /// New logs are created in other directories, if there are any.
@@ -391,7 +395,8 @@ impl LogManager {
         } = &self.dirs[dir];
         let path = log_dir.path().join(partition.to_string());
         let fs = Arc::clone(&self.fs);
-        let config = (config, self.is_tiered(partition));
+        let gaps_below = self.dirs[dir].gaps_below(partition);
+        let config = (config, self.is_tiered(partition), gaps_below);
         let opened = (self.journals[dir].replay_for(partition, &path))
             .and_then(|()| Log::open_as(fs, &path, topic_id, config, opening, now));
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;

@@ -362,25 +362,31 @@ fn high_watermarks_survive_a_restart_but_not_a_deletion() {
 
 /// The leader's topic was compacted earlier, or it is the source of a mirror.
 #[test]
-fn gaps_in_a_log_that_is_not_compacted_survive_a_kill() {
-    let (dir, mut random) = (tempfile::tempdir().unwrap(), Random(1));
-    let config = config(&mut random);
-    let mut log = open(dir.path(), config.clone(), Opening::UNKNOWN);
-    while log.reader().segments() < 3 {
-        let mut batch = batch(&mut random, 2, 300, 7);
-        batch
-            .header_mut()
-            .set_base_offset(log.log_end_offset().plus(5));
-        batch.header_mut().set_leader_epoch(LeaderEpoch(0));
-        log.append_as_follower(&batch.to_bytes(), LeaderEpoch(0), NOW)
-            .unwrap();
+fn copied_gaps_survive_a_kill_also_if_the_log_is_not_compacted_any_more() {
+    for compact in [false, true] {
+        let (dir, mut random) = (tempfile::tempdir().unwrap(), Random(1));
+        let config = config(&mut random);
+        let earlier = LogConfig {
+            compact,
+            ..config.clone()
+        };
+        let mut log = open(dir.path(), earlier, Opening::UNKNOWN);
+        while log.reader().segments() < 3 {
+            let mut batch = batch(&mut random, 2, 300, 7);
+            batch
+                .header_mut()
+                .set_base_offset(log.log_end_offset().plus(5));
+            batch.header_mut().set_leader_epoch(LeaderEpoch(0));
+            log.append_as_follower(&batch.to_bytes(), LeaderEpoch(0), NOW)
+                .unwrap();
+        }
+        let end = log.log_end_offset();
+        drop(log);
+        assert_eq!(
+            open(dir.path(), config, Opening::UNKNOWN).log_end_offset(),
+            end
+        );
     }
-    let end = log.log_end_offset();
-    drop(log);
-    assert_eq!(
-        open(dir.path(), config, Opening::UNKNOWN).log_end_offset(),
-        end
-    );
 }
 
 /// The leader took it before `segment.bytes` was lowered (KAFKA-17375).

@@ -359,7 +359,12 @@ fn a_follower_copies_old_messages_and_truncates_them() {
             }
             // No segment begins within a wrapper.
             for segment in follower.segment_metas().unwrap().iter().skip(1) {
-                assert!(entries.iter().any(|it| it.first() == segment.base_offset.0));
+                let base = segment.base_offset.0;
+                assert!(
+                    entries
+                        .iter()
+                        .all(|it| base <= it.first() || it.last() < base)
+                );
             }
             drop(follower);
             follower = open(two.path(), config.clone(), Opening::UNKNOWN);

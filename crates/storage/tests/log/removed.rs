@@ -301,6 +301,11 @@ fn kept_files_move_with_their_log_and_only_our_temporary_files_are_deleted() {
     fs::create_dir(&dir).unwrap();
     fs::write(dir.join(name(0)), batches(0..2)).unwrap();
     fs::write(dir.join(name(5)), batches(5..7)).unwrap();
+    fs::write(
+        one.path().join("recovery-point-offset-checkpoint"),
+        "0\n0\n",
+    )
+    .unwrap();
     let temporary = ["notes.tmp", "quorum-state.tmp", "partition.metadata.tmp"];
     for name in temporary {
         fs::write(dir.join(name), b"x").unwrap();

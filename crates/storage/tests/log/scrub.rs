@@ -319,6 +319,31 @@ fn compacted_in(segments: &[&[i64]], delete_retention_ms: i64) -> Replica {
 }
 
 #[test]
+fn recovery_keeps_a_log_that_was_compacted_earlier_whichever_checkpoint_is_gone() {
+    let (compacted_below_9, older) = (Some("0\n1\nt 0 9\n"), Some("0\n1\nt 0 1\n"));
+    for (points, cleaned, end) in [
+        (None, None, 10),
+        (Some(""), None, 10),
+        (older, compacted_below_9, 10),
+        // Nothing tells of a compaction, so a power cut has left the gap.
+        (older, None, 3),
+    ] {
+        let one = compacted_in(&[&[0, 2], &[3], &[4, 8], &[9]], 1_000);
+        one.remove(Offset(3));
+        let Replica { fs, root, .. } = { one };
+        for (name, text) in [("recovery-point", points), ("cleaner", cleaned)] {
+            let path = root.join(format!("{name}-offset-checkpoint"));
+            match text {
+                Some(text) => write_atomically(&*fs, &path, text.as_bytes()).unwrap(),
+                None => drop(fs.remove_file(&path)),
+            }
+        }
+        let after = Replica::open(fs, &root);
+        assert_eq!(after.log.reader().log_end_offset().0, end, "{points:?}");
+    }
+}
+
+#[test]
 fn a_copy_that_was_compacted_further_replaces_earlier_records_if_a_tombstone_can_be_gone() {
     for (delete_retention_ms, expected) in [(1_000, &[0, 1, 2, 4][..]), (1, &[0, 2, 4])] {
         let one = compacted_in(&[&[0, 1], &[2, 3, 4]], delete_retention_ms);

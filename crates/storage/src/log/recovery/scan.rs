@@ -45,9 +45,9 @@ impl Loading<'_> {
         for index in above.saturating_sub(1)..self.segments.len() {
             let segment = Arc::clone(&self.segments[index]);
             let base = segment.base();
-            // Compaction may remove the last records of a segment. In a log that is not compacted, a gap above the
-            // recovery point means that records were lost.
-            let may_gap = |end| self.config.compact || end < recovery_point;
+            // Compaction may remove the last records of a segment. Above what was flushed or compacted, a gap means that a
+            // power cut has taken records.
+            let may_gap = |end| self.config.compact || end < recovery_point.max(self.gaps_below);
             let follows = expected.is_none_or(|end| end == base || (end < base && may_gap(end)));
             if !follows {
                 return Ok(self.remove_from(index, expected.unwrap_or(base))?);

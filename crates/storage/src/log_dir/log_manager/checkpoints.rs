@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{Offset, TopicPartition};
@@ -226,6 +227,11 @@ impl LogManager {
             return Ok(());
         }
         let unopened = &checkpoints.unopened;
+        // The file is there before the first log, so that a start knows when it was removed (`Dir::gaps_below`).
+        let is_first = dir.logs.load(Ordering::Relaxed) == 0;
+        if is_first && !dir.log_dir.has_checkpoint(RECOVERY_POINT_FILE) {
+            (dir.log_dir).write_checkpoint(RECOVERY_POINT_FILE, &checkpoints.recovery_points)?;
+        }
         let exists = |tp: &TopicPartition| unopened.contains(tp) || self.get(tp).is_some();
         dir.forget_high_watermark(partition)?;
         dir.forget_cleaned_offset(partition, exists)?;

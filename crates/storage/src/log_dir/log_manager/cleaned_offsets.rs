@@ -3,7 +3,7 @@
 
 use std::io;
 
-use ottla_protocol::ids::TopicPartition;
+use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::{Dir, LogManager};
 use crate::checkpoint::{CLEANER_FILE, Offsets};
@@ -24,6 +24,16 @@ impl LogManager {
 }
 
 impl Dir {
+    /// The offset below which compaction may have left gaps in a log that is being opened. The cleaner checkpoints the
+    /// recovery point first, so without that checkpoint any gap may be one of its own.
+    pub(super) fn gaps_below(&self, partition: &TopicPartition) -> Offset {
+        let compacted = self.compacted_at_start.get(partition).copied();
+        match self.had_recovery_points {
+            true => compacted.unwrap_or(Offset(0)),
+            false => Offset(i64::MAX),
+        }
+    }
+
     /// If `partition` has an entry, remove the entries of all logs that no longer exist.
     pub(super) fn forget_cleaned_offset(
         &self,

@@ -19,7 +19,7 @@ use super::{
     Recovered,
 };
 use crate::checkpoint::partition_metadata;
-use crate::checkpoint::{LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
+use crate::checkpoint::{CLEANER_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
 use crate::error::OpenError;
 use crate::fs::{EntryKind, Fs};
 use crate::lock::{lock, unpoisoned};
@@ -112,10 +112,12 @@ impl LogManager {
             // If this is not available, files are synced separately.
             let whole_fs = fs.whole(log_dir.path()).unwrap_or_default();
             scanned_dirs.push(Dir {
+                compacted_at_start: log_dir.read_checkpoint(CLEANER_FILE).unwrap_or_default(),
                 log_dir,
                 failure,
                 whole_fs,
                 was_clean: state.clean,
+                had_recovery_points: state.has_recovery_points,
                 lost_records: LostRecords::default(),
                 recovery_sync: RecoverySync::default(),
                 is_cordoned: AtomicBool::new(false),
@@ -317,7 +319,7 @@ impl LogManager {
         }
         self.keep_start(tp, &path, &opening)?;
         let fs = Arc::clone(&self.fs);
-        let config = (config, self.is_tiered(tp));
+        let config = (config, self.is_tiered(tp), self.dirs[dir].gaps_below(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
         self.check_complete(tp, dir, &opening, &log)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
@@ -420,6 +422,7 @@ impl FoundLogs {
 #[derive(Default)]
 struct DirState {
     clean: bool,
+    has_recovery_points: bool,
     recovery_points: Offsets,
     starts: Offsets,
 }
@@ -435,6 +438,7 @@ impl DirState {
         }
         Ok(Self {
             clean: dir.clean_shutdown().is_some() && readable,
+            has_recovery_points: readable && dir.has_checkpoint(RECOVERY_POINT_FILE),
             recovery_points: recovery_points.unwrap_or_default(),
             starts: dir.read_checkpoint(LOG_START_FILE)?,
         })
