@@ -2,7 +2,7 @@
 //!
 //! | Function | Reads | Does |
 //! |---|---|---|
-//! | [`suspects_at_start`] | the last batches of each segment | finds missing segments, and batches that `log repair` has removed |
+//! | [`gaps_at_start`] | the list of segments, and the last batches of those that it lacks | finds missing segments, and batches that `log repair` has removed |
 //! | [`scrub`] | the next part of the log | finds the first segment that is not whole |
 //! | [`examine`] | one whole segment | lists its damage |
 //! | [`mend`] | one whole segment, and other replicas | writes the segment anew, and swaps it in as compaction does |
@@ -28,9 +28,8 @@ pub use mend::{Mended, mend};
 
 use crate::checkpoint::{CLEANER_FILE, Offsets};
 use crate::error::ReadError;
-use crate::fs::{File, Source};
+use crate::fs::File;
 use crate::lock::lock;
-use crate::log::recovery::files::is_removed;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
 use walk::{Part, Walk};
@@ -38,10 +37,6 @@ use walk::{Part, Walk};
 /// The file in a data directory that lists the logs that the current pass has not finished, each with the offset at which
 /// it goes on. It has the format of Kafka's checkpoints, and Apache Kafka ignores it.
 const CHECKPOINT_FILE: &str = "ottla.scrub-checkpoint";
-/// A segment with more gaps than this was compacted earlier, perhaps on another broker.
-const MAX_GAPS: usize = 16;
-/// Number of segments after which [`suspects_at_start`] closes their files.
-const OPEN_SEGMENTS: usize = 16;
 
 /// How far [`scrub`] has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,9 +96,9 @@ pub struct Examined {
 ///
 /// # Errors
 /// The log has changed meanwhile, or a file cannot be opened for a reason that is no damage.
-pub fn examine(logs: &LogManager, log: &PartitionLog, offset: Offset) -> io::Result<Examined> {
+pub fn examine(_logs: &LogManager, log: &PartitionLog, offset: Offset) -> io::Result<Examined> {
     let mut walk = Walk::new(log, offset)?;
-    let damage = damage_in(&mut walk, compacted_below(logs, log))?;
+    let damage = damage_in(&mut walk)?;
     if damage.is_empty() {
         log.forget_lost(walk.segment.base()..walk.end);
     }
@@ -114,29 +109,19 @@ pub fn examine(logs: &LogManager, log: &PartitionLog, offset: Offset) -> io::Res
     })
 }
 
-/// The damage that `walk` comes across. In a log that was compacted earlier, gaps below `compacted_below` are none.
-fn damage_in(walk: &mut Walk<'_>, compacted_below: Offset) -> io::Result<Vec<Damage>> {
+/// The damage that `walk` comes across.
+fn damage_in(walk: &mut Walk<'_>) -> io::Result<Vec<Damage>> {
     let (base, mut found) = (walk.segment.base(), Vec::new());
     if walk.lacks_an_index {
         found.push(Damage::new(DamageKind::MissingIndex, base..base, 0));
     }
-    let mut gaps = 0;
     while let Some(part) = walk.next() {
         match part {
             Part::Batch(..) => {}
-            Part::Damage(damage) if damage.kind == DamageKind::Gap => {
-                gaps += 1;
-                if gaps <= MAX_GAPS && (walk.is_compacted || damage.from >= compacted_below) {
-                    found.push(damage);
-                }
-            }
             // It covers the whole segment.
             Part::Damage(damage) if damage.kind == DamageKind::MissingFile => found = vec![damage],
             Part::Damage(damage) => found.push(damage),
         }
-    }
-    if gaps > MAX_GAPS {
-        found.retain(|damage| damage.kind != DamageKind::Gap);
     }
     match walk.is_current() {
         true => Ok(found),
@@ -155,51 +140,21 @@ fn compacted_below(logs: &LogManager, log: &PartitionLog) -> Offset {
     offset.unwrap_or(Offset(0))
 }
 
-/// The gaps in a log that was just opened, as far as they can be found quickly: the first segments of any log, and all that
-/// a compacted one has lost.
+/// The gaps in a log that was just opened that have held records, or may have.
 pub fn gaps_at_start(log: &PartitionLog) -> Vec<Damage> {
-    let gap = |offsets| Damage::new(DamageKind::Gap, offsets, 0);
-    if log.lock().config().compact {
-        log.find_lost_ranges();
-        return log.lost_ranges().into_iter().map(gap).collect();
-    }
-    let set = log.reader().segment_set();
-    let [first, next, ..] = set.all() else {
-        return Vec::new();
-    };
-    let offsets = log.reader().local_start_offset()..next.base();
-    let is_gap = first.size() == 0 && !offsets.is_empty();
-    Vec::from_iter(is_gap.then(|| gap(offsets)))
+    log.find_lost_ranges();
+    let gaps = log.gaps_to_fill().into_iter();
+    gaps.map(|it| Damage::new(DamageKind::Gap, it, 0)).collect()
 }
 
-/// The base offsets of the segments that may have lost records while the log was closed.
+/// The base offsets of the segments with [`gaps_at_start`].
 ///
 /// # Errors
-/// The directory cannot be listed.
+/// None.
 pub fn suspects_at_start(log: &PartitionLog) -> io::Result<BTreeSet<Offset>> {
-    let (fs, dir, is_compacted) = {
-        let locked = log.lock();
-        (locked.fs(), locked.dir(), locked.config().compact)
-    };
-    if is_compacted {
-        return Ok(BTreeSet::new());
-    }
-    let names = fs.list(&dir)?.into_iter().map(|entry| entry.name);
-    let repaired = names.filter(|name| is_removed(name));
-    let repaired = repaired.filter_map(|name| parse_offset(name.split_once(".log.at-")?.0));
-    let mut suspects: BTreeSet<Offset> = repaired.collect();
     let set = log.reader().segment_set();
-    suspects.retain(|base| *base >= set.first().base());
-    let pairs: Vec<_> = set.all().windows(2).collect();
-    for pairs in pairs.chunks(OPEN_SEGMENTS) {
-        for pair in pairs {
-            if !(pair[0].end(Source::Disk)).is_ok_and(|(_, end)| end == pair[1].base()) {
-                suspects.insert(pair[0].base());
-            }
-        }
-        log.lock().close_idle_files();
-    }
-    Ok(suspects)
+    let gaps = gaps_at_start(log).into_iter();
+    Ok(gaps.map(|gap| set.from(gap.from)[0].base()).collect())
 }
 
 /// The base offsets of the segments whose batches or aborted transactions have no file any more.
@@ -207,11 +162,7 @@ pub fn suspects_at_start(log: &PartitionLog) -> io::Result<BTreeSet<Offset>> {
 /// # Errors
 /// The directory cannot be listed.
 pub fn with_missing_files(log: &PartitionLog) -> io::Result<Vec<Offset>> {
-    let (fs, dir) = {
-        let locked = log.lock();
-        (locked.fs(), locked.dir())
-    };
-    let set = log.reader().segment_set();
+    let ((fs, dir), set) = (log.files(), log.reader().segment_set());
     let names: BTreeSet<_> = fs.list(&dir)?.into_iter().map(|it| it.name).collect();
     let lacks = |segment: &Segment, suffix| !names.contains(&file_name(segment.base(), suffix));
     let missing = set.all().iter().filter(|segment| {

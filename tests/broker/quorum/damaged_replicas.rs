@@ -170,12 +170,23 @@ fn the_rest_is_served_if_the_first_segment_was_removed_on_all_nodes() {
     let (mut nodes, lines) = filled();
     let rest = segments(&log_dir(&nodes[0])).split_off(1);
     let first: usize = rest[0].0[..20].parse().unwrap();
+    for node in &nodes {
+        eventually(|| fs::read(log_dir(node).join("ottla.segments")).map_err(|it| it.to_string()));
+    }
     stop(&mut nodes);
     nodes.iter().for_each(|node| remove(node, 0));
     start(&mut nodes);
     healthy(&nodes[0]);
     reads(&nodes[0], &lines[first * (lines.len() / RECORDS)..]);
     are_equal(&nodes, &rest);
+    for node in &nodes {
+        node.says("no replica has them");
+    }
+    stop(&mut nodes);
+    for node in &nodes {
+        let starts = fs::read_to_string(node.data_dir().join("log-start-offset-checkpoint"));
+        assert!(!starts.unwrap().contains("t 0 "), "the log start has moved");
+    }
 }
 
 #[test]

@@ -129,14 +129,14 @@ impl DamageState {
     }
 
     /// A leader also waits a little for replicas that are starting, before it lets consumers skip a gap. A follower does not,
-    /// so that its leader can learn that it has the same gap. A compacted log that `has_lost` records withholds them until
-    /// it knows more, because others would take that gap for one of compaction, and copy it.
-    fn withheld(&self, leads: bool, has_lost: bool) -> Vec<Range<Offset>> {
+    /// so that its leader can learn that it has the same gap. A compacted log withholds it until it knows more, because
+    /// other repairs would take the gap for one of compaction, and copy it.
+    fn withheld(&self, leads: bool, is_compacted: bool) -> Vec<Range<Offset>> {
         let soon = self.known.values().filter(|it| match it.outlook {
             Outlook::Unknown | Outlook::Mending => true,
             Outlook::Waiting => {
                 it.damage.kind == DamageKind::Gap
-                    && (has_lost || leads && it.backoff <= GAP_PATIENCE)
+                    && (is_compacted || leads && it.backoff <= GAP_PATIENCE)
             }
             Outlook::NoCopy => false,
         });
@@ -157,7 +157,9 @@ impl Partition {
     /// Note what is missing from a log that was just opened, before it gets readers.
     pub(super) fn note_gaps_at_start(&self) {
         for gap in gaps_at_start(&self.log) {
-            ottla_runtime::warn!(partition = %self.id, "{gap}: asking the other replicas for them");
+            if (self.log.lost_ranges().iter()).any(|it| it.contains(&gap.from)) {
+                ottla_runtime::warn!(partition = %self.id, "{gap}: asking the other replicas for them");
+            }
             let known = Known::new(gap, Outlook::Unknown);
             self.change_damage(|state| state.known.insert(gap.from, known));
             self.context().add_suspect(&self.id);
@@ -174,11 +176,8 @@ impl Partition {
         {
             state.steps_down_until = Some(self.context().now() + STEP_DOWN_TIME);
         }
-        let (leads, has_lost) = (
-            self.assignment().is_leader(),
-            !self.log.lost_ranges().is_empty(),
-        );
-        self.reader().withhold(state.withheld(leads, has_lost));
+        let withheld = state.withheld(self.assignment().is_leader(), self.rules().compact);
+        self.reader().withhold(withheld);
         result
     }
 
@@ -252,23 +251,21 @@ impl Partition {
         first.is_some_and(|it| it.kind == DamageKind::Gap && it.from <= start)
     }
 
-    /// The damage that is known, or that is likely and cannot be ruled out now.
+    /// The damage that is known. A gap counts once the other replicas were asked, and only if it has held records.
     pub fn damage(&self) -> Vec<(Damage, Outlook)> {
-        let state = lock(&self.damage);
-        let known = state.known.values().map(|it| (it.damage, it.outlook));
-        known
-            .filter(|(damage, outlook)| {
-                damage.kind != DamageKind::Gap || *outlook != Outlook::Unknown
-            })
-            .collect()
+        let (lost, state) = (self.log.lost_ranges(), lock(&self.damage));
+        let is_lost = |damage: &Damage| lost.iter().any(|it| it.contains(&damage.from));
+        let known = state.known.values().filter(|it| {
+            it.is_reason_to_step_down() || it.outlook != Outlook::Unknown && is_lost(&it.damage)
+        });
+        known.map(|it| (it.damage, it.outlook)).collect()
     }
 
     /// Let the log start at `offset`, because no replica has the records below it.
+    #[deprecated(note = "a repair does not move the log start")]
     pub fn give_up_below(&self, offset: Offset) -> bool {
         let mut log = self.lock_log();
-        let is_done = offset <= self.offsets().high_watermark && log.advance_start(offset).is_ok();
-        self.assert_offsets(&log);
-        is_done
+        offset <= self.offsets().high_watermark && log.advance_start(offset).is_ok()
     }
 }
 

@@ -148,10 +148,11 @@ impl Repair {
             self.partitions.cluster_clock().deletion_time(),
         );
         let (mends, first) = (log.mends(), examined.damage[0]);
-        let is_lost = || log.lost_ranges().iter().any(|it| it.contains(&first.from));
+        let is_lost = log.lost_ranges().iter().any(|it| it.contains(&first.from));
         // After a copy, the rest of a range is usually an ordinary gap.
-        let is_whole_loss =
-            is_lost() && partition.damage().iter().all(|it| it.1 != Outlook::Mending);
+        let is_whole_loss = is_lost && partition.damage().iter().all(|it| it.1 != Outlook::Mending);
+        let has_only_gaps = examined.damage.iter().all(|it| it.kind == DamageKind::Gap);
+        let all_lack = || examined.damage.iter().all(|gap| others.all_lack(gap));
         let outlook = match mend(
             self.partitions.logs(),
             log,
@@ -172,6 +173,7 @@ impl Repair {
                 }
                 return;
             }
+            Ok(Mended::NoCopyYet) if has_only_gaps && all_lack() => Outlook::NoCopy,
             Ok(Mended::NoCopyYet) => Outlook::Waiting,
             Ok(Mended::NoCopy) => Outlook::NoCopy,
             Err(error) => {
@@ -182,21 +184,6 @@ impl Repair {
                 ottla_runtime::warn!(partition = %partition.id, segment = %examined.from, cause, "cannot mend the segment now, will retry");
                 return partition.postpone_mend(offsets_of(examined));
             }
-        };
-        // A compacted log keeps its start, because consumers may stand in the gap.
-        let is_at_start = first.from <= partition.reader().log_start_offset() && !is_lost();
-        if is_at_start && others.all_lack(&first) && self.give_up_below(partition, first.below) {
-            return;
-        }
-        // A gap that another replica has too comes from an earlier compaction, or from the source of a mirror.
-        let is_shared = || (others.brokers.iter()).any(|broker| others.skips(*broker, &first));
-        let has_only_gaps = examined.damage.iter().all(|it| it.kind == DamageKind::Gap);
-        let outlook = match outlook {
-            Outlook::Waiting if has_only_gaps && !is_at_start && is_shared() => Outlook::NoCopy,
-            Outlook::Waiting if has_only_gaps && is_lost() && others.all_withhold(&first) => {
-                Outlook::NoCopy
-            }
-            outlook => outlook,
         };
         if is_whole_loss && has_only_gaps && outlook == Outlook::NoCopy {
             let what = format!("{first}, and no replica has them. The log goes on without them");
@@ -210,25 +197,6 @@ impl Repair {
         let text = format!("{} on broker {}: {what}", partition.id, self.own_id);
         (self.events).record(NewEvent::new(action, &text).topic(&partition.id.topic));
     }
-
-    /// Let the log start after records that no replica has any more.
-    fn give_up_below(&self, partition: &Partition, offset: Offset) -> bool {
-        if !partition.give_up_below(offset) {
-            return false;
-        }
-        let what = format!(
-            "no replica has the first records of the log any more: it starts after them, at offset {offset}"
-        );
-        self.announce(Action::RecordsLost, partition, &what);
-        if let Err(error) = self
-            .partitions
-            .logs()
-            .release(&[Arc::clone(partition.log())])
-        {
-            ottla_runtime::error!(%error, "cannot checkpoint log start offsets");
-        }
-        true
-    }
 }
 
 /// The replicas of a partition on other brokers, those in the ISR first.
@@ -240,32 +208,22 @@ struct OtherReplicas<'a> {
 }
 
 impl OtherReplicas<'_> {
-    /// Whether each of them shows that it has none of the damaged records, which are at the start of the log.
-    fn all_lack(&self, damage: &Damage) -> bool {
-        // For a replica outside the ISR, or an offset that is not committed, the error may also mean that its log is shorter.
-        let has_deleted = |broker: BrokerId| {
-            let answer = || self.ask(broker, damage.below.plus(-1));
-            self.isr.contains(&broker)
-                && damage.below <= self.partition.offsets().high_watermark
-                && answer()
-                    .is_some_and(|it| it.error_code == ResponseError::OffsetOutOfRange.code())
-        };
-        let mut brokers = self.brokers.iter().copied();
-        !self.brokers.is_empty() && brokers.all(|it| self.skips(it, damage) || has_deleted(it))
-    }
-
-    /// Whether each of them is in sync, and cannot serve these records either.
-    fn all_withhold(&self, damage: &Damage) -> bool {
-        let fails = |index| self.fetch(index, damage.from) == Fetched::Damaged;
-        let mut brokers = self.brokers.iter().enumerate();
-        brokers.all(|(index, broker)| self.isr.contains(broker) && fails(index))
-    }
-
-    /// Whether the log of `broker` has later records, but none of the damaged ones.
-    fn skips(&self, broker: BrokerId, damage: &Damage) -> bool {
-        let records = self.ask(broker, damage.from).and_then(|it| it.records);
-        let first = records.and_then(|records| BatchHeader::read(&records));
-        first.is_some_and(|it| !it.is_legacy() && it.base_offset() >= damage.below)
+    /// Whether each of them shows that it has none of the records in a gap.
+    fn all_lack(&self, gap: &Damage) -> bool {
+        // The error may also mean that a log is shorter.
+        let is_committed = gap.below <= self.partition.offsets().high_watermark;
+        self.brokers.iter().all(|&broker| {
+            let fails = |offset, error: ResponseError| {
+                let answer = || self.ask(broker, offset);
+                self.isr.contains(&broker) && answer().is_some_and(|it| it.error_code == error.code())
+            };
+            let records = self.ask(broker, gap.from).and_then(|it| it.records);
+            let first = records.and_then(|records| BatchHeader::read(&records));
+            first.is_some_and(|it| !it.is_legacy() && it.base_offset() >= gap.below)
+                || is_committed && fails(gap.below.plus(-1), ResponseError::OffsetOutOfRange)
+                // A compacted replica that has lost them too withholds the gap.
+                || self.partition.rules().compact && fails(gap.from, ResponseError::KafkaStorageError)
+        })
     }
 
     fn ask(&self, broker: BrokerId, from: Offset) -> Option<PartitionData> {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 
@@ -88,6 +88,8 @@ pub struct PartitionLog {
     mends: AtomicU64,
     /// Where the last compaction ended, while the cleaner's checkpoint lacks it.
     pub(crate) unsaved_compaction: Mutex<Option<Offset>>,
+    /// Where the last compaction before the start of the broker ended.
+    compacted_at_start: Offset,
     /// Not held during I/O.
     segment_list: Mutex<SegmentList>,
     /// The log is being copied to another data directory, so it is not compacted.
@@ -104,6 +106,7 @@ impl PartitionLog {
         let dir_failures = &manager.dir_failures;
         log.set_dir_failure(Arc::clone(&dir_failures[dir]));
         Self {
+            compacted_at_start: manager.dirs[dir].compacted_below(&topic_partition),
             topic_partition,
             dir: AtomicUsize::new(dir),
             reader: log.reader(),
@@ -154,6 +157,12 @@ impl PartitionLog {
     /// Whether the log is being copied to another data directory.
     pub fn is_moving(&self) -> bool {
         self.is_moving.load(Ordering::Relaxed)
+    }
+
+    /// The file system, and the directory of the log in it.
+    pub(crate) fn files(&self) -> (Arc<dyn Fs>, Arc<PathBuf>) {
+        let log = self.lock();
+        (log.fs(), log.dir())
     }
 
     /// Prevent other threads from renaming the files of the log while the guard is held.

@@ -7,7 +7,7 @@ use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::HEADER_LEN;
 
-use super::damage::Damage;
+use super::damage::{Damage, DamageKind};
 use crate::cleaner::CleanError;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::segment::batch_scan::{parse_marker, plausible};
@@ -47,11 +47,9 @@ pub(super) struct CopiedBatch<'a> {
 /// Where the copies come from.
 pub(super) struct Copies<'a> {
     pub(super) replicas: &'a dyn Replicas,
-    /// The replica that is asked first.
-    pub(super) first: usize,
     /// Those of the damaged log. A batch of another epoch is not the one that the log had.
     pub(super) epochs: &'a LeaderEpochs,
-    /// Gaps are usual then. A replica that is damaged at such a place is not waited for, because it may wait for this one.
+    /// The topic is compacted, or the segment was. A damaged replica is not waited for then: it may wait for this one.
     pub(super) is_compacted: bool,
     /// The offsets of the segment that were deleted. A batch can begin among them, and end after them.
     pub(super) deleted: Range<Offset>,
@@ -59,15 +57,16 @@ pub(super) struct Copies<'a> {
 
 impl Copies<'_> {
     /// Pass the batches of `damage` to `take`, until it returns false. The result is false if the replicas that answer have
-    /// no batch for some offsets, and another one may have.
+    /// no batch for some offsets, and another one may have. The replica `preferred` is asked first.
     pub(super) fn fetch(
         &self,
+        preferred: usize,
         damage: &Damage,
         take: &mut dyn FnMut(CopiedBatch<'_>) -> Result<bool, CleanError>,
     ) -> Result<bool, CleanError> {
         let (mut next, mut is_certain) = (damage.from, true);
         while next < damage.below {
-            let (best, have_all_answered) = self.best_answer(next);
+            let (best, have_all_answered) = self.best_answer(preferred, next);
             let Some((
                 first,
                 Fetched::Batches {
@@ -79,7 +78,9 @@ impl Copies<'_> {
                 return Ok(false);
             };
             is_certain &= first == next || have_all_answered;
-            if first >= damage.below {
+            // What the copy of a gap skips would count as a usual gap from then on.
+            let would_hide = !is_certain && !self.is_compacted && damage.kind == DamageKind::Gap;
+            if first >= damage.below || would_hide {
                 break;
             }
             let before = next;
@@ -108,10 +109,10 @@ impl Copies<'_> {
 
     /// The answer whose first batch is closest to `from`, with the offset of that batch. Also returns whether each replica
     /// that was asked has sent a good batch.
-    fn best_answer(&self, from: Offset) -> (Option<(Offset, Fetched)>, bool) {
+    fn best_answer(&self, preferred: usize, from: Offset) -> (Option<(Offset, Fetched)>, bool) {
         let (mut best, mut have_all_answered) = (None::<(Offset, Fetched)>, true);
         let count = self.replicas.count();
-        for replica in (0..count).map(|index| (self.first + index) % count) {
+        for replica in (0..count).map(|index| (preferred + index) % count) {
             let answer = self.replicas.fetch(replica, from);
             let first = match &answer {
                 Fetched::Batches { records, .. } => self.good_batches(records, from).next(),

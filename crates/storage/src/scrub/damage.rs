@@ -15,7 +15,7 @@ pub enum DamageKind {
     MissingFile,
     /// An index file is gone. It is rebuilt from the batches.
     MissingIndex,
-    /// A log that is not compacted skips these offsets. That is damage only if another replica has records there.
+    /// The log skips these offsets, although they have held records, or may have.
     Gap,
 }
 

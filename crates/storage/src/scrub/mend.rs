@@ -60,24 +60,27 @@ pub fn mend(
     }
     let mut walk = Walk::new(log, offset)?;
     let epochs = log.reader().leader_epochs();
-    let (start, is_compacted) = (log.reader().local_start_offset(), walk.is_compacted);
+    let (start, config) = (
+        log.reader().local_start_offset(),
+        log.lock().config().clone(),
+    );
     let base = log.reader().segment_set().from(start)[0].base();
+    let compacted_below = compacted_below(logs, log);
     let mending = Mending {
         log,
-        config: log.lock().config().clone(),
-        compacted_below: compacted_below(logs, log),
-        copies: |first| Copies {
+        copies: Copies {
             replicas,
-            first,
             epochs: &epochs,
-            is_compacted,
+            is_compacted: config.compact || walk.segment.base() < compacted_below,
             deleted: base..start.max(base),
         },
+        config,
+        compacted_below,
         now,
     };
     let (mut plan, mut outcome) = (Vec::new(), Mended::NoCopy);
-    for damage in damage_in(&mut walk, mending.compacted_below)? {
-        match mending.find_copy(&damage, replicas.count())? {
+    for damage in damage_in(&mut walk)? {
+        match mending.find_copy(&damage)? {
             Ok((first, fit)) => plan.push((damage, first, fit)),
             Err(lack) if damage.kind != DamageKind::Gap => return Ok(lack),
             Err(Mended::NoCopyYet) => outcome = Mended::NoCopyYet,
@@ -122,29 +125,24 @@ enum Fit {
     WithOtherSegments,
 }
 
-struct Mending<'a, C> {
+struct Mending<'a> {
     log: &'a PartitionLog,
     config: LogConfig,
     compacted_below: Offset,
-    /// The copies, for the replica that is asked first.
-    copies: C,
+    copies: Copies<'a>,
     now: Timestamp,
 }
 
-impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
+impl Mending<'_> {
     /// The replica to ask first for a copy of `damage`, or why there is none.
-    fn find_copy(
-        &self,
-        damage: &Damage,
-        count: usize,
-    ) -> Result<Result<(usize, Fit), Mended>, CleanError> {
+    fn find_copy(&self, damage: &Damage) -> Result<Result<(usize, Fit), Mended>, CleanError> {
         if damage.kind == DamageKind::MissingIndex {
             return Ok(Ok((0, Fit::Alone)));
         }
         let mut best = Err(Mended::NoCopy);
-        for first in 0..count {
+        for first in 0..self.copies.replicas.count() {
             let mut received = 0;
-            let is_certain = (self.copies)(first).fetch(damage, &mut |batch| {
+            let is_certain = self.copies.fetch(first, damage, &mut |batch| {
                 received += batch.bytes.len() as u64;
                 Ok(damage.kind != DamageKind::Gap)
             })?;
@@ -153,10 +151,6 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
                 Some(fit) => best = Ok((first, fit)),
                 None if !is_certain => best = best.or(Err(Mended::NoCopyYet)),
                 None => {}
-            }
-            // Only the replicas of a compacted topic have different batches.
-            if !self.config.compact {
-                break;
             }
         }
         Ok(best)
@@ -168,7 +162,7 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
         if damage.bytes > 0 && received == damage.bytes {
             return Some(Fit::Alone);
         }
-        if !self.config.compact {
+        if !self.copies.is_compacted {
             let fits = damage.bytes == 0 && received > 0 && (is_gap || is_certain);
             return fits.then_some(Fit::Alone);
         }
@@ -291,7 +285,7 @@ impl<'a, C: Fn(usize) -> Copies<'a>> Mending<'a, C> {
                 }
             };
             let (mut received, mut next) = (0, damage.from);
-            let is_certain = (self.copies)(*first).fetch(&damage, &mut |batch| {
+            let is_certain = self.copies.fetch(*first, &damage, &mut |batch| {
                 let size = received + batch.bytes.len() as u64;
                 if received > 0 && size > limit && *fit == Fit::Alone {
                     return Ok(false);

@@ -40,8 +40,7 @@ pub(super) struct Walk<'a> {
     pub(super) lacks_an_index: bool,
     /// Changes when the log is truncated.
     pub(super) generation: u64,
-    pub(super) is_compacted: bool,
-    /// Where a compacted log is known to have lost batches.
+    /// The gaps that have held records, or may have.
     lost: Vec<Range<Offset>>,
     /// If the segment has no aborted transactions in its index: the producers whose open transactions have records here.
     open: Option<HashSet<ProducerId>>,
@@ -67,10 +66,7 @@ impl<'a> Walk<'a> {
     pub(super) fn new(log: &'a PartitionLog, offset: Offset) -> io::Result<Self> {
         // Otherwise the names could belong to the files of another segment.
         let _names = log.hold_names();
-        let (fs, is_compacted) = {
-            let locked = log.lock();
-            (locked.fs(), locked.config().compact)
-        };
+        let fs = log.lock().fs();
         let reader = log.reader();
         let (generation, set) = (reader.generation(), reader.segment_set());
         let segments = set.from(offset);
@@ -106,8 +102,7 @@ impl<'a> Walk<'a> {
             is_active: segments.len() == 1,
             lacks_an_index,
             generation,
-            is_compacted,
-            lost: log.lost_ranges(),
+            lost: log.gaps_to_fill(),
             has_skipped: false,
             open: (!has_aborted).then(HashSet::new),
             latest_epoch: reader.latest_epoch(),
@@ -232,17 +227,15 @@ impl<'a> Walk<'a> {
         false
     }
 
-    /// Skip the offsets below `offset`. Returns them, unless compaction or a deletion explains why they are missing.
+    /// Skip the offsets below `offset`. Returns those that have held records, or may have.
     fn gap_until(&mut self, offset: Offset) -> Option<Damage> {
         if offset <= self.next {
             return None;
         }
-        let mut gap = self.next.max(self.log.reader().local_start_offset())..offset;
+        let gap = self.next.max(self.log.reader().local_start_offset())..offset;
         self.next = offset;
-        if self.is_compacted {
-            let lost = (self.lost.iter()).find(|it| it.start < gap.end && gap.start < it.end)?;
-            gap = gap.start.max(lost.start)..gap.end.min(lost.end);
-        }
+        let lost = (self.lost.iter()).find(|it| it.start < gap.end && gap.start < it.end)?;
+        let gap = gap.start.max(lost.start)..gap.end.min(lost.end);
         (!gap.is_empty()).then(|| Damage {
             after: self.last_timestamp,
             ..Damage::new(DamageKind::Gap, gap, 0)

@@ -396,6 +396,73 @@ fn a_compacted_log_gets_back_the_segments_that_it_has_lost_during_a_stop() {
     }
 }
 
+/// The replica after a restart, with `cleanup.policy=delete`.
+fn no_longer_compacted(replica: Replica) -> Replica {
+    replica.log.lock().set_config(small_config());
+    replica.restarted()
+}
+
+#[test]
+fn the_gaps_of_a_log_that_was_compacted_earlier_are_no_damage() {
+    let less = compacted(&Vec::from_iter(0..22), 1_000);
+    for is_listed in [false, true] {
+        let mut one = compacted_in(&[&[3, 5], &[6], &[9, 12], &[20, 21]], 1_000);
+        if is_listed {
+            // Compaction has left a gap between two segments.
+            one.remove(Offset(6));
+            one = one.restarted();
+            one.log.save_segment_list().unwrap();
+        }
+        let one = no_longer_compacted(one);
+        assert_eq!((gaps_at_start(&one.log), one.suspects()), (vec![], vec![]));
+        assert_eq!(one.mend(Offset(0), &[&less]), Mended::NoCopy);
+    }
+}
+
+#[test]
+fn a_log_that_was_compacted_earlier_gets_back_a_lost_segment() {
+    for is_listed in [false, true] {
+        let [one, other] = [(); 2].map(|()| compacted_in(&[&[3, 5], &[9, 12], &[20]], 1_000));
+        if is_listed {
+            one.log.save_segment_list().unwrap();
+        }
+        one.remove(Offset(6));
+        let one = no_longer_compacted(one);
+        assert_eq!(one.log.lost_ranges().len(), usize::from(is_listed));
+        // Neither a loss nor a doubt is forgotten.
+        one.log.save_segment_list().unwrap();
+        let one = one.restarted();
+        one.heal(&[&other]);
+        assert!(one.content() == other.content());
+    }
+}
+
+#[test]
+fn a_segment_that_was_compacted_earlier_is_repaired_from_a_copy_that_differs() {
+    let one = no_longer_compacted(compacted_in(&[&[0, 1], &[2, 3, 4]], 1_000));
+    let checkpoint = one.root.join("cleaner-offset-checkpoint");
+    write_atomically(&*one.fs, &checkpoint, b"0\n1\nt 0 5\n").unwrap();
+    let size = one.content().0[0].len() as u64;
+    one.flip(Offset(2), size + 70, 0);
+    one.heal(&[&compacted(&[0, 2, 4], 1)]);
+    assert!(one.content() == compacted(&[0, 1, 2, 4], 1).content());
+}
+
+#[test]
+fn a_part_of_a_gap_is_not_given_up_while_a_replica_does_not_answer() {
+    let [one, other, third] = [(); 3].map(|()| Replica::simulated(9));
+    let bases = one.bases();
+    one.remove(bases[1]);
+    one.remove(bases[2]);
+    other.remove(bases[1]);
+    let (one, other) = (one.restarted(), other.restarted());
+    third.log.reader().withhold(vec![bases[0]..bases[3]]);
+    assert_eq!(one.mend(bases[0], &[&other, &third]), Mended::NoCopyYet);
+    third.log.reader().withhold(Vec::new());
+    one.heal(&[&other, &third]);
+    assert!(one.content() == third.content());
+}
+
 #[test]
 fn segments_that_another_program_has_compacted_away_are_not_lost() {
     let one = compacted_in(&[&[0, 2], &[5, 6], &[12]], 1_000);

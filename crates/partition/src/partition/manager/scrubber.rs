@@ -10,7 +10,7 @@ use std::time::Duration;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use ottla_storage::checkpoint::Offsets;
 use ottla_storage::fs::File;
-use ottla_storage::scrub::{bytes_from, scrub, segment_with, suspects_at_start};
+use ottla_storage::scrub::{bytes_from, scrub, segment_with};
 
 use super::PartitionManager;
 use crate::config::dynamic::broker_number;
@@ -122,7 +122,7 @@ impl PartitionManager {
             return;
         }
         if !self.scrubber.has_begun.swap(true, Ordering::Relaxed) {
-            self.begin_scrubbing(is_stopping);
+            self.begin_scrubbing();
         }
         self.save_segment_lists();
         let layers = image.configs.layers(&self.config, &());
@@ -139,8 +139,8 @@ impl PartitionManager {
         self.save_scrub_progress();
     }
 
-    /// Take up the pass that a stop has interrupted, and look for segments that went missing while the broker was down.
-    fn begin_scrubbing(&self, is_stopping: &dyn Fn() -> bool) {
+    /// Take up the pass that a stop has interrupted.
+    fn begin_scrubbing(&self) {
         let checkpoint = self.logs.scrub_checkpoint();
         for (id, offset) in &checkpoint.next {
             // The replica may have been waiting for a good copy.
@@ -148,45 +148,28 @@ impl PartitionManager {
                 partition.suspect(offset.plus(-1));
             }
         }
-        {
-            let mut state = lock(&self.scrubber.state);
-            state.started_at = self.clock.monotonic();
-            state.last_pass = checkpoint.written;
-            if !state.is_in_pass {
-                state.is_in_pass = !checkpoint.next.is_empty();
-                state.next.extend(checkpoint.next);
-                state.save_at = state
-                    .is_in_pass
-                    .then_some(state.started_at + CHECKPOINT_PERIOD);
-            }
-        }
-        for partition in self
-            .with_other_replicas()
-            .iter()
-            .take_while(|_| !is_stopping())
-        {
-            // A directory that cannot be listed makes the log fail anyway.
-            let suspects = suspects_at_start(partition.log()).unwrap_or_default();
-            suspects
-                .into_iter()
-                .for_each(|offset| partition.suspect(offset));
+        let mut state = lock(&self.scrubber.state);
+        state.started_at = self.clock.monotonic();
+        state.last_pass = checkpoint.written;
+        if !state.is_in_pass {
+            state.is_in_pass = !checkpoint.next.is_empty();
+            state.next.extend(checkpoint.next);
+            state.save_at = (state.is_in_pass).then_some(state.started_at + CHECKPOINT_PERIOD);
         }
     }
 
-    /// Let the next start find the segments that compacted logs have lost.
+    /// Let the next start find the segments that replicas have lost.
     fn save_segment_lists(&self) {
-        for topic in self.compacted_topics() {
-            for partition in topic.with_other_replicas() {
-                let log = partition.log();
-                // It is tried again in a second. Appends notice a disk that is full or has failed.
-                if log.failure().is_none()
-                    && let Err(error) = log.save_segment_list()
-                {
-                    ottla_runtime::debug!(partition = %partition.id, %error, "cannot save the list of segments");
-                }
-                let lost = log.lost_ranges().into_iter();
-                lost.for_each(|offsets| partition.suspect(offsets.start));
+        for partition in self.with_other_replicas() {
+            let log = partition.log();
+            // It is tried again in a second. Appends notice a disk that is full or has failed.
+            if log.failure().is_none()
+                && let Err(error) = log.save_segment_list()
+            {
+                ottla_runtime::debug!(partition = %partition.id, %error, "cannot save the list of segments");
             }
+            let lost = log.lost_ranges().into_iter();
+            lost.for_each(|offsets| partition.suspect(offsets.start));
         }
     }
 

@@ -24,12 +24,16 @@ impl LogManager {
 }
 
 impl Dir {
+    /// Where the last compaction of a log before the start of the broker ended.
+    pub(super) fn compacted_below(&self, partition: &TopicPartition) -> Offset {
+        *self.compacted_at_start.get(partition).unwrap_or(&Offset(0))
+    }
+
     /// The offset below which compaction may have left gaps in a log that is being opened. The cleaner checkpoints the
     /// recovery point first, so without that checkpoint any gap may be one of its own.
     pub(super) fn gaps_below(&self, partition: &TopicPartition) -> Offset {
-        let compacted = self.compacted_at_start.get(partition).copied();
         match self.had_recovery_points {
-            true => compacted.unwrap_or(Offset(0)),
+            true => self.compacted_below(partition),
             false => Offset(i64::MAX),
         }
     }

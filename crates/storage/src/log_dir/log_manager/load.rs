@@ -323,6 +323,9 @@ impl LogManager {
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
         self.check_complete(tp, dir, &opening, &log)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
+        if lock(&self.replicated).contains(tp) {
+            log.find_lost_ranges();
+        }
         self.register(&log);
         if recovered != Recovered::default() {
             lock(loaded).recovered.push((tp.clone(), recovered));

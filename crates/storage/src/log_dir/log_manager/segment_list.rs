@@ -1,23 +1,30 @@
-//! The list of a compacted log's segments, by which a start tells lost records from those that compaction has removed.
+//! The list of a replica's segments, by which a start tells lost records from the gaps of compaction and mirrors.
 //!
 //! The file `ottla.segments` in the log's directory has one line `FROM BELOW BYTES` for each closed segment with batches,
 //! and one with 0 bytes for each range that is lost. It is written soon after a roll, and removed before compaction changes
-//! the segments. So a range without any batch is lost. Apache Kafka and earlier releases leave the file alone when they
-//! compact the log, so the segments count only if those that exist still have their sizes.
+//! the segments. Apache Kafka and earlier releases leave the file alone when they compact the log, so the segments count
+//! only if those that exist still have their sizes.
+//!
+//! | A gap is | if | and then |
+//! |---|---|---|
+//! | lost | the list has a segment there, or `log repair` has cut out a batch | it is filled, or reported |
+//! | doubtful | it follows a segment that neither the list nor compaction accounts for | it is filled if a replica can |
+//! | usual | otherwise | nothing happens |
 
-use std::fmt::Write;
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, MutexGuard};
+use std::path::Path;
+use std::sync::{Arc, MutexGuard, Weak};
 
 use ottla_protocol::ids::Offset;
-use ottla_protocol::record::stored::Prefix;
 
 use super::PartitionLog;
 use crate::fs::{Fs, OpenMode, Source, read_small, read_up_to, remove_if_exists, write_atomically};
 use crate::lock::lock;
 use crate::log::recovery::files::is_removed;
+use crate::segment::batch_scan::BatchScan;
+use crate::segment::segment_set::SegmentSet;
+use crate::segment::{Segment, parse_offset};
 
 const FILE_NAME: &str = "ottla.segments";
 /// Enough for a million segments.
@@ -28,12 +35,13 @@ type Line = (Range<Offset>, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct SegmentList {
-    /// The directory and the content of the file, if this process has written it.
-    saved: Option<(Arc<PathBuf>, Vec<Line>)>,
-    /// The log has had the file, or has lost batches. It is kept up to date from then on.
+    /// The segments that the file describes, unless anything else in it has changed, and its data directory.
+    saved: (Weak<SegmentSet>, usize),
+    /// The log has other replicas, so the file is kept up to date.
     is_kept: bool,
-    /// In ascending order.
+    /// In ascending order, as is `doubtful`.
     lost: Vec<Range<Offset>>,
+    doubtful: Vec<Range<Offset>>,
 }
 
 impl PartitionLog {
@@ -41,17 +49,15 @@ impl PartitionLog {
         lock(&self.segment_list)
     }
 
-    /// Find what a compacted log with other replicas has lost while it was closed: segments that were removed, and batches
-    /// that `log repair` has cut out. Call this before the log is compacted. What cannot be read proves no loss.
+    /// Find what a log with other replicas has lost while it was closed: segments that were removed, and batches that
+    /// `log repair` has cut out. Call this before the log is compacted; a second call does nothing. What cannot be read
+    /// proves no loss.
     pub fn find_lost_ranges(&self) {
-        let (fs, dir) = {
-            let locked = self.lock();
-            (locked.fs(), locked.dir())
-        };
-        let path = dir.join(FILE_NAME);
-        let text = read_small(&*fs, &path, MAX_FILE).ok().flatten();
-        let (exists, set) = (text.is_some(), self.reader.segment_set());
-        let mut lines = parse(&String::from_utf8_lossy(&text.unwrap_or_default()));
+        if std::mem::replace(&mut self.segment_list().is_kept, true) {
+            return;
+        }
+        let ((fs, dir), set) = (self.files(), self.reader.segment_set());
+        let mut lines = parse(&read(&*fs, &dir));
         let has_changed = |(offsets, size): &Line| {
             let segment = &set.from(offsets.start)[0];
             *size > 0 && segment.base() == offsets.start && ![0, *size].contains(&segment.size())
@@ -59,19 +65,30 @@ impl PartitionLog {
         if lines.iter().any(has_changed) {
             lines.retain(|(_, size)| *size == 0);
         }
-        let mut expected: Vec<_> = lines.into_iter().map(|(offsets, _)| offsets).collect();
-        expected.extend(cut_out_since(&*fs, &dir, &path).unwrap_or_default());
+        let listed = lines.iter().filter(|(_, size)| *size > 0);
+        let explained_below = match self.lock().config().compact {
+            true => Offset(i64::MAX),
+            false => (listed.map(|it| it.0.end)).fold(self.compacted_at_start, Offset::max),
+        };
+        let (repaired, mut expected) = cut_out(&*fs, &dir).unwrap_or_default();
+        expected.extend(lines.into_iter().map(|(offsets, _)| offsets));
         let mut lost: Vec<_> = expected.iter().filter_map(|it| self.gap_at(it)).collect();
         lost.sort_by_key(|range| range.start);
         lost.dedup_by_key(|range| range.end);
-        let has_lost = !lost.is_empty();
-        *self.segment_list() = SegmentList {
-            saved: None,
-            is_kept: exists || has_lost,
-            lost,
-        };
+        let mut doubtful = Vec::new();
+        for (index, segment) in set.all().iter().enumerate() {
+            let end = set.all().get(index + 1).map(|next| next.base());
+            if end.unwrap_or(Offset(i64::MAX)) > explained_below {
+                doubtful.extend(gaps_of(segment, end, repaired.contains(&segment.base())));
+                segment.close_files();
+            }
+        }
+        doubtful.retain(|gap| lost.iter().all(|lost| lost.end != gap.end));
+        let (has_lost, mut list) = (!lost.is_empty(), self.segment_list());
+        (list.lost, list.doubtful) = (lost, doubtful);
+        drop(list);
         if has_lost {
-            // Mending changes the sizes, and may be interrupted.
+            // A repair changes the sizes, and may be interrupted.
             self.restore_segment_list();
         }
     }
@@ -99,59 +116,74 @@ impl PartitionLog {
         list.lost.clone()
     }
 
-    /// These offsets are not lost any more: they were copied, or no replica has them.
-    pub fn forget_lost(&self, offsets: Range<Offset>) {
-        let lost = &mut self.segment_list().lost;
-        for range in lost.iter_mut().filter(|it| offsets.contains(&it.start)) {
-            range.start = offsets.end;
-        }
-        lost.retain(|range| !range.is_empty());
+    /// The lost and the doubtful gaps.
+    pub(crate) fn gaps_to_fill(&self) -> Vec<Range<Offset>> {
+        let (start, list) = (self.reader.local_start_offset(), self.segment_list());
+        let all = list.lost.iter().chain(&list.doubtful);
+        let above_start = all.map(|gap| gap.start.max(start)..gap.end);
+        above_start.filter(|gap| !gap.is_empty()).collect()
     }
 
-    /// Write the list of a compacted log with other replicas, if it has changed.
+    /// These offsets are not lost any more: they were copied, or no replica has them.
+    pub fn forget_lost(&self, offsets: Range<Offset>) {
+        let list = &mut *self.segment_list();
+        for gaps in [&mut list.lost, &mut list.doubtful] {
+            for gap in gaps.iter_mut().filter(|it| offsets.contains(&it.start)) {
+                gap.start = offsets.end;
+            }
+            gaps.retain(|gap| !gap.is_empty());
+        }
+        list.saved.0 = Weak::new();
+    }
+
+    /// Write the list of a log with other replicas, if it has changed.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn save_segment_list(&self) -> io::Result<()> {
         let _names = self.hold_names();
-        let set = self.reader.segment_set();
-        let filled = set.all().windows(2).filter(|pair| pair[0].size() > 0);
-        let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
-        let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
-        let lines: Vec<Line> = segments.chain(lost).collect();
-        if lines.is_empty() && !self.segment_list().is_kept {
+        let (set, mut list) = (self.reader.segment_set(), self.segment_list());
+        if list.saved.0.as_ptr() == Arc::as_ptr(&set) && list.saved.1 == self.dir_index() {
             return Ok(());
         }
-        self.segment_list().is_kept = true;
-        let (fs, dir) = {
-            let locked = self.lock();
-            (locked.fs(), locked.dir())
-        };
-        let list = (dir, lines);
-        if self.segment_list().saved.as_ref() != Some(&list) {
-            let mut text = String::new();
-            for (range, size) in &list.1 {
-                let _cannot_fail = writeln!(text, "{} {} {size}", range.start, range.end);
-            }
-            write_atomically(&*fs, &list.0.join(FILE_NAME), text.as_bytes())?;
-            self.segment_list().saved = Some(list);
+        (list.saved, list.is_kept) = ((Arc::downgrade(&set), self.dir_index()), true);
+        // The list must not account for a doubtful gap.
+        let start = self.reader.local_start_offset();
+        let doubt = list.doubtful.iter().find(|gap| gap.end > start);
+        let below = doubt.map_or(Offset(i64::MAX), |gap| gap.start);
+        drop(list);
+        let closed = set.all().windows(2);
+        let filled = closed.filter(|pair| pair[0].size() > 0 && pair[1].base() <= below);
+        let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
+        let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
+        let line = |(range, size): Line| format!("{} {} {size}\n", range.start, range.end);
+        let text: String = segments.chain(lost).map(line).collect();
+        let (fs, dir) = self.files();
+        if read(&*fs, &dir) == text {
+            return Ok(());
         }
-        Ok(())
+        write_atomically(&*fs, &dir.join(FILE_NAME), text.as_bytes())
+            .inspect_err(|_| self.segment_list().saved.0 = Weak::new())
     }
 
     /// Remove the list, because compaction is about to replace segments. The caller holds the names, and syncs `dir`.
     pub(crate) fn remove_segment_list(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        self.segment_list().saved = None;
+        self.segment_list().saved.0 = Weak::new();
         remove_if_exists(fs, &dir.join(FILE_NAME))
     }
 
-    /// Write the list again now, if the log has had one.
+    /// Write the list again now, if the log has other replicas.
     pub(crate) fn restore_segment_list(&self) {
         if self.segment_list().is_kept {
             // Its owner tries again.
             let _ = self.save_segment_list();
         }
     }
+}
+
+fn read(fs: &dyn Fs, dir: &Path) -> String {
+    let bytes = read_small(fs, &dir.join(FILE_NAME), MAX_FILE).unwrap_or_default();
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
 }
 
 fn parse(text: &str) -> Vec<Line> {
@@ -164,22 +196,38 @@ fn parse(text: &str) -> Vec<Line> {
     text.lines().filter_map(parsed).collect()
 }
 
-/// The first offset of each batch that a repair has moved to a file in `dir`, unless the list at `list` is newer.
-fn cut_out_since(fs: &dyn Fs, dir: &Path, list: &Path) -> io::Result<Vec<Range<Offset>>> {
-    let (listed_at, mut found) = (fs.stat(list)?.map(|stat| stat.modified), Vec::new());
-    for entry in fs.list(dir)? {
-        let path = dir.join(&entry.name);
-        if entry.name.contains(".log.at-")
-            && is_removed(&entry.name)
-            && fs.stat(&path)?.map(|stat| stat.modified) >= listed_at
-        {
-            let mut bytes = [0; Prefix::LEN];
-            let read = read_up_to(&*fs.open(&path, OpenMode::Read)?, &mut bytes, 0)?;
-            let base = bytes[..read]
-                .first_chunk()
-                .map(|it| i64::from_be_bytes(*it));
-            found.extend(base.map(|base| Offset(base)..Offset(base.saturating_add(1))));
+/// The gap between a segment and the next one, which begins at `end`. If it `was_repaired`, also those within it.
+fn gaps_of(segment: &Segment, end: Option<Offset>, was_repaired: bool) -> Vec<Range<Offset>> {
+    let (mut gaps, mut next) = (Vec::new(), segment.base());
+    if was_repaired && let Ok(file) = segment.log.get() {
+        let mut scan = BatchScan::headers(&*file, 0, segment.size().into());
+        while let Ok(Some(batch)) = scan.next() {
+            gaps.extend(Some(next..batch.header.base_offset()).filter(|gap| !gap.is_empty()));
+            next = batch.header.next_offset();
         }
     }
-    Ok(found)
+    // If the last batches cannot be read, the examination of the last offset finds out why.
+    let gap = end.map(|end| segment.end(Source::Disk).map_or(end.plus(-1), |it| it.1)..end);
+    gaps.extend(gap.filter(|gap| !gap.is_empty()));
+    gaps
+}
+
+/// The segments from which `log repair` has moved batches to files in `dir`, and the first offset in each of these files
+/// that is not older than the list.
+fn cut_out(fs: &dyn Fs, dir: &Path) -> io::Result<(Vec<Offset>, Vec<Range<Offset>>)> {
+    let modified = |name: &str| io::Result::Ok(fs.stat(&dir.join(name))?.map(|it| it.modified));
+    let (mut segments, mut offsets) = (Vec::new(), Vec::new());
+    for entry in fs.list(dir)?.iter().filter(|it| is_removed(&it.name)) {
+        let Some((base, _)) = entry.name.split_once(".log.at-") else {
+            continue;
+        };
+        segments.extend(parse_offset(base));
+        let (file, mut bytes) = (fs.open(&dir.join(&entry.name), OpenMode::Read)?, [0; 8]);
+        if modified(&entry.name)? >= modified(FILE_NAME)? && read_up_to(&*file, &mut bytes, 0)? == 8
+        {
+            let first = i64::from_be_bytes(bytes);
+            offsets.push(Offset(first)..Offset(first.saturating_add(1)));
+        }
+    }
+    Ok((segments, offsets))
 }

@@ -149,7 +149,7 @@ fn many_logs_share_the_flush_before_their_runs() {
 }
 
 #[test]
-fn the_scrubber_knows_of_a_run_before_its_checkpoint() {
+fn the_gap_of_a_run_is_no_damage_with_or_without_its_checkpoint() {
     let disk = CrashFs::default();
     let (manager, logs) = dirty_logs(&disk);
     let (cleaner, log) = (LogCleaner::new(&manager), &logs[0]);
@@ -164,7 +164,7 @@ fn the_scrubber_knows_of_a_run_before_its_checkpoint() {
     cleaner.save(&manager).unwrap();
     assert_eq!(gaps(), 0);
     (disk.remove_file(&Path::new(DIR).join("cleaner-offset-checkpoint"))).unwrap();
-    assert_eq!(gaps(), 1, "nothing else explains the gap");
+    assert_eq!(gaps(), 0);
 }
 
 #[test]
