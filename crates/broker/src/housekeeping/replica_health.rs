@@ -26,6 +26,15 @@ pub(crate) fn start(broker: &Arc<Broker>, brokers: Option<Arc<Brokers>>) {
     let scrubbing = Arc::clone(broker);
     scheduler::every("scrub", PERIOD, shutdown, move || {
         let image = scrubbing.metadata().cache.image();
+        let epoch = &scrubbing.metadata().broker_epoch;
+        let own = image.cluster.broker(own_id);
+        // A broker that starts or is cut off may still see itself in ISRs that it has left.
+        if own.is_some_and(|it| it.epoch() == epoch.get() && it.is_active())
+            && epoch.lease().is_valid(scrubbing.clock().monotonic())
+            && !epoch.lease().is_given_up()
+        {
+            scrubbing.partitions().note_current_replicas();
+        }
         (scrubbing.partitions()).scrub(&image, &|| scrubbing.shutdown().is_requested());
     });
     let repair = Repair {

@@ -179,15 +179,12 @@ impl LogReader {
         set.all().iter().map(|s| u64::from(s.size())).sum()
     }
 
-    /// The latest time at which the last record can have been appended, if its timestamp is right. `None` if the log has no
-    /// records.
+    /// The latest time at which the last record can have been appended: recovery may have changed its file since. `None` if
+    /// the log has no records.
     pub fn last_append_time(&self) -> io::Result<Option<Timestamp>> {
         let set = self.segments.load();
-        let Some(last) = set.all().iter().rfind(|segment| segment.size() > 0) else {
-            return Ok(None);
-        };
-        // Recovery may have changed the file since.
-        Ok(Some(last.newest_timestamp()?.min(last.log.modified()?)))
+        let last = set.all().iter().rfind(|segment| segment.size() > 0);
+        last.map(|last| last.log.modified()).transpose()
     }
 
     /// Number of segments.

@@ -464,6 +464,16 @@ fn a_part_of_a_gap_is_not_given_up_while_a_replica_does_not_answer() {
 }
 
 #[test]
+fn the_time_at_which_a_replica_was_current_outlasts_a_restart() {
+    let one = compacted(&[0], 1_000);
+    for now in [1_000, 1_100, 1_199] {
+        one.log.set_current_at(Timestamp(now), 100);
+        one.log.save_segment_list().unwrap();
+    }
+    assert_eq!(one.restarted().log.current_at(), Some(Timestamp(1_100)));
+}
+
+#[test]
 fn segments_that_another_program_has_compacted_away_are_not_lost() {
     let one = compacted_in(&[&[0, 2], &[5, 6], &[12]], 1_000);
     one.log.save_segment_list().unwrap();

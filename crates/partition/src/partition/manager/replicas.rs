@@ -49,6 +49,20 @@ impl PartitionManager {
         (self.with_other_replicas().iter()).for_each(|partition| partition.shrink_isr());
     }
 
+    /// Note that the compacted replicas in the ISR are current, also those that get no records. To be called every second
+    /// while the broker's metadata are up to date.
+    #[doc(hidden)]
+    pub fn note_current_replicas(&self) {
+        for topic in self.compacted_topics() {
+            for partition in topic.with_other_replicas() {
+                let known = (topic.slot(partition.id.partition)).and_then(|it| it.registration());
+                if known.is_some_and(|it| it.isr.contains(&self.config.node_id())) {
+                    partition.note_current(self.now());
+                }
+            }
+        }
+    }
+
     /// Have replicas that cannot be written reported to the controller, and those that can be written again. Slow ones
     /// give way. To be called every second. While all is well, it looks at no replica.
     pub fn check_replicas(&self) {

@@ -3,7 +3,8 @@
 //! The file `ottla.segments` in the log's directory has one line `FROM BELOW BYTES` for each closed segment with batches,
 //! and one with 0 bytes for each range that is lost. It is written soon after a roll, and removed before compaction changes
 //! the segments. Apache Kafka and earlier releases leave the file alone when they compact the log, so the segments count
-//! only if those that exist still have their sizes.
+//! only if those that exist still have their sizes. A compacted replica adds the line `current MILLISECONDS`, which earlier
+//! releases skip.
 //!
 //! | A gap is | if | and then |
 //! |---|---|---|
@@ -16,7 +17,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, MutexGuard, Weak};
 
-use ottla_protocol::ids::Offset;
+use ottla_protocol::ids::{Offset, Timestamp};
 
 use super::PartitionLog;
 use crate::fs::{Fs, OpenMode, Source, read_small, read_up_to, remove_if_exists, write_atomically};
@@ -42,6 +43,9 @@ pub(super) struct SegmentList {
     /// In ascending order, as is `doubtful`.
     lost: Vec<Range<Offset>>,
     doubtful: Vec<Range<Offset>>,
+    current_at: Option<Timestamp>,
+    /// `current_at` as the file has it, or will.
+    saved_current_at: Option<Timestamp>,
 }
 
 impl PartitionLog {
@@ -57,7 +61,10 @@ impl PartitionLog {
             return;
         }
         let ((fs, dir), set) = (self.files(), self.reader.segment_set());
-        let mut lines = parse(&read(&*fs, &dir));
+        let text = read(&*fs, &dir);
+        let mut lines = parse(&text);
+        let time = text.lines().find_map(|line| line.strip_prefix("current "));
+        let current_at = time.and_then(|it| it.parse().ok()).map(Timestamp);
         let has_changed = |(offsets, size): &Line| {
             let segment = &set.from(offsets.start)[0];
             *size > 0 && segment.base() == offsets.start && ![0, *size].contains(&segment.size())
@@ -86,6 +93,7 @@ impl PartitionLog {
         doubtful.retain(|gap| lost.iter().all(|lost| lost.end != gap.end));
         let (has_lost, mut list) = (!lost.is_empty(), self.segment_list());
         (list.lost, list.doubtful) = (lost, doubtful);
+        (list.current_at, list.saved_current_at) = (current_at, current_at);
         drop(list);
         if has_lost {
             // A repair changes the sizes, and may be interrupted.
@@ -136,6 +144,22 @@ impl PartitionLog {
         list.saved.0 = Weak::new();
     }
 
+    /// When this replica was last known to have missed no deletion, by the clock of its broker.
+    #[doc(hidden)]
+    pub fn current_at(&self) -> Option<Timestamp> {
+        self.segment_list().current_at
+    }
+
+    /// Set [`Self::current_at`]. After a restart it is up to `precision_ms` earlier.
+    #[doc(hidden)]
+    pub fn set_current_at(&self, now: Timestamp, precision_ms: u64) {
+        let mut list = self.segment_list();
+        list.current_at = Some(now);
+        if (list.saved_current_at).is_none_or(|saved| saved.0.abs_diff(now.0) >= precision_ms) {
+            (list.saved_current_at, list.saved.0) = (Some(now), Weak::new());
+        }
+    }
+
     /// Write the list of a log with other replicas, if it has changed.
     ///
     /// # Errors
@@ -151,13 +175,16 @@ impl PartitionLog {
         let start = self.reader.local_start_offset();
         let doubt = list.doubtful.iter().find(|gap| gap.end > start);
         let below = doubt.map_or(Offset(i64::MAX), |gap| gap.start);
+        let time = list
+            .saved_current_at
+            .map(|it| format!("current {}\n", it.0));
         drop(list);
         let closed = set.all().windows(2);
         let filled = closed.filter(|pair| pair[0].size() > 0 && pair[1].base() <= below);
         let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
         let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
         let line = |(range, size): Line| format!("{} {} {size}\n", range.start, range.end);
-        let text: String = segments.chain(lost).map(line).collect();
+        let text: String = segments.chain(lost).map(line).chain(time).collect();
         let (fs, dir) = self.files();
         if read(&*fs, &dir) == text {
             return Ok(());
