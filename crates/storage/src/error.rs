@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, ProducerEpoch, ProducerId, Sequence, TopicId};
 
+/// What is said of a batch that a later release has written.
+pub(crate) const LATER_FORMAT: &str = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
+
 /// Why a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -38,6 +41,13 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Whether a segment has bytes that are no batch of any format.
+    #[doc(hidden)]
+    pub fn has_corrupt_batch(&self) -> bool {
+        matches!(self, Self::Corrupt { path, what }
+            if path.extension().is_some_and(|it| it == "log") && !what.starts_with(LATER_FORMAT))
+    }
+
     /// Whether a later attempt may succeed, for example after a lack of file descriptors or disk space. Corrupt files
     /// stay corrupt.
     pub fn may_pass(&self) -> bool {

@@ -149,6 +149,26 @@ fn records_that_went_missing_during_a_stop_are_copied_back() {
 }
 
 #[test]
+fn a_replica_with_a_corrupt_last_header_is_copied_anew() {
+    let (mut nodes, lines) = filled();
+    let whole = segments(&log_dir(&nodes[0]));
+    nodes[2].stop();
+    let (name, mut bytes) = segments(&log_dir(&nodes[2])).pop().unwrap();
+    let mut last = 0;
+    let size = |at: usize| u32::from_be_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize;
+    while last + 12 + size(last) < bytes.len() {
+        last += 12 + size(last);
+    }
+    bytes[last..last + 61].fill(0xa5);
+    fs::write(log_dir(&nodes[2]).join(name), bytes).unwrap();
+    nodes[2].start();
+    nodes[2].says("copying the partition from its leader again");
+    are_equal(&nodes, &whole);
+    healthy(&nodes[0]);
+    reads(&nodes[2], &lines);
+}
+
+#[test]
 fn a_scrub_fails_if_a_replica_is_offline() {
     let (mut nodes, _) = filled();
     stop(&mut nodes);

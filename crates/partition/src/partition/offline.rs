@@ -2,7 +2,7 @@
 //!
 //! Missing file descriptors, disk space or permissions are transient errors. All logs with such an error are retried
 //! together: one second after one of them has failed, then with exponential backoff. A corrupt log is retried only at
-//! the next start, because each attempt would scan it again.
+//! the next start, because each attempt would scan it again. It may be replaced, though.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -25,11 +25,16 @@ pub(super) struct Cause {
     pub(super) message: String,
     /// Whether to retry.
     pub(super) is_transient: bool,
-    /// The disk could not read a part of the log.
-    is_unreadable: bool,
+    /// The disk could not read a part of the log, or a batch is corrupt.
+    is_damaged: bool,
 }
 
 impl Cause {
+    /// Whether a retry or a new copy may help.
+    fn may_end(&self) -> bool {
+        self.is_transient || self.is_damaged
+    }
+
     pub(super) fn transient(message: &str) -> Self {
         Self {
             is_transient: true,
@@ -41,7 +46,7 @@ impl Cause {
         Self {
             message: message.to_owned(),
             is_transient: false,
-            is_unreadable: false,
+            is_damaged: false,
         }
     }
 }
@@ -51,7 +56,7 @@ impl From<&OpenError> for Cause {
         Self {
             message: error.to_string(),
             is_transient: error.may_pass(),
-            is_unreadable: error.is_unreadable(),
+            is_damaged: error.is_unreadable() || error.has_corrupt_batch(),
         }
     }
 }
@@ -74,7 +79,7 @@ impl OfflinePartitions {
         let mut state = self.lock();
         let soon = now + FIRST_BACKOFF;
         if !state.causes.contains_key(partition) {
-            state.next_retry = match state.causes.values().any(|cause| cause.is_transient) {
+            state.next_retry = match state.causes.values().any(Cause::may_end) {
                 true => state.next_retry.min(soon),
                 false => soon,
             };
@@ -89,28 +94,29 @@ impl OfflinePartitions {
         self.lock().causes.remove(partition).is_some()
     }
 
-    /// The partitions to retry at `now`. If there are any, the next retry is due after the current backoff.
-    pub(super) fn due(&self, now: Duration) -> Vec<TopicPartition> {
+    /// The partitions to retry or to replace at `now`. If there are any, the next retry is due after the current backoff.
+    pub(super) fn due(&self, now: Duration) -> BTreeMap<TopicPartition, Cause> {
         let mut state = self.lock();
         if now < state.next_retry {
-            return Vec::new();
+            return BTreeMap::new();
         }
         state.next_retry = now + state.backoff;
         state.backoff = (state.backoff * 2).min(MAX_BACKOFF);
-        let transient = state.causes.iter().filter(|(_, cause)| cause.is_transient);
-        transient.map(|(partition, _)| partition.clone()).collect()
+        let mut due = state.causes.clone();
+        due.retain(|_, cause| cause.may_end());
+        due
     }
 
     pub(super) fn contains(&self, partition: &TopicPartition) -> bool {
         self.lock().causes.contains_key(partition)
     }
 
-    /// Whether the last attempt has failed because the disk could not read a part of the log.
-    pub(super) fn is_unreadable(&self, partition: &TopicPartition) -> bool {
-        (self.lock().causes.get(partition)).is_some_and(|cause| cause.is_unreadable)
+    /// Whether the last attempt has failed because the log is damaged.
+    pub(super) fn is_damaged(&self, partition: &TopicPartition) -> bool {
+        (self.lock().causes.get(partition)).is_some_and(|cause| cause.is_damaged)
     }
 
-    /// The last partition whose unreadable log was replaced by an empty one.
+    /// The last partition whose damaged log was replaced by an empty one.
     pub(super) fn last_replaced(&self) -> Option<TopicPartition> {
         self.lock().last_replaced.clone()
     }
@@ -175,10 +181,11 @@ mod tests {
         );
         // After another failure, both are retried soon.
         assert!(offline.add(&partition(2), cause(true), at(200)));
-        assert_eq!(offline.due(at(200)), []);
-        assert_eq!(offline.due(at(201)), [partition(0), partition(2)]);
+        let due = |second| Vec::from_iter(offline.due(at(second)).into_keys());
+        assert_eq!(due(200), []);
+        assert_eq!(due(201), [partition(0), partition(2)]);
         assert!(offline.remove(&partition(0)) && !offline.remove(&partition(0)));
-        assert_eq!(offline.due(at(203)), [partition(2)]);
+        assert_eq!(due(203), [partition(2)]);
         assert_eq!(offline.len(), 2);
     }
 

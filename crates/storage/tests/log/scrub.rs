@@ -238,6 +238,23 @@ fn every_byte_of_a_batch_is_checked_on_a_real_disk() {
 }
 
 #[test]
+fn a_last_batch_of_a_later_format_is_not_corrupt() {
+    // The length becomes too large, or the magic becomes 3.
+    for (position, is_corrupt) in [(9, true), (16, false)] {
+        let one = Replica::simulated(2);
+        let (base, last) = (*one.bases().last().unwrap(), one.content().0.pop().unwrap());
+        one.manager.close(1).unwrap();
+        let size = one.fs.stat(&one.path(base, "log")).unwrap().unwrap().len;
+        one.flip(base, size - last.len() as u64 + position, 0);
+        let Replica { fs, root, .. } = { one };
+        let dirs = vec![LogDir::open(Arc::clone(&fs), &root).unwrap()];
+        let open = |_: &_, id| Disposition::Open(small_config(), id);
+        let (_, report) = LogManager::open(fs, dirs, &open, 1, Timestamp(0)).unwrap();
+        assert_eq!(report.failed[0].1.has_corrupt_batch(), is_corrupt);
+    }
+}
+
+#[test]
 fn without_a_good_copy_nothing_changes() {
     let (one, other) = (Replica::simulated(2), Replica::simulated(2));
     let base = one.bases()[1];

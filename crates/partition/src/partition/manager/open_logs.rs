@@ -1,7 +1,6 @@
 //! Opens the logs of partitions: logs found at startup, logs of new partitions, and retries for logs that failed to
 //! open.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -40,15 +39,14 @@ impl PartitionManager {
 
     /// Retry the logs that could not be opened or created, if a retry is due.
     pub fn retry_offline(&self) {
-        let due: BTreeSet<TopicPartition> =
-            (self.offline.due(self.clock.monotonic()).into_iter()).collect::<BTreeSet<_>>();
+        let due = self.offline.due(self.clock.monotonic());
         if due.is_empty() {
             return;
         }
-        self.load_logs(&|partition| due.contains(partition));
-        self.set_aside_unreadable(&due);
+        self.load_logs(&|id| due.get(id).is_some_and(|cause| cause.is_transient));
+        self.set_aside_damaged(due.keys());
         // Logs with a directory were retried above. The remaining ones have not been created yet.
-        for id in due.iter().filter(|id| !self.logs.is_waiting(id)) {
+        for id in due.keys().filter(|id| !self.logs.is_waiting(id)) {
             let _guard = self.lock_updates();
             if let Some(topic) = self.topic(&id.topic)
                 && let Some(slot) = topic.slot(id.partition).filter(|slot| slot.is_offline())

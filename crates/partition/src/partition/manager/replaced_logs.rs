@@ -1,7 +1,6 @@
-//! Replaces a log that has disappeared, or that the disk cannot read, by an empty one, which copies its leader. That happens
+//! Replaces a log that has disappeared, or that is too damaged to be opened, by an empty one, which copies its leader. That happens
 //! only once nothing depends on the replica.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ottla_protocol::ids::TopicPartition;
@@ -45,9 +44,9 @@ impl PartitionManager {
         (self.offline).add(&partition.id, cause, self.clock.monotonic());
     }
 
-    /// Rename one of the `retried` logs that is still unreadable, so that a new one is created. The next one waits until
+    /// Rename one of the `retried` logs that is still damaged, so that a new one is created. The next one waits until
     /// that is in sync. Otherwise a disk that reads nothing for a moment would be filled with copies.
-    pub(super) fn set_aside_unreadable(&self, retried: &BTreeSet<TopicPartition>) {
+    pub(super) fn set_aside_damaged<'a>(&self, retried: impl Iterator<Item = &'a TopicPartition>) {
         let registration =
             |id: &TopicPartition| self.topic(&id.topic)?.slot(id.partition)?.registration();
         let last = self.offline.last_replaced();
@@ -58,7 +57,7 @@ impl PartitionManager {
         {
             return;
         }
-        for id in retried.iter().filter(|id| self.offline.is_unreadable(id)) {
+        for id in retried.filter(|id| self.offline.is_damaged(id)) {
             let _guard = self.lock_updates();
             // The replica has never fetched with this broker epoch, so no request of the leader can add it to the ISR.
             // A leader that is alone in the ISR stays the leader even if it cannot read its own log.
@@ -69,11 +68,11 @@ impl PartitionManager {
                 Ok(kept) => {
                     self.note_incomplete(&|other| other == id);
                     self.offline.set_last_replaced(id, self.clock.monotonic());
-                    ottla_runtime::warn!(partition = %id, kept = %kept.unwrap_or_default().display(), "the disk cannot read the log: copying the partition from its leader again");
+                    ottla_runtime::warn!(partition = %id, kept = %kept.unwrap_or_default().display(), "the log is damaged and cannot be opened: copying the partition from its leader again");
                     return;
                 }
                 Err(error) => {
-                    ottla_runtime::warn!(partition = %id, %error, "cannot replace the unreadable log");
+                    ottla_runtime::warn!(partition = %id, %error, "cannot replace the damaged log");
                 }
             }
         }

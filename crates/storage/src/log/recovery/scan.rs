@@ -7,7 +7,7 @@ use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::removed::{Tail, set_aside};
 use super::{Loading, unless_damaged};
-use crate::error::ReadError;
+use crate::error::{LATER_FORMAT, ReadError};
 use crate::fs::{Source, remove_if_exists};
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::segment::batch_scan::{BatchScan, FoundBatch, is_later_format};
@@ -22,7 +22,13 @@ impl Loading<'_> {
         }
         match self.segments.last() {
             None => Ok(None),
-            Some(active) if self.opening.clean => Ok(Some(active.read_tail()?)),
+            Some(active) if self.opening.clean => {
+                let end = active.read_tail();
+                if let Err(ReadError::Corrupt { position, .. }) = end {
+                    check_format(active, position, active.base())?;
+                }
+                end.map(Some)
+            }
             Some(active) => Ok(Some(active.end(Source::Disk)?.1)),
         }
     }
@@ -344,9 +350,8 @@ pub(crate) fn replace_indexes(segment: &Segment, interval: u32) -> Result<(), Re
 /// Return an error if the valid batches, which end at `position` and offset `end`, are followed by one that a later
 /// release has written. It is not ours to change.
 fn check_format(segment: &Segment, position: u64, end: Offset) -> Result<(), ReadError> {
-    let what = "the log is left unchanged, because this release does not know the format (magic above 2) of the batch";
     match is_later_format(&*segment.log.get()?, position, end)? {
-        true => Err(segment.corrupt(position, what)),
+        true => Err(segment.corrupt(position, LATER_FORMAT)),
         false => Ok(()),
     }
 }
