@@ -425,7 +425,7 @@ impl Segment {
     }
 
     /// Read the batches from the last entry of the offset index on. Returns their end offset and their largest timestamp.
-    fn scan_tail(&self, size: u32) -> Result<(Offset, TimestampOffset), ReadError> {
+    pub(crate) fn scan_tail(&self, size: u32) -> Result<(Offset, TimestampOffset), ReadError> {
         let file = self.log.get()?;
         let hint = self.offset_index.last()?.map_or(0, |entry| entry.position);
         let from = self.checked_hint(&*file, hint, size, Offset(i64::MAX), Source::Disk)?;

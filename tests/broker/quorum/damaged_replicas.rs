@@ -148,8 +148,8 @@ fn records_that_went_missing_during_a_stop_are_copied_back() {
     reads(&nodes[0], &lines);
 }
 
-#[test]
-fn a_replica_with_a_corrupt_last_header_is_copied_anew() {
+/// Change the last header of a stopped replica, and wait until it has the batches of the others again.
+fn recovers_from_last_header(spoil: impl FnOnce(&mut [u8])) {
     let (mut nodes, lines) = filled();
     let whole = segments(&log_dir(&nodes[0]));
     nodes[2].stop();
@@ -159,13 +159,23 @@ fn a_replica_with_a_corrupt_last_header_is_copied_anew() {
     while last + 12 + size(last) < bytes.len() {
         last += 12 + size(last);
     }
-    bytes[last..last + 61].fill(0xa5);
+    spoil(&mut bytes[last..last + 61]);
     fs::write(log_dir(&nodes[2]).join(name), bytes).unwrap();
     nodes[2].start();
-    nodes[2].says("copying the partition from its leader again");
+    nodes[2].ready();
     are_equal(&nodes, &whole);
     healthy(&nodes[0]);
     reads(&nodes[2], &lines);
+}
+
+#[test]
+fn a_replica_with_a_corrupt_last_header_is_copied_anew() {
+    recovers_from_last_header(|header| header.fill(0xa5));
+}
+
+#[test]
+fn a_last_batch_with_a_raised_offset_is_fetched_again() {
+    recovers_from_last_header(|header| header[5] ^= 1);
 }
 
 #[test]

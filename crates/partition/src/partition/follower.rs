@@ -358,7 +358,13 @@ impl PartitionManager {
         }
         let (log, now) = (partition.log(), self.now());
         match truncation {
-            Truncation::To(offset) => self.truncate_tail(partition, epoch, offset)?,
+            Truncation::To(offset) => {
+                let is_cut = offset < partition.reader().log_end_offset();
+                self.truncate_tail(partition, epoch, offset)?;
+                if is_cut {
+                    self.logs().truncate_to_last_batch(log, now)?;
+                }
+            }
             Truncation::Fully(offset) => self.logs().truncate_fully(log, offset, now)?,
         }
         partition.after_truncation(&mut log.lock());

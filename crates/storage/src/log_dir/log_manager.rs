@@ -527,6 +527,21 @@ impl LogManager {
         self.truncate(log, |log| log.truncate_to(to, now).map(|()| is_cut))
     }
 
+    /// Let a log that was truncated within a batch or a gap end after its last batch, so that the follower fetches the
+    /// offsets in between. Otherwise a batch whose header names too high an offset would leave a hole.
+    #[doc(hidden)]
+    pub fn truncate_to_last_batch(
+        &self,
+        log: &Arc<PartitionLog>,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        let set = log.reader.segment_set();
+        let Ok((end, _)) = set.active().scan_tail(set.active().size()) else {
+            return Ok(());
+        };
+        self.truncate_to(log, end.max(log.reader.local_start_offset()), now)
+    }
+
     /// Delete all records of a follower, and continue with an empty log at `offset`.
     pub fn truncate_fully(
         &self,
