@@ -49,6 +49,7 @@
 //! | Which files can a power cut damage, and who mends them? | `log/recovery.rs`, `log/inherited.rs` and `segment/index_check.rs` |
 //! | Why does the journal bring back nothing that was removed? | `log/journal_mark.rs` |
 //! | Why is a transaction marker not counted as a record? | `segment/marker_index.rs` |
+//! | How does a start notice lost records? | `log_dir/log_manager/losses.rs` |
 //! | When is a gap a loss? | `log_dir/log_manager/segment_list.rs` |
 
 pub mod backup;

@@ -50,13 +50,11 @@ mod directories;
 mod health;
 mod kept_markers;
 mod kept_tails;
+mod losses;
 mod lost_metadata;
-mod missing_logs;
 mod moves;
 mod open_logs;
-mod replaced_logs;
 mod replicas;
-mod returned_replicas;
 mod scrubber;
 mod tiering;
 mod trash;
@@ -66,8 +64,8 @@ use deleted_topics::DeletedTopics;
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use health::describe_clock;
+use losses::Losses;
 pub use moves::{AssignReplica, PaceMove};
-use returned_replicas::ReturnedReplicas;
 use scrubber::Scrubber;
 
 /// Number of offline partitions that [`PartitionManager::offline_summary`] lists.
@@ -98,7 +96,7 @@ pub struct PartitionManager {
     topics: RwLock<Topics>,
     offline: OfflinePartitions,
     unchecked: UncheckedTopics,
-    returned: ReturnedReplicas,
+    losses: Losses,
     kept_tails: KeptTails,
     scrubber: Scrubber,
     /// The file with the records that recovery has cut off the metadata log of a single node.
@@ -218,7 +216,7 @@ impl PartitionManager {
             topics: RwLock::default(),
             offline: OfflinePartitions::default(),
             unchecked: UncheckedTopics::default(),
-            returned: ReturnedReplicas::default(),
+            losses: Losses::default(),
             kept_tails: KeptTails::default(),
             grace,
             trash,
@@ -232,8 +230,7 @@ impl PartitionManager {
         let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
         manager.find_deletions(image, in_trash.collect());
         manager.find_trash(image);
-        manager.note_missing_logs(image);
-        manager.note_returned_replicas(image);
+        manager.note_losses_at_start(image);
         for topic in image.topics.iter() {
             let topic = Arc::new(manager.build(topic, image, None));
             manager.write().put(&topic);

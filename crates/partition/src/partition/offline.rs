@@ -70,7 +70,6 @@ struct State {
     causes: BTreeMap<TopicPartition, Cause>,
     next_retry: Duration,
     backoff: Duration,
-    last_replaced: Option<TopicPartition>,
 }
 
 impl OfflinePartitions {
@@ -116,15 +115,8 @@ impl OfflinePartitions {
         (self.lock().causes.get(partition)).is_some_and(|cause| cause.is_damaged)
     }
 
-    /// The last partition whose damaged log was replaced by an empty one.
-    pub(super) fn last_replaced(&self) -> Option<TopicPartition> {
-        self.lock().last_replaced.clone()
-    }
-
-    /// The backoff begins anew, because the next log may only be waiting for this one.
-    pub(super) fn set_last_replaced(&self, partition: &TopicPartition, now: Duration) {
+    pub(super) fn reset_backoff(&self, now: Duration) {
         let mut state = self.lock();
-        state.last_replaced = Some(partition.clone());
         (state.next_retry, state.backoff) = (now + FIRST_BACKOFF, FIRST_BACKOFF);
     }
 

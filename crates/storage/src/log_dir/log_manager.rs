@@ -31,15 +31,12 @@ mod duplicates;
 mod future_log;
 mod high_watermarks;
 mod hold;
-mod incomplete;
 mod inherited;
 mod journal;
 mod kept_tails;
 mod load;
 mod load_order;
-mod lost_records;
-pub(crate) mod missing_logs;
-mod missing_start;
+pub(crate) mod losses;
 mod parallel;
 mod recovery_sync;
 mod removal;
@@ -56,8 +53,8 @@ pub use future_log::{Assign, FutureLog};
 pub use journal::{Journal, JournalStats};
 pub use load::{Decide, Disposition, LoadReport, Outcome};
 use load_order::RequestedTopics;
-use lost_records::LostRecords;
-pub use missing_logs::MissingLog;
+use losses::LostRecords;
+pub use losses::MissingLog;
 use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
 use segment_list::SegmentList;
@@ -410,7 +407,8 @@ impl LogManager {
             .and_then(|()| Log::open_as(fs, &path, topic_id, config, opening, now));
         let (log, _) = opened.map_err(|error| failure.report_open_error(error))?;
         if is_known {
-            self.check_complete(partition, dir, &opening, &log)?;
+            let checked = self.check_complete(partition, dir, &opening, &log);
+            checked.map_err(|error| OpenError::Io { dir: path, error })?;
         } else {
             let _of_an_earlier_log = self.journals[dir].take_durable_end(partition);
         }

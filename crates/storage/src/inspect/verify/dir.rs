@@ -19,7 +19,7 @@ use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
 use crate::log_dir::log_manager::check_targets;
-use crate::log_dir::log_manager::missing_logs::{PartitionDirs, had_records};
+use crate::log_dir::log_manager::losses::{PartitionDirs, had_records};
 use crate::log_dir::meta_properties::{self, MetaProperties};
 use crate::log_dir::{CLEAN_SHUTDOWN_FILE, DirName, LOCK_FILE};
 

@@ -119,7 +119,7 @@ impl LogManager {
         }
         if broker_epoch >= 0 {
             // The broker has registered since the loss was found.
-            self.forget_lost_records_in(dir)?;
+            self.forget_lost_records_in(&self.dirs[dir])?;
         }
         let unopened = lock(checkpoints).unopened.clone();
         // A log from the trash may need recovery although the last shutdown was clean.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, RwLock};
 
 use super::future_log::FutureLogs;
 use super::load_order::LoadOrder;
-use super::lost_records::LostRecords;
+use super::losses::LostRecords;
 use super::recovery_sync::RecoverySync;
 use super::shared_dirs::check_targets;
 use super::trash::FoundTrash;
@@ -287,25 +287,25 @@ impl LogManager {
             log_dir, failure, ..
         } = &self.dirs[dir];
         let path = log_dir.path().join(tp.to_string());
+        let io = |error| OpenError::Io {
+            dir: path.clone(),
+            error,
+        };
         if let Some(error) = failure.error() {
-            let error = io::Error::new(error.kind(), Arc::clone(error));
-            return Err(OpenError::Io { dir: path, error });
+            return Err(io(io::Error::new(error.kind(), Arc::clone(error))));
         }
         self.journals[dir].replay_for(tp, &path)?;
         let id = partition_metadata::read(&*self.fs, &path)?;
         let Disposition::Open(config, expected) = decide(tp, id) else {
             // The broker was stopped while it deleted the topic.
             let kept = self.keep(tp, id, found, None);
-            if let Some(_in_trash) = kept.map_err(|error| OpenError::Io {
-                dir: path.clone(),
-                error,
-            })? {
+            if let Some(_in_trash) = kept.map_err(io)? {
                 lock(&self.dirs[dir].checkpoints).unopened.remove(tp);
                 return Ok(Outcome::Stray);
             }
             let renamed = self.rename_dir(tp, dir, STRAY_SUFFIX);
             let renamed = renamed.and_then(|to| self.sync_data_dir(dir).map(|()| to));
-            let to = renamed.map_err(|error| OpenError::Io { dir: path, error })?;
+            let to = renamed.map_err(io)?;
             lock(&self.dirs[dir].checkpoints).unopened.remove(tp);
             let name = to
                 .as_deref()
@@ -317,11 +317,11 @@ impl LogManager {
         if id.is_none() {
             self.check_present(tp, dir)?;
         }
-        self.keep_start(tp, &path, &opening)?;
+        self.keep_start(tp, &path, &opening).map_err(io)?;
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp), self.dirs[dir].gaps_below(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
-        self.check_complete(tp, dir, &opening, &log)?;
+        self.check_complete(tp, dir, &opening, &log).map_err(io)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
         if lock(&self.replicated).contains(tp) {
             log.find_lost_ranges();

@@ -1,0 +1,354 @@
+//! Owns the fact that a replica may lack records. Storage has the evidence (`log_manager/losses.rs`), and [`decide`] says
+//! what follows. Damage within an open log is repaired in place (`partition/damage.rs`).
+//!
+//! | Finding | If the replica | Then |
+//! |---|---|---|
+//! | the start finds its log | has others | `RESTARTED` |
+//! | the start finds none or an empty directory, or it was `INCOMPLETE` | has others | `INCOMPLETE` |
+//! | its data directory has lost records, or its log is set aside | is `RESTARTED` | `INCOMPLETE` |
+//! | the metadata change | is in sync with a leader, or is removed | `UNINTERRUPTED` |
+//! | a log with records is gone at the start | is the only one | an empty log, and a report |
+//! | the directory of an open log disappears | has given way, and the controller knows | a new copy |
+//! | a log is too damaged to be opened | has given way to two others in sync | a new copy |
+//!
+//! The metadata may count a replica as complete although its disk was replaced or set back. So while a partition has no
+//! leader, the controller gets the state and the end of each log (`metadata/controller/log_comparison.rs`).
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+
+use ottla_protocol::declared::ottla_presence::{
+    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE,
+};
+use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicPartition};
+
+use super::PartitionManager;
+use crate::lock::lock;
+use crate::metadata::image::{MetadataImage, PartitionRegistration};
+use crate::metadata::record::is_directory_id;
+use crate::partition::Partition;
+use crate::partition::offline::Cause;
+use crate::partition::role::{Assignment, Role};
+use crate::partition::topic::{Slot, Topic};
+use crate::telemetry::log::Repeats;
+
+/// The number of leader epochs in a report.
+const REPORTED_EPOCHS: usize = 8;
+
+/// The list is written again every second until that works.
+static FAILED_SAVES: Repeats = Repeats::new(60_000);
+
+#[derive(Clone, Copy, Debug)]
+enum Finding {
+    Start { is_complete: bool },
+    Metadata,
+    Gone,
+    Vanished,
+    Damaged,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Nothing,
+    Become(i8),
+    Report,
+    Replace,
+}
+
+/// What follows from a finding about the replica on `broker`.
+fn decide(finding: Finding, known: &PartitionRegistration, broker: BrokerId) -> Verdict {
+    use {Finding::*, Verdict::*};
+    match finding {
+        _ if !known.is_replica(broker) => Become(UNINTERRUPTED),
+        Metadata if known.has_leader() && known.isr.contains(&broker) => Become(UNINTERRUPTED),
+        Gone if known.replicas.len() == 1 => Report,
+        _ if known.replicas.len() == 1 => Nothing,
+        Start { is_complete } => Become(if is_complete { RESTARTED } else { INCOMPLETE }),
+        // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
+        Vanished if has_given_way(known, broker) && known.is_directory_lost(broker) => Replace,
+        // The replica has never fetched with this broker epoch, which has the same effect. A leader that is alone in the
+        // ISR stays the leader even if it cannot read its own log.
+        Damaged if has_given_way(known, broker) && known.isr.len() > 1 => Replace,
+        Metadata | Gone | Vanished | Damaged => Nothing,
+    }
+}
+
+/// Whether another replica leads, and this one cannot be elected before it has caught up.
+fn has_given_way(known: &PartitionRegistration, broker: BrokerId) -> bool {
+    let may_lead = known.isr.contains(&broker) || known.eligible_leader_replicas.contains(&broker);
+    known.has_leader() && !may_lead
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    /// The states other than [`UNINTERRUPTED`]. It is not held while a disk is used.
+    histories: Mutex<HashMap<TopicPartition, i8>>,
+    /// The incomplete ones that the data directories list; `None` if that is not known.
+    saved: Mutex<Option<BTreeSet<TopicPartition>>>,
+    /// The last damaged log that was replaced.
+    replaced: Mutex<Option<TopicPartition>>,
+}
+
+impl PartitionManager {
+    fn decide(&self, finding: Finding, known: Option<&PartitionRegistration>) -> Verdict {
+        let decided = known.map(|known| decide(finding, known, self.config.node_id()));
+        decided.unwrap_or(Verdict::Become(UNINTERRUPTED))
+    }
+
+    /// Note what the start has found. This comes before empty logs are created in place of missing ones.
+    pub(super) fn note_losses_at_start(&self, image: &MetadataImage) {
+        // The logs may be in a data directory that has failed.
+        let missing = (!self.dirs.any_lost()).then(|| self.logs.missing_logs());
+        let missing = missing.transpose().inspect_err(|error| {
+            ottla_runtime::warn!(%error, "cannot check whether logs are missing");
+        });
+        for log in missing.into_iter().flatten().flatten() {
+            let (partition, durable) = (log.partition, log.durable);
+            let topic = image.topics.by_name(&partition.topic);
+            let known = topic.and_then(|topic| topic.partition(partition.partition));
+            if self.decide(Finding::Gone, known) == Verdict::Report {
+                ottla_runtime::error!(%partition, %durable, "the directory of the log is missing, although it had records on disk: acknowledged records are lost");
+                let what = format!("was on disk up to offset {durable}, but has no directory");
+                self.report_loss(log.dir, &partition, &what);
+            }
+        }
+        if self.config.is_single_node() {
+            return;
+        }
+        let listed = self.logs.incomplete_replicas().inspect_err(|error| {
+            ottla_runtime::warn!(%error, "cannot read which replicas are incomplete, so all count as that until they are in sync");
+        });
+        let mut local = HashSet::new();
+        for topic in image.topics.iter() {
+            // The first segments of a topic that is or was tiered are missing on purpose.
+            let mut keys = image.configs.topic(topic.name()).keys();
+            let is_local = !keys.any(|key| key.starts_with("remote."));
+            for (partition, known) in topic.partitions() {
+                let topic = topic.name().to_string();
+                let id = TopicPartition { topic, partition };
+                let is_complete = self.logs.is_waiting(&id)
+                    && !self.logs.is_found_empty(&id)
+                    && listed.as_ref().is_ok_and(|listed| !listed.contains(&id));
+                let verdict = self.decide(Finding::Start { is_complete }, Some(known));
+                if let Verdict::Become(history @ (RESTARTED | INCOMPLETE)) = verdict {
+                    local.extend(is_local.then(|| id.clone()));
+                    lock(&self.losses.histories).insert(id, history);
+                }
+            }
+        }
+        self.logs.set_replicated(local);
+        *lock(&self.losses.saved) = listed.ok();
+        self.save_incomplete_replicas();
+    }
+
+    /// Report a log that was just created, if the metadata have it in a data directory that this broker no longer has.
+    pub(super) fn note_missing_dir(&self, new: &Partition, known: &PartitionRegistration) {
+        let is_gone = |id| is_directory_id(id) && self.directory_ids().all(|own| own != Some(id));
+        // A log that was taken back from the trash has its records.
+        if new.reader().log_end_offset() == Offset(0)
+            && known.directory(self.config.node_id()).is_some_and(is_gone)
+            && self.decide(Finding::Gone, Some(known)) == Verdict::Report
+        {
+            ottla_runtime::error!(partition = %new.id, "the data directory of the log was removed or replaced: acknowledged records may be lost");
+            let what = "was in a data directory that was removed or replaced";
+            self.report_loss(new.log().dir_index(), &new.id, what);
+        }
+    }
+
+    fn report_loss(&self, dir: usize, id: &TopicPartition, what: &str) {
+        // In a cluster, a note would make all other replicas of this broker count as incomplete.
+        if !self.config.is_single_node() {
+            self.logs.show_loss_in(dir);
+        } else if let Err(error) = self.logs.note_lost_records(dir, &format!("{id} {what}")) {
+            ottla_runtime::warn!(%error, "cannot save that records are lost");
+        }
+    }
+
+    /// Note that replicas that were not in sync since the start may lack records. True if that is on disk.
+    pub(super) fn note_incomplete(&self, is_affected: &dyn Fn(&TopicPartition) -> bool) -> bool {
+        let mut histories = lock(&self.losses.histories);
+        let affected = histories.iter_mut().filter(|(id, _)| is_affected(id));
+        affected.for_each(|(_, history)| *history = INCOMPLETE);
+        drop(histories);
+        self.save_incomplete_replicas()
+    }
+
+    /// Take over what recovery has found in the data directories, and save the states.
+    pub(super) fn note_lost_records(&self) {
+        let has_lost = !self.config.is_single_node() && self.logs.may_have_lost_records();
+        if self.note_incomplete(&|_| has_lost) && has_lost {
+            // If the note stays, the next start marks the replicas once more.
+            let _ = self.logs.forget_lost_records();
+        }
+    }
+
+    /// Note the new registration of a partition, or that it is deleted.
+    pub(super) fn note_registration(
+        &self,
+        topic: &str,
+        partition: PartitionIndex,
+        known: Option<&PartitionRegistration>,
+    ) {
+        let mut histories = lock(&self.losses.histories);
+        if !histories.is_empty() && self.decide(Finding::Metadata, known) != Verdict::Nothing {
+            let topic = topic.to_owned();
+            histories.remove(&TopicPartition { topic, partition });
+        }
+    }
+
+    /// Have a new log created for a failed one whose directory has disappeared.
+    pub(super) fn replace_vanished(&self, partition: &Partition) {
+        let (_guard, index) = (self.lock_updates(), partition.id.partition);
+        if let Some(topic) = self.topic_by_id(partition.topic_id)
+            && let Some(slot) = topic.slot(index)
+            && self.decide(Finding::Vanished, slot.registration().as_deref()) == Verdict::Replace
+            && self.logs.forget_vanished(partition.log())
+        {
+            ottla_runtime::warn!(partition = %partition.id, "the directory of the log has disappeared: copying the partition from its leader again");
+            let (assignment, role) = (slot.assignment(), Role::None);
+            let empty = Slot::new(assignment, slot.registration());
+            slot.apply(Assignment { role, ..assignment }, None);
+            empty.set_offline();
+            self.write().put(&Arc::new(topic.with_slot(index, empty)));
+            let cause = Cause::transient("the directory of the log has disappeared");
+            (self.offline).add(&partition.id, cause, self.clock.monotonic());
+        }
+    }
+
+    /// Rename one of the `retried` logs that is still damaged, so that a new one is created. The next one waits until
+    /// that is in sync. Otherwise a disk that reads nothing for a moment would be filled with copies.
+    pub(super) fn set_aside_damaged<'a>(&self, retried: impl Iterator<Item = &'a TopicPartition>) {
+        let known = |id: &TopicPartition| self.topic(&id.topic)?.slot(id.partition)?.registration();
+        let mut replaced = lock(&self.losses.replaced);
+        let last = replaced.as_ref().and_then(known);
+        if last.is_some_and(|it| has_given_way(&it, self.config.node_id())) {
+            return;
+        }
+        for id in retried.filter(|id| self.offline.is_damaged(id)) {
+            let _guard = self.lock_updates();
+            if self.decide(Finding::Damaged, known(id).as_deref()) != Verdict::Replace {
+                continue;
+            }
+            match self.logs.set_aside(id) {
+                Ok(kept) => {
+                    self.note_incomplete(&|other| other == id);
+                    *replaced = Some(id.clone());
+                    ottla_runtime::warn!(partition = %id, kept = %kept.unwrap_or_default().display(), "the log is damaged and cannot be opened: copying the partition from its leader again");
+                    // The next log may only be waiting for this one.
+                    return self.offline.reset_backoff(self.clock.monotonic());
+                }
+                Err(error) => {
+                    ottla_runtime::warn!(partition = %id, %error, "cannot replace the damaged log");
+                }
+            }
+        }
+    }
+
+    /// Write the list of incomplete replicas to the data directories, if it has changed. False if that has failed.
+    fn save_incomplete_replicas(&self) -> bool {
+        if self.config.is_single_node() {
+            return true;
+        }
+        let mut saved = lock(&self.losses.saved);
+        let histories = lock(&self.losses.histories);
+        let incomplete = histories.iter().filter(|(_, it)| **it == INCOMPLETE);
+        let incomplete = Some(BTreeSet::from_iter(incomplete.map(|(id, _)| id.clone())));
+        drop(histories);
+        let Some(listed) = incomplete.as_ref().filter(|_| *saved != incomplete) else {
+            return true;
+        };
+        if let Err(error) = self.logs.save_incomplete_replicas(listed) {
+            if let Some(suppressed) = FAILED_SAVES.pass(self.now()) {
+                ottla_runtime::warn!(%error, suppressed, "cannot save which replicas are incomplete");
+            }
+            return false;
+        }
+        *saved = incomplete;
+        true
+    }
+
+    /// The logs of this broker's replicas of partitions without a leader. This waits neither for a disk nor for a log.
+    pub fn leaderless_logs(&self) -> Vec<OttlaReplicaLog> {
+        let topics: Vec<_> = self.read().leaderless.values().cloned().collect();
+        let mut logs = Vec::new();
+        for topic in topics {
+            let slots = (0..).map(PartitionIndex).zip(&topic.slots);
+            logs.extend(slots.filter_map(|(index, slot)| self.log_of(&topic, index, slot)));
+        }
+        logs
+    }
+
+    fn log_of(&self, topic: &Topic, index: PartitionIndex, slot: &Slot) -> Option<OttlaReplicaLog> {
+        let registration = slot.registration().filter(|it| !it.has_leader())?;
+        let unreadable = OttlaReplicaLog {
+            topic_id: topic.id,
+            partition: index,
+            leader_epoch: registration.leader_epoch,
+            history: UNREADABLE,
+            ..Default::default()
+        };
+        let Ok(partition) = topic.replica(index) else {
+            return Some(unreadable);
+        };
+        // Once the partition knows that it has no leader, nothing is appended to its log or removed from its end.
+        if partition.assignment() != Assignment::of(&registration, self.config.node_id()) {
+            return None;
+        }
+        let (reader, histories) = (partition.reader(), &self.losses.histories);
+        let (end_offset, epochs) = (reader.log_end_offset(), reader.leader_epochs());
+        let entries = epochs.entries();
+        // An epoch without records says nothing about the others, unless all records are deleted.
+        let count = entries.partition_point(|it| it.start_offset < end_offset);
+        let count = count.max(entries.len().min(1));
+        let entries = entries[count.saturating_sub(REPORTED_EPOCHS)..count].iter();
+        let epochs = entries.map(|it| OttlaEpochStart {
+            epoch: it.epoch,
+            start_offset: it.start_offset,
+        });
+        let history = lock(histories).get(&partition.id).copied();
+        Some(OttlaReplicaLog {
+            history: history.unwrap_or(UNINTERRUPTED),
+            end_offset,
+            high_watermark: partition.offsets().high_watermark,
+            epochs: epochs.collect(),
+            ..unreadable
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Finding::*;
+    use super::Verdict::*;
+    use super::*;
+    use crate::metadata::record::DIRECTORY_LOST;
+
+    #[test]
+    fn a_log_is_replaced_only_if_nothing_depends_on_it() {
+        let ids = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
+        let (all, settled) = (&[1, 2, 3][..], Become(UNINTERRUPTED));
+        let start = |is_complete| Start { is_complete };
+        for (finding, replicas, isr, eligible, is_marked, verdict) in [
+            (start(true), all, all, false, false, Become(RESTARTED)),
+            (start(false), all, all, false, false, Become(INCOMPLETE)),
+            (start(false), &[1], &[1], false, false, Nothing),
+            (Metadata, all, &[2, 1], false, false, settled),
+            (Metadata, &[2, 3], &[2], false, false, settled),
+            (Metadata, all, &[2], false, false, Nothing),
+            (Gone, &[1], &[1], false, false, Report),
+            (Gone, all, all, false, false, Nothing),
+            (Vanished, all, &[2], false, true, Replace),
+            (Vanished, all, &[2], false, false, Nothing),
+            (Vanished, all, &[2], true, true, Nothing),
+            (Vanished, all, &[], false, true, Nothing),
+            (Damaged, all, &[2, 3], false, false, Replace),
+            (Damaged, all, &[2, 3, 1], false, false, Nothing),
+            (Damaged, all, &[2], false, false, Nothing),
+        ] {
+            let directories = vec![DIRECTORY_LOST; replicas.len() * usize::from(is_marked)];
+            let mut known = PartitionRegistration::new(ids(replicas), directories, ids(isr));
+            known.eligible_leader_replicas = ids(&[1][..usize::from(eligible)]);
+            assert_eq!(decide(finding, &known, BrokerId(1)), verdict, "{known:?}");
+        }
+    }
+}
