@@ -31,7 +31,7 @@ use crate::error::ReadError;
 use crate::fs::File;
 use crate::lock::lock;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
-use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
+use crate::segment::{LOG_SUFFIX, file_name, parse_offset, segment_of_error};
 use walk::{Part, Walk};
 
 /// The file in a data directory that lists the logs that the current pass has not finished, each with the offset at which
@@ -62,6 +62,7 @@ pub fn scrub(log: &PartitionLog, from: Offset, max_bytes: u64) -> io::Result<Scr
         bytes: 0,
         suspect: walk.lacks_an_index.then_some(walk.segment.base()),
     };
+    let mut has_transactions = false;
     while scrubbed.suspect.is_none()
         && let Some(part) = walk.next()
     {
@@ -72,10 +73,16 @@ pub fn scrub(log: &PartitionLog, from: Offset, max_bytes: u64) -> io::Result<Scr
             break;
         };
         scrubbed.bytes += bytes.len() as u64;
+        has_transactions |= header.is_transactional();
         if scrubbed.bytes >= max_bytes && (from..walk.end).contains(&header.last_offset()) {
             scrubbed.next = Some(header.next_offset());
             break;
         }
+    }
+    if has_transactions && scrubbed.suspect.is_none() {
+        let (reader, offsets) = (log.reader(), from..scrubbed.next.unwrap_or(walk.end));
+        let checked = reader.check_aborted(&reader.segment_set(), offsets);
+        scrubbed.suspect = checked.err().as_ref().and_then(segment_in);
     }
     Ok(scrubbed)
 }
@@ -157,27 +164,22 @@ pub fn suspects_at_start(log: &PartitionLog) -> io::Result<BTreeSet<Offset>> {
     Ok(gaps.map(|gap| set.from(gap.from)[0].base()).collect())
 }
 
-/// The base offsets of the segments whose batches or aborted transactions have no file any more.
+/// The base offsets of the segments whose batches have no file any more, or whose transaction index is wrong.
 ///
 /// # Errors
 /// The directory cannot be listed.
 pub fn with_missing_files(log: &PartitionLog) -> io::Result<Vec<Offset>> {
     let ((fs, dir), set) = (log.files(), log.reader().segment_set());
     let names: BTreeSet<_> = fs.list(&dir)?.into_iter().map(|it| it.name).collect();
-    let lacks = |segment: &Segment, suffix| !names.contains(&file_name(segment.base(), suffix));
     let missing = set.all().iter().filter(|segment| {
-        lacks(segment, LOG_SUFFIX)
-            || lacks(segment, TXN_INDEX_SUFFIX) && segment.txn_index.is_empty().is_ok_and(|it| !it)
+        !names.contains(&file_name(segment.base(), LOG_SUFFIX)) || segment.has_wrong_txn_index()
     });
     Ok(missing.map(|segment| segment.base()).collect())
 }
 
 /// The base offset of the segment that `error` names, if it names one. A read can go through several segments.
 pub fn segment_in(error: &ReadError) -> Option<Offset> {
-    let ReadError::Corrupt { path, .. } = error else {
-        return None;
-    };
-    parse_offset(path.file_stem()?.to_str()?)
+    segment_of_error(error)
 }
 
 /// The base offset of the segment whose batches a reader has got in `file`, if it is one of this log.

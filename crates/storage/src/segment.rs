@@ -21,7 +21,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::HEADER_LEN;
 
@@ -29,7 +29,7 @@ use crate::error::ReadError;
 use crate::fs::{File, Fs, OpenMode, Source, read_up_to_via};
 use crate::lock::lock;
 use crate::segment::batch_scan::{BatchScan, FoundBatch, plausible};
-use crate::segment::index_check::IndexTrust;
+use crate::segment::index_check::{IndexTrust, WrongTxnIndex};
 use crate::segment::lazy_file::{LazyFile, LogPath};
 use crate::segment::marker_index::MarkerIndex;
 use crate::segment::offset_index::OffsetIndex;
@@ -65,6 +65,20 @@ pub(crate) fn parse_offset(digits: &str) -> Option<Offset> {
         .flatten()
 }
 
+/// The base offset in the name of a segment's file.
+pub(crate) fn segment_of_path(path: &Path) -> Option<Offset> {
+    parse_offset(path.file_stem()?.to_str()?)
+}
+
+/// The base offset of the segment that `error` names, if it names one.
+pub(crate) fn segment_of_error(error: &ReadError) -> Option<Offset> {
+    match error {
+        ReadError::Corrupt { path, .. } => segment_of_path(path),
+        ReadError::Io(error) => Some(error.get_ref()?.downcast_ref::<WrongTxnIndex>()?.0),
+        ReadError::OffsetOutOfRange { .. } => None,
+    }
+}
+
 /// Create the files of an empty segment. They are not synced.
 pub(crate) fn create_empty_files(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<()> {
     for suffix in [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX] {
@@ -98,6 +112,8 @@ pub(crate) struct Segment {
     max_timestamp: Mutex<Option<TimestampOffset>>,
     /// The largest timestamp of the last batches, if [`Self::read_tail`] has read them.
     max_of_tail: OnceLock<TimestampOffset>,
+    /// The leader epoch of the last of them.
+    epoch_of_tail: OnceLock<Option<LeaderEpoch>>,
     index_trust: IndexTrust,
     /// Number of bytes that this process had appended to the log before position 0 of this segment. May be negative if
     /// the segment existed at startup.
@@ -131,6 +147,7 @@ impl Segment {
             markers: MarkerIndex::inheriting(size),
             max_timestamp: Mutex::new(None),
             max_of_tail: OnceLock::new(),
+            epoch_of_tail: OnceLock::new(),
             index_trust: IndexTrust::default(),
             appended_before: appended as i64 - i64::from(size),
             appended_from: size,
@@ -177,7 +194,7 @@ impl Segment {
             return Ok((size, self.base.plus(relative.into())));
         }
         source.needs_disk()?;
-        let (next, _) = self.scan_tail(size)?;
+        let (next, ..) = self.scan_tail(size)?;
         let relative = (next.0 - self.base.0) as u32;
         // Only the end of an old, unchanged segment is unknown. If it was changed in the meantime, keep the newer
         // value.
@@ -197,10 +214,20 @@ impl Segment {
         if size == 0 {
             return Ok(self.base);
         }
-        let (next, max) = self.scan_tail(size)?;
+        let (next, max, last) = self.scan_tail(size)?;
+        self.epoch_of_tail
+            .get_or_init(|| last.map(|it| it.leader_epoch()));
         self.max_of_tail.get_or_init(|| max);
         self.publish(size, next);
         Ok(next)
+    }
+
+    /// The leader epoch of the last batch of a segment that has not changed since the log was opened.
+    pub(crate) fn last_epoch(&self) -> Result<Option<LeaderEpoch>, ReadError> {
+        match self.epoch_of_tail.get() {
+            Some(epoch) => Ok(*epoch),
+            None => Ok(self.scan_tail(self.size())?.2.map(|it| it.leader_epoch())),
+        }
     }
 
     /// Make the batches up to position `size` visible to readers. `next` is the new end offset.
@@ -424,14 +451,20 @@ impl Segment {
         }
     }
 
-    /// Read the batches from the last entry of the offset index on. Returns their end offset and their largest timestamp.
-    pub(crate) fn scan_tail(&self, size: u32) -> Result<(Offset, TimestampOffset), ReadError> {
+    /// Read the batches from the last entry of the offset index on. Returns their end offset, their largest timestamp
+    /// and the last header.
+    pub(crate) fn scan_tail(
+        &self,
+        size: u32,
+    ) -> Result<(Offset, TimestampOffset, Option<BatchHeader>), ReadError> {
         let file = self.log.get()?;
         let hint = self.offset_index.last()?.map_or(0, |entry| entry.position);
         let from = self.checked_hint(&*file, hint, size, Offset(i64::MAX), Source::Disk)?;
         let mut scan = BatchScan::headers(&*file, from.into(), size.into());
         let (mut next, mut max) = (self.base, TimestampOffset::none(self.base));
+        let mut last = None;
         while let Some(batch) = scan.next()? {
+            last = Some(batch.header);
             next = batch.header.next_offset();
             max = max.or_later(TimestampOffset::of(&batch.header));
         }
@@ -441,7 +474,7 @@ impl Segment {
         if next > self.base && !self.can_hold(next.plus(-1)) {
             return Err(self.corrupt(0, "the last offset is too far above the base offset"));
         }
-        Ok((next, max))
+        Ok((next, max, last))
     }
 
     /// Put the offset index and the time index on disk, as far as they are written.

@@ -236,7 +236,11 @@ impl Worker {
             }
             Err(error) => {
                 tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is mended, or the broker is restarted");
-                (self.broker.partitions()).scrub_log(target.log.topic_partition());
+                let (partitions, id) = (self.broker.partitions(), target.log.topic_partition());
+                if let Some((partition, base)) = partitions.replica(id).zip(error.segment()) {
+                    partition.suspect(base);
+                }
+                partitions.scrub_log(id);
                 true
             }
         }

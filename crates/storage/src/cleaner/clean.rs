@@ -125,6 +125,7 @@ pub(crate) fn clean(
             keeps_tombstones: false,
         }
     };
+    (log.reader()).check_aborted(&run.set, run.start..target.first_uncleanable)?;
     let map = run.map_keys()?;
     let upto = map.latest().plus(1);
     if upto <= target.first_dirty {

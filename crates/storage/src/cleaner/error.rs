@@ -3,11 +3,13 @@
 use std::io;
 use std::path::PathBuf;
 
+use ottla_protocol::ids::Offset;
 use ottla_protocol::record::builder::BuildError;
 use ottla_protocol::record::record::RecordError;
 
 use crate::error::{AppendError, ReadError};
 use crate::fs::{is_no_space, is_out_of_descriptors};
+use crate::segment::{segment_of_error, segment_of_path};
 
 /// Why compaction of a log failed.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +57,16 @@ pub enum CleanError {
 }
 
 impl CleanError {
+    /// The base offset of the segment that it names, if it names one.
+    #[doc(hidden)]
+    pub fn segment(&self) -> Option<Offset> {
+        match self {
+            Self::Read(error) => segment_of_error(error),
+            Self::Corrupt { path, .. } | Self::Records { path, .. } => segment_of_path(path),
+            _ => None,
+        }
+    }
+
     /// Whether a later run may succeed. Otherwise an operator has to repair the log.
     pub fn is_transient(&self) -> bool {
         match self {

@@ -9,13 +9,15 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::format_checkpoint;
 use crate::error::ReadError;
-use crate::fs::{File, Fs, OpenMode};
+use crate::fs::{File, Fs, OpenMode, Source};
 use crate::log::leader_epoch::EpochEntry;
 use crate::log::log_config::LogConfig;
-use crate::log::producer_state::snapshot;
+use crate::log::producer_state::{ProducerState, snapshot};
 use crate::log::read::LogReader;
-use crate::log::recovery::Rebuild;
+use crate::log::recovery::{Rebuild, aborted_in};
 use crate::log::{Log, SegmentMeta};
+use crate::segment::Segment;
+use crate::segment::transaction_index::AbortedTxn;
 
 /// The open files of a segment.
 #[derive(Clone)]
@@ -43,6 +45,12 @@ pub struct ClosedSegment {
 }
 
 impl ClosedSegment {
+    /// Whether its file has nothing but whole batches with valid checksums. This reads all of it.
+    #[doc(hidden)]
+    pub fn is_intact(&self) -> io::Result<bool> {
+        Segment::is_intact(&*self.files.log, self.meta.base_offset)
+    }
+
     /// The leader epochs as a checkpoint file.
     pub fn epoch_checkpoint(&self) -> Vec<u8> {
         let entries = self.epochs.iter();
@@ -89,6 +97,16 @@ impl ClosedSegments {
             _ => return Ok(None),
         };
         let txn_index = &segment.txn_index;
+        if segment.has_inherited_txn_index() {
+            // The copy in the tier is never rebuilt.
+            let (indexed, derived) = self.aborted(segment, now)?;
+            let agree = |(a, b): (&AbortedTxn, &AbortedTxn)| {
+                a.last_offset == b.last_offset && a.first_offset <= b.first_offset
+            };
+            if indexed.len() != derived.len() || !indexed.iter().zip(&derived).all(agree) {
+                segment.reject_txn_index()?;
+            }
+        }
         let files = SegmentFiles {
             log: segment.log.get()?,
             offset_index: segment.offset_index.file().get()?,
@@ -113,6 +131,25 @@ impl ClosedSegments {
         }))
     }
 
+    /// The readable entries in the transaction index of a segment, and those that its batches call for.
+    pub(crate) fn aborted(
+        &mut self,
+        segment: &Segment,
+        now: Timestamp,
+    ) -> Result<(Vec<AbortedTxn>, Vec<AbortedTxn>), ReadError> {
+        let mut indexed = Vec::new();
+        let read = segment.txn_index.for_each(Source::Disk, |txn| {
+            indexed.push(txn);
+            true
+        });
+        if !segment.txn_index.is_cut() {
+            read?;
+        }
+        let mut state = self.producers(|other| other <= segment.base(), segment.base(), now)?;
+        let derived = aborted_in(segment, &indexed, &mut state)?;
+        Ok((indexed, derived))
+    }
+
     /// Make sure that the producer snapshot at the base offset `at` is valid and on disk. The caller syncs the directory.
     pub(crate) fn sync_snapshot(&mut self, at: Offset, now: Timestamp) -> Result<(), ReadError> {
         let path = self.dir.join(snapshot::file_name(at));
@@ -130,6 +167,17 @@ impl ClosedSegments {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error.into()),
             _ => {}
         }
+        let state = self.producers(|other| other < at, at, now)?;
+        Ok((snapshot::encode(&state), false))
+    }
+
+    /// The producers as of offset `at`, from a `usable` snapshot and the batches after it.
+    fn producers(
+        &mut self,
+        usable: impl Fn(Offset) -> bool,
+        at: Offset,
+        now: Timestamp,
+    ) -> Result<ProducerState, ReadError> {
         let set = self.reader.segment_set();
         let rebuild = Rebuild {
             fs: &self.fs,
@@ -138,7 +186,6 @@ impl ClosedSegments {
             config: &self.config,
             reindex_from: None,
         };
-        let (state, _) = rebuild.run(&mut self.snapshots, |other| other < at, at, now)?;
-        Ok((snapshot::encode(&state), false))
+        Ok(rebuild.run(&mut self.snapshots, usable, at, now)?.0)
     }
 }

@@ -21,6 +21,7 @@ use crate::log::retention_cache::RetentionCache;
 use crate::segment::Segment;
 use crate::segment::segment_set::SegmentSet;
 
+mod abort_check;
 mod append_time;
 mod batches;
 mod cut;
@@ -33,6 +34,7 @@ pub use batches::SliceBatch;
 pub use detached_segment::DetachedSegment;
 pub use timestamp::TimestampMatch;
 
+use abort_check::AbortCheck;
 use cut::ReadLimits;
 
 /// Batches within this many bytes of the log end are likely to be in the page cache.
@@ -54,6 +56,7 @@ pub struct LogReader {
     pub(super) first_unstable: AtomicI64,
     /// Set once the log is known to have had a transaction.
     has_transactions: AtomicBool,
+    pub(super) abort_check: AbortCheck,
     /// Bytes appended by this process.
     pub(super) appended: AtomicU64,
     /// Positions of the newest batches.
@@ -124,6 +127,7 @@ impl LogReader {
             is_tiered: AtomicBool::new(false),
             first_unstable: AtomicI64::new(-1),
             has_transactions: AtomicBool::new(false),
+            abort_check: AbortCheck::default(),
             appended: AtomicU64::new(0),
             newest: PositionCache::new(),
             cursors: PositionCache::new(),
@@ -371,6 +375,7 @@ impl LogReader {
             return Ok(Vec::new());
         };
         let offsets = (slice.first_batch_base_offset, slice.next_offset);
+        self.check_aborted_for_read(set, offsets.0..offsets.1, source)?;
         set.collect_aborted(source, offsets, &mut found)?;
         let transactions = found.iter().map(|txn| AbortedTransaction {
             producer_id: txn.producer_id,

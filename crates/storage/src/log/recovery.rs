@@ -28,17 +28,16 @@ use crate::log::read::LogReader;
 use crate::log::{Log, RollState, jitter_ms};
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
-use crate::segment::{
-    INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, create_empty_files,
-    file_name,
-};
+use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, create_empty_files, file_name};
 
 mod aborted;
+mod epochs;
 pub(crate) mod files;
 mod producers;
 pub(crate) mod removed;
 mod scan;
 
+pub(crate) use aborted::aborted_in;
 use files::Files;
 pub(crate) use producers::{Rebuild, load_or_delete};
 pub(crate) use scan::{Indexer, rebuild_indexes, replace_indexes};
@@ -164,7 +163,9 @@ impl Log {
         };
         loading.load_epochs().map_err(io)?;
         loading.load_segments(&files)?;
+        let saved_epoch = loading.epochs.latest().map(|it| it.epoch);
         let end = loading.recover().map_err(|error| read_error(dir, error))?;
+        (loading.catch_up_epochs(saved_epoch)).map_err(|error| read_error(dir, error))?;
         loading.check_start(end)?;
         let (start, end) = loading.resolve_start(&files, end).map_err(io)?;
         (loading.recover_first_epochs(start)).map_err(|error| read_error(dir, error))?;
@@ -251,12 +252,17 @@ impl Log {
             dir_failure: Arc::default(),
         };
         log.publish_first_unstable();
-        if log.producers.has_had_transactions() {
+        let set = log.reader.segments.load();
+        let has_aborts = set
+            .all()
+            .iter()
+            .any(|it| it.txn_index.may_exist() && it.size() > 0);
+        if has_aborts || log.producers.has_had_transactions() {
             log.reader.note_transactions();
         }
+        log.reader.abort_check.inherit(end);
         log.assert_invariants();
         // There may be ten thousand logs, most of them idle. Files are reopened when needed.
-        let set = log.reader.segments.load();
         set.all().iter().for_each(|segment| segment.close_files());
         drop(set);
         log
@@ -300,11 +306,10 @@ impl Loading<'_> {
             })?;
             let segment = Arc::new(Segment::new(self.fs, &self.dir, base, size, 0));
             segment.doubt_indexes();
-            let has = |suffix| files.names.contains(&file_name(base, suffix));
-            if !has(TXN_INDEX_SUFFIX) {
+            if !files.names.contains(&file_name(base, TXN_INDEX_SUFFIX)) {
                 segment.txn_index.set_empty();
             }
-            if !(has(INDEX_SUFFIX) && has(TIME_INDEX_SUFFIX)) {
+            if !files.has_indexes(base) {
                 self.recreate_indexes(&segment)
                     .map_err(|error| read_error(&dir, error))?;
             }

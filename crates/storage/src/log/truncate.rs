@@ -206,6 +206,7 @@ impl Log {
         let active = kept.last().expect("invariant: a log has a segment");
         let first_removed = active.find(to, active.size(), Source::Disk)?;
         let position = first_removed.map_or(active.size(), |batch| batch.position as u32);
+        self.reader.abort_check.truncate(to);
         self.reader
             .segments
             .store(Arc::new(SegmentSet::new(kept.to_vec())));
@@ -259,6 +260,7 @@ impl Log {
     }
 
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), ReadError> {
+        self.reader.abort_check.truncate(Offset(0));
         let set = self.reader.segments.load_full();
         self.reader.newest.clear();
         self.reader.cursors.clear();

@@ -11,9 +11,9 @@ use ottla_protocol::ids::{Offset, Timestamp};
 pub enum DamageKind {
     /// The bytes are no valid batches, or the disk cannot read them.
     Corrupt,
-    /// The file with the batches, or the one with the aborted transactions, is gone or cannot be opened.
+    /// The file with the batches is gone or cannot be opened.
     MissingFile,
-    /// An index file is gone. It is rebuilt from the batches.
+    /// An index file is gone, or the transaction index is wrong. It is rebuilt from the batches.
     MissingIndex,
     /// The log skips these offsets, although they have held records, or may have.
     Gap,
@@ -57,7 +57,9 @@ impl fmt::Display for Damage {
             DamageKind::MissingFile => {
                 write!(f, "a file for the offsets {first} to {last} is missing")
             }
-            DamageKind::MissingIndex => write!(f, "an index of the segment {first} is missing"),
+            DamageKind::MissingIndex => {
+                write!(f, "an index of the segment {first} is missing or wrong")
+            }
             DamageKind::Gap => write!(f, "the records at offsets {first} to {last} are missing"),
         }
     }

@@ -252,16 +252,22 @@ impl Mending<'_> {
             aborted: Vec::new(),
             open: BTreeMap::new(),
         };
-        let read = walk.segment.txn_index.for_each(Source::Disk, |txn| {
-            writer.known.insert(txn.last_offset, txn);
-            true
-        });
-        // If all batches come from other replicas, so do the aborted transactions.
-        if plan
-            .iter()
-            .all(|(it, ..)| it.kind != DamageKind::MissingFile)
-        {
-            read?;
+        let has = |kind| plan.iter().any(|(it, ..)| it.kind == kind);
+        if has(DamageKind::MissingIndex) {
+            let mut segments = self.log.lock().closed_segments();
+            let (_, derived) = segments.aborted(&walk.segment, self.now)?;
+            writer
+                .known
+                .extend(derived.iter().map(|txn| (txn.last_offset, *txn)));
+        } else {
+            let read = walk.segment.txn_index.for_each(Source::Disk, |txn| {
+                writer.known.insert(txn.last_offset, txn);
+                true
+            });
+            // If all batches come from other replicas, so do the aborted transactions.
+            if !has(DamageKind::MissingFile) {
+                read?;
+            }
         }
         // Only a new segment can grow beyond its old size by much.
         let limit = match walk.segment.size() {

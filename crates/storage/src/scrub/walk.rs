@@ -3,23 +3,21 @@
 //! After damage, the walk goes on at a position that the damaged header or the offset index names. It does not search the
 //! bytes for a batch, because a record's value may be one.
 
-use std::collections::HashSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::stored::{Checksum, Prefix};
 
-use super::copies::is_abort_marker;
 use super::damage::{Damage, DamageKind};
 use super::window::Window;
 use crate::fs::{Source, is_out_of_descriptors};
 use crate::log_dir::log_manager::PartitionLog;
 use crate::segment::Segment;
-use crate::segment::batch_scan::{BatchScan, FoundBatch, plausible};
+use crate::segment::batch_scan::{FoundBatch, plausible};
 use crate::segment::lazy_file::LazyFile;
 
 /// A checksum is computed in pieces of this size, because a damaged header can name any length.
@@ -42,10 +40,6 @@ pub(super) struct Walk<'a> {
     pub(super) generation: u64,
     /// The gaps that have held records, or may have.
     lost: Vec<Range<Offset>>,
-    /// If the segment has no aborted transactions in its index: the producers whose open transactions have records here.
-    open: Option<HashSet<ProducerId>>,
-    /// The walk has begun in the middle, and `open` does not cover what came before.
-    has_skipped: bool,
     latest_epoch: Option<LeaderEpoch>,
     /// `None` if a file is missing.
     window: Option<Window>,
@@ -77,16 +71,14 @@ impl<'a> Walk<'a> {
         };
         let is_gone = |file: &LazyFile| matches!(fs.stat(&file.path()), Ok(None));
         let mut lacks_an_index = size > 0
-            && (is_gone(segment.offset_index.file()) || is_gone(segment.time_index.file()));
+            && (is_gone(segment.offset_index.file())
+                || is_gone(segment.time_index.file())
+                || segment.has_wrong_txn_index());
         let file = match fs.open_uncached(&segment.log.path()) {
             Ok(file) => Some(file),
             Err(error) if is_out_of_descriptors(&error) => return Err(error),
             Err(_) => None,
         };
-        // An append publishes its batch before it writes the index.
-        drop(log.lock());
-        let has_aborted = segment.txn_index.is_empty().is_ok_and(|is_empty| !is_empty);
-        let file = file.filter(|_| !(has_aborted && is_gone(segment.txn_index.file())));
         lacks_an_index &= file.is_some();
         let earlier = &set.all()[..set.all().len() - segments.len()];
         let previous = earlier.iter().rfind(|it| it.size() > 0);
@@ -103,8 +95,6 @@ impl<'a> Walk<'a> {
             lacks_an_index,
             generation,
             lost: log.gaps_to_fill(),
-            has_skipped: false,
-            open: (!has_aborted).then(HashSet::new),
             latest_epoch: reader.latest_epoch(),
             window: file.map(|file| Window::new(file, size.into())),
             size: size.into(),
@@ -122,7 +112,6 @@ impl<'a> Walk<'a> {
             && let Ok(Some(batch)) = self.segment.find(offset, self.size as u32, Source::Disk)
         {
             (self.position, self.next) = (batch.position, offset.min(batch.header.base_offset()));
-            self.has_skipped = true;
         }
     }
 
@@ -130,7 +119,6 @@ impl<'a> Walk<'a> {
     pub(super) fn rewind(&mut self) {
         (self.position, self.next, self.checked) = (0, self.segment.base(), None);
         self.last_timestamp = self.timestamp_before;
-        self.open.iter_mut().for_each(HashSet::clear);
     }
 
     /// Go back to the start, and take the whole segment for missing.
@@ -157,10 +145,8 @@ impl<'a> Walk<'a> {
                 return self.gap_until(self.end).map(Part::Damage);
             }
             let checked = self.checked.take();
-            match checked.or_else(|| self.batch_at(self.position)) {
-                Some(batch) if self.is_unindexed_abort(&batch) => self.discard(),
-                Some(batch) => break batch,
-                None => {}
+            if let Some(batch) = checked.or_else(|| self.batch_at(self.position)) {
+                break batch;
             }
             if let Some(damage) = self.skip_damage() {
                 return Some(Part::Damage(damage));
@@ -188,43 +174,6 @@ impl<'a> Walk<'a> {
                 batch.size,
             )),
         })
-    }
-
-    /// Whether a batch shows that the transaction index is missing: it aborts records of this segment.
-    fn is_unindexed_abort(&mut self, batch: &FoundBatch) -> bool {
-        let header = batch.header;
-        if self.open.is_none() || !header.is_transactional() {
-            return false;
-        }
-        let window = self.window.as_mut().filter(|_| header.is_control());
-        let is_abort = (window.and_then(|it| it.get(batch.position, batch.size as usize)))
-            .is_some_and(|bytes| is_abort_marker(&header, bytes));
-        if is_abort
-            && std::mem::take(&mut self.has_skipped)
-            && let Ok(file) = self.segment.log.get_once()
-        {
-            let mut scan = BatchScan::headers(&*file, 0, batch.position);
-            self.open = Some(HashSet::new());
-            while let Ok(Some(earlier)) = scan.next() {
-                self.follow_transaction(&earlier.header);
-            }
-        }
-        self.follow_transaction(&header) && is_abort
-    }
-
-    /// Note a batch in `open`. True if it ends a transaction that has records here.
-    fn follow_transaction(&mut self, header: &BatchHeader) -> bool {
-        let Some(open) = self.open.as_mut().filter(|_| header.is_transactional()) else {
-            return false;
-        };
-        if header.is_control() {
-            return open.remove(&header.producer_id());
-        }
-        let start = self.log.reader().local_start_offset();
-        if header.records_count() > 0 && header.base_offset() >= start {
-            open.insert(header.producer_id());
-        }
-        false
     }
 
     /// Skip the offsets below `offset`. Returns those that have held records, or may have.

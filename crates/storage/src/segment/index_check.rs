@@ -8,6 +8,7 @@
 //! The check reads both indexes. It reads batch headers only where the time index has fewer entries than the offset index,
 //! because only there an entry can be missing.
 
+use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -24,18 +25,31 @@ use crate::fs::Source;
 /// partition has several batches in each millisecond, so reading all shorter stretches would mean reading all of it.
 const SHORTEST_STRETCH: u64 = 1024;
 
+/// The cause of a read's failure, with the base offset of the segment.
+#[derive(Debug, thiserror::Error)]
+#[error("the transaction index of the segment {0} does not agree with its batches")]
+pub(crate) struct WrongTxnIndex(pub(crate) Offset);
+
 /// What is known about the indexes of a segment. Those that this process writes are right.
 #[derive(Default)]
 pub(super) struct IndexTrust {
     is_unchecked: AtomicBool,
     is_wrong: AtomicBool,
+    /// The same for the transaction index, which `log/read/abort_check.rs` checks.
+    is_txn_index_inherited: AtomicBool,
+    is_txn_index_wrong: AtomicBool,
+    was_probed: AtomicBool,
 }
 
 impl Clone for IndexTrust {
     fn clone(&self) -> Self {
+        let copy = |flag: &AtomicBool| flag.load(Ordering::Acquire).into();
         Self {
-            is_unchecked: self.is_unchecked.load(Ordering::Acquire).into(),
-            is_wrong: self.is_wrong.load(Ordering::Acquire).into(),
+            is_unchecked: copy(&self.is_unchecked),
+            is_wrong: copy(&self.is_wrong),
+            is_txn_index_inherited: copy(&self.is_txn_index_inherited),
+            is_txn_index_wrong: copy(&self.is_txn_index_wrong),
+            was_probed: copy(&self.was_probed),
         }
     }
 }
@@ -44,6 +58,36 @@ impl Segment {
     /// The indexes were found on disk, and need [`Self::check_indexes`].
     pub(crate) fn doubt_indexes(&self) {
         (self.index_trust.is_unchecked).store(self.size() > 0, Ordering::Release);
+        (self.index_trust.is_txn_index_inherited).store(self.size() > 0, Ordering::Release);
+    }
+
+    pub(crate) fn has_inherited_txn_index(&self) -> bool {
+        (self.index_trust.is_txn_index_inherited).load(Ordering::Acquire)
+    }
+
+    /// The transaction index does not agree with the batches. Unless this process has written it, mark it and return an
+    /// error.
+    pub(crate) fn reject_txn_index(&self) -> Result<(), ReadError> {
+        if !self.has_inherited_txn_index() {
+            return Ok(());
+        }
+        (self.index_trust.is_txn_index_wrong).store(true, Ordering::Release);
+        // Clients retry after an error of the storage, and give up at a corrupt message.
+        Err(io::Error::new(io::ErrorKind::InvalidData, WrongTxnIndex(self.base)).into())
+    }
+
+    /// Whether the transaction index was rejected, or its file was removed or cut while the log was open.
+    pub(crate) fn has_wrong_txn_index(&self) -> bool {
+        self.index_trust.is_txn_index_wrong.load(Ordering::Acquire) || self.txn_index.is_cut()
+    }
+
+    /// Whether a reader has looked for transactions in some of its batches.
+    pub(crate) fn was_probed_for_transactions(&self) -> bool {
+        self.index_trust.was_probed.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_probed_for_transactions(&self) {
+        self.index_trust.was_probed.store(true, Ordering::Relaxed);
     }
 
     /// The indexes were just built from all batches.

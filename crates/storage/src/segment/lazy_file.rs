@@ -138,8 +138,13 @@ impl LazyFile {
     pub(crate) fn len(&self) -> io::Result<u64> {
         match self.slot.peek() {
             Some(file) => file.len(),
-            None => Ok(self.fs.stat(&self.path())?.map_or(0, |stat| stat.len)),
+            None => self.len_by_name(),
         }
+    }
+
+    /// Length of the file that has its name now; 0 if there is none.
+    pub(crate) fn len_by_name(&self) -> io::Result<u64> {
+        Ok(self.fs.stat(&self.path())?.map_or(0, |stat| stat.len))
     }
 
     /// Modification time.

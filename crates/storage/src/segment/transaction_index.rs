@@ -170,6 +170,11 @@ impl TransactionIndex {
                 }
             }
             if read < want {
+                // Only a truncation of the log may shorten the file.
+                if at + (read as u64) < self.len(source)? {
+                    let what = format!("{} has lost entries", self.file.path().display());
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, what));
+                }
                 break;
             }
             at += read as u64;
@@ -185,6 +190,12 @@ impl TransactionIndex {
     /// False if the index is known to be empty. This does not look at the file.
     pub(crate) fn may_exist(&self) -> bool {
         *lock(&self.len) != Some(0)
+    }
+
+    /// Whether the file is gone, or shorter than it was.
+    pub(crate) fn is_cut(&self) -> bool {
+        let known = lock(&self.len).unwrap_or(0);
+        known > 0 && self.file.len_by_name().is_ok_and(|len| len < known)
     }
 
     pub(crate) fn is_empty(&self) -> io::Result<bool> {

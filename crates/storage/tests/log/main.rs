@@ -13,6 +13,8 @@ mod concurrency;
 #[cfg(test)]
 mod crash;
 #[cfg(test)]
+mod derived;
+#[cfg(test)]
 mod faults;
 #[cfg(test)]
 mod follower;

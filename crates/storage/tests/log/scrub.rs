@@ -518,14 +518,12 @@ fn a_transaction_index_that_was_removed_during_a_stop_is_written_again() {
         } else {
             other
         };
-        let before = one.content().1.len();
         // Also if each step of the scrubber reads only one batch.
         let mut steps = (0..one.log.reader().log_end_offset().0).map(Offset);
         assert!(steps.any(|from| scrub(&one.log, from, 1).unwrap().suspect.is_some()));
         one.heal(&[&other]);
         let (batches, aborted) = one.content();
-        assert!(batches == whole.0 && aborted.len() > before);
-        assert!(others_lack_it || aborted.iter().all(|it| whole.1.contains(it)));
+        assert!(batches == whole.0 && aborted == whole.1);
     }
 }
 

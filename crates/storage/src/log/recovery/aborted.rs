@@ -1,4 +1,5 @@
-//! Checks the transaction indexes when a log is opened, and rebuilds those that are damaged.
+//! Derives a transaction index from the batches. A start does so if the index is damaged, or if another index of its
+//! segment is missing. `log/read/abort_check.rs` finds those that look sound but are not.
 //!
 //! A wrong entry hides committed records from consumers and lets compaction remove them. So all of these files are read at
 //! each start, as Apache Kafka does, also below the recovery point and after a clean shutdown: older releases kept the zeros
@@ -8,36 +9,59 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::ids::{Offset, Timestamp};
 
+use super::files::Files;
 use super::{Loading, Rebuild, unless_damaged};
 use crate::error::ReadError;
 use crate::fs::{Source, is_no_space};
+use crate::log::producer_state::ProducerState;
 use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
 use crate::segment::transaction_index::{AbortedTxn, ENTRY_SIZE};
 
 impl Loading<'_> {
-    /// Rebuild the damaged transaction indexes of a log that ends at `end`.
+    /// Rebuild the transaction indexes that are damaged or may be missing, in a log that ends at `end`.
     pub(super) fn mend_transaction_indexes(
         &self,
+        files: &Files,
         snapshots: &mut BTreeSet<Offset>,
         end: Offset,
         now: Timestamp,
     ) -> Result<(), ReadError> {
+        let rebuild = Rebuild {
+            fs: self.fs,
+            dir: &self.dir.get(),
+            segments: &self.segments,
+            config: self.config,
+            reindex_from: None,
+        };
+        // The producers after the previous segment, if that was read. There may be no snapshots to take them from.
+        let mut carried = None;
         let ends = self.segments.iter().skip(1).map(|next| next.base());
         for (segment, end) in self.segments.iter().zip(ends.chain([end])) {
-            let index = &segment.txn_index;
-            if !index.may_exist() {
+            let (index, base, before) = (&segment.txn_index, segment.base(), carried.take());
+            let may_be_missing = segment.size() > 0 && !files.has_indexes(base);
+            if !index.may_exist() && !may_be_missing {
                 continue;
             }
-            let (entries, is_whole) = plausible_entries(segment, end)?;
-            if !is_whole {
+            let (old, is_whole) = plausible_entries(segment, end)?;
+            if !is_whole || may_be_missing {
                 let path = index.file().path();
-                tracing::warn!(path = %path.display(), "damaged transaction index, rebuilding it from the batches");
-                let rebuilt = self.aborted_in(segment, entries, snapshots, now);
-                match rebuilt.and_then(|entries| Ok(index.replace(&entries)?)) {
+                let state = match before.filter(|_| !snapshots.contains(&base)) {
+                    Some(state) => Ok(state),
+                    None => (rebuild.run(snapshots, |at| at <= base, base, now)).map(|it| it.0),
+                };
+                let rebuilt = state.and_then(|state| {
+                    let entries = aborted_in(segment, &old, carried.insert(state))?;
+                    if !is_whole || entries != old {
+                        tracing::warn!(path = %path.display(), "missing or damaged transaction index, rebuilding it from the batches");
+                        index.replace(&entries)?;
+                    }
+                    Ok(())
+                });
+                match rebuilt {
                     Err(ReadError::Io(error)) if !is_no_space(&error) => return Err(error.into()),
                     Err(error) => {
-                        tracing::warn!(path = %path.display(), %error, "cannot rebuild the transaction index: its invalid entries are skipped, and the next start tries again");
+                        tracing::warn!(path = %path.display(), %error, "cannot rebuild the transaction index now: it is checked when it is used");
                     }
                     Ok(()) => {}
                 }
@@ -47,41 +71,36 @@ impl Loading<'_> {
         }
         Ok(())
     }
+}
 
-    /// The aborted transactions whose markers are in `segment`. One of the `old` entries is kept if the batches cannot tell
-    /// more: its transaction began in deleted segments, or its marker is after a damaged batch.
-    fn aborted_in(
-        &self,
-        segment: &Segment,
-        old: Vec<AbortedTxn>,
-        snapshots: &mut BTreeSet<Offset>,
-        now: Timestamp,
-    ) -> Result<Vec<AbortedTxn>, ReadError> {
-        let base = segment.base();
-        let rebuild = Rebuild {
-            fs: self.fs,
-            dir: &self.dir.get(),
-            segments: &self.segments,
-            config: self.config,
-            reindex_from: None,
-        };
-        let (mut state, _) = rebuild.run(snapshots, |at| at <= base, base, now)?;
-        let mut old: BTreeMap<Offset, AbortedTxn> =
-            old.into_iter().map(|txn| (txn.last_offset, txn)).collect();
-        let file = segment.log.get()?;
-        let mut scan = BatchScan::headers(&*file, 0, segment.size().into()).not_below(base);
-        let mut entries = Vec::new();
-        while let Some(batch) = scan.next()? {
-            let (header, marker) = (&batch.header, scan.marker(&batch)?);
-            let rebuilt = state.apply(header, marker).and_then(|it| it.index_entry());
-            let known = old.remove(&header.base_offset()).filter(|txn| {
-                txn.producer_id == header.producer_id() && marker.is_some_and(|it| !it.committed)
-            });
-            entries.extend(rebuilt.or(known));
+/// The aborted transactions whose markers are in `segment`. `state` has the producers before it, and then those after
+/// it. One of the `old` entries is kept if the batches cannot tell more: its transaction began in deleted segments, or
+/// its marker is damaged or after a damaged batch.
+pub(crate) fn aborted_in(
+    segment: &Segment,
+    old: &[AbortedTxn],
+    state: &mut ProducerState,
+) -> Result<Vec<AbortedTxn>, ReadError> {
+    let mut old: BTreeMap<Offset, AbortedTxn> =
+        old.iter().map(|txn| (txn.last_offset, *txn)).collect();
+    let (file, size) = (segment.log.get()?, segment.size().into());
+    let mut scan = BatchScan::headers(&*file, 0, size).not_below(segment.base());
+    let mut entries = Vec::new();
+    while let Some(batch) = scan.next()? {
+        let (header, marker) = (&batch.header, scan.marker(&batch)?);
+        let rebuilt = state.apply(header, marker).and_then(|it| it.index_entry());
+        let known = old.remove(&header.base_offset());
+        let known = known.filter(|txn| txn.producer_id == header.producer_id());
+        if header.is_control() && !scan.has_valid_crc(&batch)? {
+            entries.extend(known);
+        } else {
+            entries.extend(rebuilt.or(known.filter(|_| marker.is_some_and(|it| !it.committed))));
         }
-        entries.extend(old.split_off(&state.end()).into_values());
-        Ok(entries)
     }
+    if scan.position() < size {
+        entries.extend(old.split_off(&state.end()).into_values());
+    }
+    Ok(entries)
 }
 
 /// The entries that the transaction index of a segment can have if the segment ends at `end`, and whether the file has

@@ -14,7 +14,10 @@ use crate::log::journal_mark::MARK_SUFFIX;
 use crate::log::leader_epoch;
 use crate::log::producer_state::snapshot;
 use crate::segment::lazy_file::LogPath;
-use crate::segment::{LOG_SUFFIX, SUFFIXES, Segment, TXN_INDEX_SUFFIX, file_name, parse_offset};
+use crate::segment::{
+    INDEX_SUFFIX, LOG_SUFFIX, SUFFIXES, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, file_name,
+    parse_offset,
+};
 
 /// Suffix of a file renamed for deletion.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
@@ -41,6 +44,14 @@ pub(crate) struct Files {
     pub(crate) snapshots: BTreeSet<Offset>,
     /// Some of the files are symbolic links, perhaps to another disk.
     pub(crate) linked: bool,
+}
+
+impl Files {
+    /// Whether the segment had its offset index and its time index.
+    pub(super) fn has_indexes(&self, base: Offset) -> bool {
+        let has = |suffix| self.names.contains(&file_name(base, suffix));
+        has(INDEX_SUFFIX) && has(TIME_INDEX_SUFFIX)
+    }
 }
 
 /// Complete or revert interrupted operations as Kafka's `LogLoader` does, and list the remaining files.

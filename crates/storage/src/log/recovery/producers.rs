@@ -45,12 +45,7 @@ impl Loading<'_> {
                 }
             }
         }
-        let had_snapshots = !snapshots.is_empty();
-        self.mend_transaction_indexes(&mut snapshots, end, now)?;
-        if self.opening.clean && !had_snapshots {
-            // Old versions of Kafka write no snapshot if there are no producers.
-            return Ok((ProducerState::starting_at(end), snapshots));
-        }
+        self.mend_transaction_indexes(files, &mut snapshots, end, now)?;
         // The transaction indexes are durable only below the recovery point, and are rebuilt from there.
         let reindex_from = (!self.opening.clean).then_some(durable);
         // A snapshot at a later offset cannot be used, because the index entries before it would not be rebuilt.

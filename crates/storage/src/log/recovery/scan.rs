@@ -290,7 +290,7 @@ impl Loading<'_> {
 
 impl Segment {
     /// Whether a segment file, which may have any name, has nothing but whole batches with valid CRCs.
-    pub(super) fn is_intact(file: &dyn crate::fs::File, base: Offset) -> io::Result<bool> {
+    pub(crate) fn is_intact(file: &dyn crate::fs::File, base: Offset) -> io::Result<bool> {
         let len = file.len()?;
         let mut scan = BatchScan::whole(file, 0, len).not_below(base);
         while let Some(batch) = scan.next()? {
