@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::api::encode_request_of_node;
 use ottla_protocol::kafka_protocol::protocol::Request;
 use ottla_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
@@ -285,4 +286,47 @@ async fn connections_over_the_connection_rate_of_an_address_are_delayed_and_clos
         .await
         .call(3, &ApiVersionsRequest::default())
         .await;
+}
+
+#[tokio::test]
+async fn only_a_node_with_the_permission_of_a_follower_is_free_of_quotas() {
+    const ACLS: [(&str, &str); 2] = [
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let broker = TestBroker::start_with(&ACLS).await;
+    let mut admin = broker.client().await;
+    admin.create_topic("t", 1, &[]).await;
+    admin.produce("t", 0, record_of(12_000)).await;
+    broker
+        .set_quota(ME, "consumer_byte_rate", Some(1000.0))
+        .await;
+    let is_throttled = async |claims_to_be_node: bool| {
+        let mut client = broker.client().await;
+        if claims_to_be_node {
+            let greeting = encode_request_of_node(3, 7, "any", &ApiVersionsRequest::default());
+            client.send_raw(&greeting.unwrap()).await;
+            client.receive_raw().await.unwrap();
+        }
+        let fetch = fetch_request("t", &[(0, 0)], 1 << 20).with_replica_id((-2).into());
+        client.call(12, &fetch).await.throttle_time_ms > 0
+    };
+    assert!(!is_throttled(true).await);
+    assert!(is_throttled(false).await);
+
+    // With this ACL, the cluster's other operations are no longer open to everybody.
+    let describe_cluster = create_acls_request::AclCreation::default()
+        .with_resource_type(4)
+        .with_resource_name("kafka-cluster".into())
+        .with_resource_pattern_type(3)
+        .with_principal("User:ANONYMOUS".into())
+        .with_host("*".into())
+        .with_operation(8)
+        .with_permission_type(3);
+    let create = CreateAclsRequest::default().with_creations(vec![describe_cluster]);
+    assert_eq!(admin.call(3, &create).await.results[0].error_code, 0);
+    assert!(is_throttled(true).await);
 }

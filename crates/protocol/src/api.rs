@@ -225,6 +225,34 @@ pub fn encode_request<R: Request>(
     )
 }
 
+/// The tagged field of a request header with which a node of a cluster says that it is no client. No library for
+/// clients sets it, and Apache Kafka skips it.
+#[doc(hidden)]
+pub const NODE_TAG: i32 = 10_000;
+
+/// As [`encode_request`], with [`NODE_TAG`]. The version must be a flexible one.
+///
+/// # Errors
+/// The request cannot be encoded in this version.
+#[doc(hidden)]
+pub fn encode_request_of_node<R: Request>(
+    version: i16,
+    correlation_id: i32,
+    client_id: &str,
+    request: &R,
+) -> Result<Bytes, EncodeError> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some(client_id.to_owned().into()))
+        .with_unknown_tagged_field(NODE_TAG, Bytes::new());
+    encode_frame(R::KEY, version, client_id.len(), &|frame, version| {
+        header.encode(frame, TAGGED_HEADER)?;
+        request.encode(frame, version)
+    })
+}
+
 /// [`encode_request`] for all types of requests.
 #[inline(never)]
 fn request_frame(

@@ -301,3 +301,15 @@ fn a_replica_that_has_missed_a_tombstone_copies_the_log_again() {
     healthy(&nodes[0]);
     assert!(!has_key(&nodes[2]));
 }
+
+#[test]
+fn client_quotas_do_not_hold_up_a_repair() {
+    let (nodes, _) = filled();
+    let whole = segments(&log_dir(&nodes[0]));
+    flip(&nodes[0], 1);
+    remove(&nodes[0], 2);
+    let quota = "quota set --default-client-id consumer_byte_rate=1KB";
+    nodes[0].ask(quota, "").unwrap();
+    drop(nodes[0].ask("cluster scrub --start", ""));
+    are_equal(&nodes, &whole);
+}

@@ -112,7 +112,7 @@ pub(super) const API: Api = Api {
 /// report the throttle time; the client is still muted when it exceeds its produce quota.
 fn throttle_time_ms(broker: &Broker, context: &RequestContext<'_>, acks: i16) -> i32 {
     let quotas = broker.quotas();
-    if let Some(limit) = quotas.limit(QuotaKind::Produce, &context.client_of_quotas()) {
+    if let Some(limit) = context.limit(quotas, QuotaKind::Produce) {
         let ms = quotas.record(&limit, context.size as f64, quotas.now_ms());
         context.throttle.raise(QuotaKind::Produce, ms);
     }

@@ -88,7 +88,7 @@ impl Answer {
     fn throttle(&mut self, broker: &Broker, context: &RequestContext<'_>) {
         let quotas = broker.quotas();
         context.throttle_time_ms(quotas);
-        if let Some(limit) = quotas.limit(QuotaKind::Fetch, &context.client_of_quotas()) {
+        if let Some(limit) = context.limit(quotas, QuotaKind::Fetch) {
             let bytes: u64 = self.records.iter().map(|(len, _)| u64::from(*len)).sum();
             let ms = quotas.record(&limit, bytes as f64, quotas.now_ms());
             context.throttle.raise(QuotaKind::Fetch, ms);

@@ -15,6 +15,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ use crate::request::response::{DeferredReply, Part, Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
 use crate::request::{ConnectionContext, RequestContext, Waited};
 use crate::security::sasl::AuthenticationError;
+use crate::security::{Operation, Resource};
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
 use authentication::OpenSession;
@@ -168,6 +170,7 @@ struct Request {
 struct Handled {
     reply: Reply,
     client_id: Option<StrBytes>,
+    is_of_node: bool,
     fetched_by: Option<FetchedBy>,
     remote: Duration,
     throttle: Duration,
@@ -412,6 +415,7 @@ impl Connection {
         let Handled {
             reply,
             client_id,
+            is_of_node,
             fetched_by,
             remote,
             throttle,
@@ -448,7 +452,8 @@ impl Connection {
                     handled = Instant::now();
                 }
                 self.send_buffer.fit(&self.stream, || size_of_reply(&reply));
-                self.send_within_quota(reply, api, client_id).await?;
+                let is_exempt = api.is_exempt || is_of_node;
+                self.send_within_quota(reply, is_exempt, client_id).await?;
                 let sent = Instant::now();
                 self.just_answered = Some(sent);
                 self.count(&request, sent - handled);
@@ -524,11 +529,11 @@ impl Connection {
     async fn send_within_quota(
         &self,
         reply: Reply,
-        api: &Api,
+        is_exempt: bool,
         client_id: Option<StrBytes>,
     ) -> Result<(), Closed> {
         let quotas = self.broker.quotas();
-        if !quotas.is_set(QuotaKind::Request) || api.is_exempt {
+        if !quotas.is_set(QuotaKind::Request) || is_exempt {
             return self.send(reply).await.map_err(Closed::Send);
         }
         let time = ThreadTime::default();
@@ -579,16 +584,20 @@ impl Connection {
     ) -> Result<Handled, RequestError> {
         relay::assert_not_guest();
         let mut body = frame.bytes.clone();
+        let claims_to_be_node = &self.context.claims_to_be_node;
         // The header of an unknown version can be decoded only up to its fixed part; only ApiVersions is handled in that
         // case.
         let client_id = if api.serves(prefix.api_version) {
-            api::decode_request_header(&mut body)
-                .map_err(RequestError::Undecodable)?
-                .client_id
+            let header = api::decode_request_header(&mut body);
+            let header = header.map_err(RequestError::Undecodable)?;
+            if header.unknown_tagged_fields.contains_key(&api::NODE_TAG) {
+                claims_to_be_node.store(true, Ordering::Relaxed);
+            }
+            header.client_id
         } else {
             None
         };
-        let context = RequestContext {
+        let mut context = RequestContext {
             connection: &self.context,
             api: api.name,
             client_id,
@@ -597,8 +606,16 @@ impl Connection {
             waited: Waited::default(),
             thread_time: ThreadTime::default(),
             throttle: Throttle::default(),
+            is_of_node: false,
             fetched_by: OnceLock::new(),
         };
+        // It needs the permission with which it could fetch as a follower, which no client quota limits either.
+        context.is_of_node = claims_to_be_node.load(Ordering::Relaxed)
+            && (self.broker).authorize_quietly(
+                &context,
+                Operation::ClusterAction,
+                Resource::Cluster,
+            );
         let quotas = self.broker.quotas();
         let answer = (api.run)(&self.broker, &context, prefix.api_version, body);
         let reply = match quotas.is_set(QuotaKind::Request) {
@@ -618,6 +635,7 @@ impl Connection {
             reply,
             remote: context.waited.total(),
             client_id: context.client_id,
+            is_of_node: context.is_of_node,
             fetched_by: context.fetched_by.into_inner(),
             throttle,
         })

@@ -40,6 +40,8 @@ pub struct ClientConfig {
     /// Takes the place of `credentials` for OAUTHBEARER.
     pub(super) token: Option<TokenFile>,
     pub(super) warnings: Vec<String>,
+    /// The connections are a node's own, to which no client quota applies.
+    pub(super) is_node: bool,
 }
 
 /// Why a client cannot use its configuration. Names the key, never a secret.
@@ -57,6 +59,7 @@ impl ClientConfig {
             credentials: None,
             token: None,
             warnings: Vec::new(),
+            is_node: false,
         }
     }
 
@@ -147,6 +150,7 @@ impl ClientConfig {
             credentials,
             token,
             warnings,
+            is_node: false,
         })
     }
 }

@@ -14,7 +14,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use ottla_protocol::ResponseError;
-use ottla_protocol::api::{DecodeError, EncodeError, decode_response, encode_request};
+use ottla_protocol::api::{
+    DecodeError, EncodeError, decode_response, encode_request, encode_request_of_node,
+};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, SaslAuthenticateRequest, SaslHandshakeRequest,
@@ -114,7 +116,7 @@ impl Connection {
             requests,
             fault,
         };
-        connection.versions = connection.ask_versions().await?;
+        connection.versions = connection.ask_versions(config.is_node).await?;
         let lifetime = match (&config.credentials, &config.token) {
             (Some(credentials), _) => connection.log_in(credentials).await?,
             (None, Some(token)) => connection.log_in_with_token(token.clone()).await?,
@@ -262,12 +264,18 @@ impl Connection {
     }
 
     /// Ask for the versions of all APIs. A broker that is older than the request answers in version 0, with an error.
-    async fn ask_versions(&self) -> Result<BTreeMap<i16, (i16, i16)>, ClientError> {
+    async fn ask_versions(&self, is_node: bool) -> Result<BTreeMap<i16, (i16, i16)>, ClientError> {
         const NEWEST: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
             .with_client_software_version(StrBytes::from_static_str(version::VERSION));
-        let mut frame = self.send_raw(&request, NEWEST, REQUEST_LIMIT)?.await?;
+        let encode = if is_node {
+            encode_request_of_node::<ApiVersionsRequest>
+        } else {
+            encode_request
+        };
+        let sent = self.send_frame(&|id| encode(NEWEST, id, CLIENT_ID, &request), REQUEST_LIMIT);
+        let mut frame = sent?.await?;
         let code = frame.get(4..6).map(|mut code| code.get_i16());
         let mut response: ApiVersionsResponse = match code {
             Some(code) if code == ResponseError::UnsupportedVersion.code() => {

@@ -33,7 +33,7 @@ impl ClientConfig {
     ) -> Result<Self, ConfigFileError> {
         let listener = config.inter_broker_listener().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.inter.broker.protocol";
-        of_listener(config, overrides, &listener, mechanism, Vec::new())
+        of_listener(config, overrides, &listener, mechanism, Vec::new()).map(Self::of_node)
     }
 
     /// For connections to the controllers, on the first of `controller.listener.names`.
@@ -55,7 +55,14 @@ impl ClientConfig {
         let listener = config.controller_listener().map_err(ConfigFileError)?;
         let controllers = config.controllers().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.controller.protocol";
-        of_listener(config, overrides, &listener, mechanism, controllers)
+        of_listener(config, overrides, &listener, mechanism, controllers).map(Self::of_node)
+    }
+
+    fn of_node(self) -> Self {
+        Self {
+            is_node: true,
+            ..self
+        }
     }
 
     /// For a command beside the broker with `config`. It connects as another broker would. A node that has no login for
@@ -152,6 +159,7 @@ fn of_listener(
         credentials,
         token: None,
         warnings: Vec::new(),
+        is_node: false,
     })
 }
 

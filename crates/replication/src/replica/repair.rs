@@ -18,6 +18,7 @@ use ottla_storage::scrub::{
     Damage, DamageKind, Examined, Fetched, Mended, Replicas, examine, mend, with_missing_files,
 };
 use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
 
 use crate::client::{Brokers, Lane};
 use crate::computation::spawn;
@@ -34,6 +35,8 @@ const FETCH_VERSION: i16 = 13;
 pub const READING_BROKER: i32 = -2;
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for which a fetch is repeated while a quota holds it back.
+const THROTTLED_TIMEOUT: Duration = Duration::from_secs(60);
 /// One partition gets at most this many examinations in a row.
 const STEPS: usize = 64;
 
@@ -53,12 +56,23 @@ pub type Fetch = Box<dyn Fn(BrokerId, &FetchRequest) -> Option<PartitionData> + 
 pub fn fetch_from(brokers: Option<Arc<Brokers>>, shutdown: Shutdown) -> Fetch {
     let runtime = Handle::current();
     Box::new(move |broker, request| {
-        let answer = brokers
-            .as_ref()?
-            .call(broker, Lane::Status, request, FETCH_VERSION);
+        let brokers = brokers.as_ref()?;
+        let answer = async {
+            loop {
+                let answer = brokers.call(broker, Lane::Status, request, FETCH_VERSION);
+                let response = timeout(FETCH_TIMEOUT, answer).await.ok()?.ok()?;
+                // Apache Kafka and older releases apply client quotas, and then send no records.
+                match u64::try_from(response.throttle_time_ms) {
+                    Ok(ms @ 1..) if response.responses.is_empty() => {
+                        sleep(Duration::from_millis(ms).min(FETCH_TIMEOUT)).await;
+                    }
+                    _ => return Some(response),
+                }
+            }
+        };
         let response = spawn::block_on(&runtime, async {
             tokio::select! {
-                answer = tokio::time::timeout(FETCH_TIMEOUT, answer) => answer.ok()?.ok(),
+                answer = timeout(THROTTLED_TIMEOUT, answer) => answer.ok()?,
                 () = shutdown.requested() => None,
             }
         });

@@ -34,7 +34,7 @@ pub(super) fn of_follower(broker: &Broker, max_bytes: i32) -> u32 {
 /// The most bytes that the client's quota ever allows at once (`ClientQuotaManager.getMaxValueInQuotaWindow`).
 fn max_bytes_within_quota(broker: &Broker, context: &RequestContext<'_>) -> i32 {
     let quotas = broker.quotas();
-    let limit = quotas.limit(QuotaKind::Fetch, &context.client_of_quotas());
+    let limit = context.limit(quotas, QuotaKind::Fetch);
     limit.map_or(i32::MAX, |limit| quotas.most_at_once(&limit) as i32)
 }
 
@@ -51,7 +51,7 @@ impl Fetched {
     ) -> Result<(), EncodeError> {
         let quotas = broker.quotas();
         let throttle_ms = context.throttle_time_ms(quotas);
-        let limit = quotas.limit(QuotaKind::Fetch, &context.client_of_quotas());
+        let limit = context.limit(quotas, QuotaKind::Fetch);
         let Some(limit) = limit else {
             self.throttle(throttle_ms);
             return Ok(());
