@@ -249,6 +249,20 @@ async fn old_segments_leave_the_disk_and_are_read_and_searched_in_the_tier() {
 }
 
 #[tokio::test]
+async fn a_corrupt_segment_is_copied_only_when_no_replica_can_mend_it() {
+    use std::os::unix::fs::FileExt;
+    let node = Node::start(&[]).await;
+    node.write(0..5).await;
+    let segment = node.broker.data_dir().join("t-0/00000000000000000000.log");
+    let segment = std::fs::File::options().write(true).open(segment).unwrap();
+    segment.write_all_at(b"?", 5000).unwrap();
+    node.write(5..11).await;
+    node.wait_for_segments(1).await;
+    let damaged = node.broker.metric("ottla_replicas_damaged").await;
+    assert_eq!(damaged, Some(1.0));
+}
+
+#[tokio::test]
 async fn a_fetch_serves_all_its_remote_partitions_within_its_limit() {
     let node = Node::start(&[]).await;
     let mut client = node.broker.client().await;

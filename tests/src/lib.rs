@@ -2,7 +2,7 @@
 
 pub mod client;
 pub mod groups;
-mod port;
+pub mod port;
 pub mod process;
 pub mod quorum;
 pub mod records;

@@ -11,14 +11,16 @@ const COUNT: u32 = 10_000;
 
 /// A TCP port on loopback that no other test gets until this is dropped, not even in another process.
 #[derive(Debug)]
-pub(crate) struct Port {
-    pub(crate) address: SocketAddr,
+pub struct Port {
+    /// The address on loopback.
+    pub address: SocketAddr,
     /// The UDP port of the same number serves as the lock. The system releases it even if the process is killed.
     _lock: UdpSocket,
 }
 
 impl Port {
-    pub(crate) fn reserve() -> Self {
+    /// Take a free port.
+    pub fn reserve() -> Self {
         // A port is used again as late as possible, because the peers of its last node may still connect to it.
         static TRIED: AtomicU32 = AtomicU32::new(0);
         let start = std::process::id() % 25 * (COUNT / 25);

@@ -93,6 +93,11 @@ pub trait Replica {
     fn visible_end(&self) -> io::Result<Offset>;
     /// Advance the log start offset, or roll the active segment.
     fn expire(&self, expiry: Expiry) -> io::Result<()>;
+    /// Have the segment with this base offset examined, because it cannot be copied as it is. True if its damage is
+    /// known, and no replica has a better copy.
+    fn report_damage(&self, _base: Offset) -> bool {
+        true
+    }
     /// Apply the retention to `records`, which are those of both tiers. By default, expired batches are deleted at once.
     fn apply_retention(&self, records: &dyn RetainedLog) -> io::Result<()> {
         let (reader, limits) = (self.log().reader(), self.policy().retention);

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use ottla_tests::port::Port;
+
 use super::*;
 
 const RECORDS: usize = 400;
@@ -312,4 +314,82 @@ fn client_quotas_do_not_hold_up_a_repair() {
     nodes[0].ask(quota, "").unwrap();
     drop(nodes[0].ask("cluster scrub --start", ""));
     are_equal(&nodes, &whole);
+}
+
+/// Change the byte in the middle of `bytes`, which the first segment in `dir` has.
+fn corrupt(dir: &std::path::Path, bytes: &[u8]) {
+    use std::os::unix::fs::FileExt;
+    let (name, content) = &segments(dir)[0];
+    let at = content.windows(bytes.len()).position(|it| it == bytes);
+    let file = fs::OpenOptions::new().write(true).open(dir.join(name));
+    let position = (at.unwrap() + bytes.len() / 2) as u64;
+    file.unwrap().write_all_at(b"?", position).unwrap();
+}
+
+#[test]
+fn a_coordinator_has_its_corrupt_replica_mended_and_then_loads_it() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    (nodes.iter_mut()).for_each(|node| node.set("offsets.topic.num.partitions=1"));
+    start(&mut nodes);
+    create(&nodes[0], "t", 3);
+    write(&nodes[0], "a");
+    let groups = ["first-group", "second-group", "third-group"];
+    for group in groups {
+        let line = format!("group reset-offsets {group} --topic t --to 1 --execute");
+        eventually(|| nodes[0].ask(&line, ""));
+    }
+    stop(&mut nodes);
+    // Whichever leads has a batch that can be decoded, but names another group.
+    for (node, group) in nodes.iter().zip(groups) {
+        corrupt(
+            &node.data_dir().join("__consumer_offsets-0"),
+            group.as_bytes(),
+        );
+    }
+    start(&mut nodes);
+    eventually(|| {
+        let listed = nodes[0].ask("group list", "")?;
+        let has_all = groups.iter().all(|group| listed.contains(group));
+        has_all.then_some(()).ok_or(listed.clone())
+    });
+    healthy(&nodes[0]);
+}
+
+#[test]
+fn the_schema_registry_has_its_corrupt_topic_mended() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    let ports = [(); 3].map(|()| Port::reserve());
+    for (node, port) in nodes.iter_mut().zip(&ports) {
+        node.set(&format!("ottla.schema.registry.listener={}", port.address));
+    }
+    start(&mut nodes);
+    let schema = nodes[0].data_dir().with_file_name("schema.avsc");
+    fs::write(&schema, "\"string\"").unwrap();
+    let subjects = ["first-subject", "second-subject", "third-subject"];
+    for subject in subjects {
+        eventually(|| {
+            let url = format!("http://{}", ports[0].address);
+            let mut register = Command::new(OTTLA);
+            register.args(["schema", "register", "-r", &url, subject]);
+            let output = register.arg(&schema).output().unwrap();
+            output
+                .status
+                .success()
+                .then_some(())
+                .ok_or(format!("{output:?}"))
+        });
+    }
+    stop(&mut nodes);
+    for (node, subject) in nodes.iter().zip(subjects) {
+        corrupt(&node.data_dir().join("_schemas-0"), subject.as_bytes());
+    }
+    start(&mut nodes);
+    for node in &nodes {
+        eventually(|| {
+            let current = metric(node, "ottla_schema_registry_current");
+            (current.as_deref() == Some("1"))
+                .then_some(())
+                .ok_or(format!("{current:?}"))
+        });
+    }
 }

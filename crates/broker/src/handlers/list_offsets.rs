@@ -219,7 +219,8 @@ async fn find(
     query: &ListOffsetsPartition,
 ) -> Result<Found, ResponseError> {
     let visible = partition.visible(broker.clock().as_ref()).await;
-    let visible = visible.map_err(|error| error_code::of_read(&error))?;
+    let failed = |error| partition.report_read_failure(partition.offsets().high_watermark, &error);
+    let visible = visible.map_err(failed)?;
     let end = match view.isolation {
         Some(isolation) => visible.offsets.end_for(isolation),
         None => partition.reader().log_end_offset(),
@@ -322,6 +323,7 @@ async fn search(
             if let Some(suppressed) = FAILURES.pass(broker.now()) {
                 tracing::warn!(partition = %partition.id, timestamp, %error, suppressed, "offset lookup failed");
             }
+            partition.report_damage(from, &error);
             Err(error_code::of_read(&error))
         }
         Err(_) => Err(ResponseError::UnknownServerError),

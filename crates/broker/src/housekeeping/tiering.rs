@@ -167,6 +167,11 @@ impl Replica for TieredReplica {
         self.partition.log()
     }
 
+    fn report_damage(&self, base: Offset) -> bool {
+        self.partition.suspect(base);
+        self.partition.is_beyond_repair(base)
+    }
+
     fn policy(&self) -> Policy {
         self.policy
     }

@@ -330,8 +330,8 @@ impl Reader {
 
 fn damaged(at: Offset, leader: BrokerId) -> String {
     format!(
-        "The topic {TOPIC} is damaged at offset {at} on its leader, broker {leader}. Stop that broker, and check it \
-         with `ottla log verify`"
+        "The topic {TOPIC} is damaged at offset {at} on its leader, broker {leader}. `ottla cluster status` tells \
+         whether it can be mended"
     )
 }
 

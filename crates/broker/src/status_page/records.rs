@@ -160,6 +160,11 @@ fn read(cluster: &Cluster<'_>, topic: &Topic, query: &Query) -> Result<Outcome, 
         for (part, sum) in outcome.offsets.iter_mut().enumerate() {
             *sum = sum.saturating_add(bounds[part + 1] - bounds[part]);
         }
+        if cursor.error.is_some()
+            && let Ok(replica) = topic.replica(PartitionIndex(cursor.partition))
+        {
+            replica.suspect(Offset(ends[number]));
+        }
         let note = cursor.error.map(Note::Unreadable);
         outcome
             .notes

@@ -1,7 +1,7 @@
 //! Loading a shard: reads its partition from the start and replays every record.
 //!
 //! Records of unknown types are skipped, as in Kafka. A record of a known type that cannot be decoded, or a corrupt
-//! batch, aborts the load, because the state would no longer match the log.
+//! batch, aborts the load, because the state would no longer match the log. Damage makes the replica suspect.
 
 use std::io;
 
@@ -40,6 +40,9 @@ pub enum LoadError {
         /// What is wrong with it.
         reason: RecordError,
     },
+    /// The checksum of a batch does not match.
+    #[error("the batch at offset {0} is corrupt: its checksum does not match")]
+    Checksum(Offset),
     /// A range of the log ends in the middle of a batch.
     #[error("the log ends in the middle of a batch")]
     Torn,
@@ -57,7 +60,7 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// Whether a retry may succeed, as after running out of file descriptors. A corrupt log is never retried.
+    /// Whether a retry may succeed although the log has not changed, as after running out of file descriptors.
     pub fn is_retriable(&self) -> bool {
         use io::ErrorKind::{InvalidData, UnexpectedEof};
         match self {
@@ -93,7 +96,7 @@ pub fn load<S: Shard>(
     let end = partition.reader().log_end_offset();
     loop {
         let slice = partition.reader().read(next, end, READ_BYTES, true);
-        let slice = slice.inspect_err(|_| partition.suspect(next))?;
+        let slice = slice.inspect_err(|error| _ = partition.report_damage(next, error))?;
         if slice.len == 0 {
             return Ok(loaded);
         }
@@ -126,8 +129,8 @@ pub fn read_range(range: &FileRange) -> io::Result<Bytes> {
     Ok(bytes.into())
 }
 
-/// The batches in these bytes: header and body. Messages of the formats v0 and v1 are converted to batches. Ends with
-/// the first error.
+/// The batches in these bytes, with valid checksums: header and body. Messages of the formats v0 and v1 are converted
+/// to batches. Ends with the first error.
 pub fn batches(mut bytes: Bytes) -> impl Iterator<Item = Result<(BatchHeader, Bytes), LoadError>> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {
@@ -139,6 +142,10 @@ pub fn batches(mut bytes: Bytes) -> impl Iterator<Item = Result<(BatchHeader, By
             return Some(Err(LoadError::Torn));
         };
         let batch = bytes.split_to(size);
+        if !header.matches_crc(&batch) {
+            bytes.clear();
+            return Some(Err(LoadError::Checksum(header.base_offset())));
+        }
         Some(match ValidBatch::from_stored(header, &batch) {
             Ok(new) => Ok((*new.header(), new.body().clone())),
             Err(reason) => {

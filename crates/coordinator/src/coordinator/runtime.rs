@@ -329,7 +329,7 @@ impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
 }
 
 /// Load a shard and run it. A shard that panics is reloaded from its partition: only its pending requests fail, and
-/// its groups or transactions stay available.
+/// its groups or transactions stay available. A load that fails is repeated, at the latest when a segment was mended.
 async fn serve<S: Shard>(
     new_task: impl Fn() -> ShardTask<S>,
     mut calls: mpsc::Receiver<Call<S>>,
@@ -342,6 +342,7 @@ async fn serve<S: Shard>(
         status.set(LOADING);
         let task = new_task();
         let partition = Arc::clone(&task.partition);
+        let mends = partition.log().mends();
         let work = async {
             let task = task.load(load_permits).await?;
             status.failure.store(None);
@@ -353,14 +354,18 @@ async fn serve<S: Shard>(
         match AssertUnwindSafe(work).catch_unwind().await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => {
-                let retried = error.is_retriable();
                 if status.fail(&error.to_string()) {
-                    ottla_runtime::error!(partition = %partition.id, %error, retried, "failed to load {}: this partition has no active coordinator", S::KIND);
+                    ottla_runtime::error!(partition = %partition.id, %error, "failed to load {}: this partition has no active coordinator", S::KIND);
                 }
-                if !retried {
-                    return;
+                if !error.is_retriable() {
+                    backoff = MAX_LOAD_BACKOFF;
                 }
-                tokio::time::sleep(backoff).await;
+                let mended = async {
+                    while partition.log().mends() == mends {
+                        tokio::time::sleep(INITIAL_LOAD_BACKOFF).await;
+                    }
+                };
+                let _or_due = tokio::time::timeout(backoff, mended).await;
                 backoff = (backoff * 2).min(MAX_LOAD_BACKOFF);
             }
             Err(_) => {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_health::{OttlaHealthRequest, SuspectOffset};
 use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::{Request, StrBytes};
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -12,6 +13,7 @@ use ottla_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName};
 use ottla_protocol::record::ValidBatch;
+use ottla_protocol::record::stored::split_stored;
 use ottla_tiering::host::Fetched;
 
 use super::loader::read_range;
@@ -52,11 +54,29 @@ pub fn read_own(own: &Partition, from: Offset) -> io::Result<Fetched> {
     if from >= fetched.end {
         return Ok(fetched);
     }
-    let slice = (own.reader()).read(from.max(offsets.log_start), fetched.end, READ_BYTES, true);
+    let from = from.max(offsets.log_start);
+    let slice = (own.reader()).read(from, fetched.end, READ_BYTES, true);
+    let slice = slice.inspect_err(|error| _ = own.report_damage(from, error));
     for range in &slice.map_err(io::Error::other)?.ranges {
-        fetched.batches.extend_from_slice(&read_range(range)?);
+        let bytes = read_range(range).inspect_err(|_| own.suspect(from))?;
+        fetched.batches.extend_from_slice(&bytes);
+    }
+    if let Some(offset) = first_damage(&fetched.batches, from) {
+        own.suspect(offset);
     }
     Ok(fetched)
+}
+
+/// The offset of the first corrupt batch among those that were read from `from` on. The last one may be cut off.
+fn first_damage(mut bytes: &[u8], from: Offset) -> Option<Offset> {
+    let mut next = None;
+    while let Some((header, batch, rest)) = split_stored(bytes) {
+        if !header.matches_crc(batch) {
+            return next.or(Some(from));
+        }
+        (bytes, next) = (rest, Some(header.next_offset()));
+    }
+    (next.is_none() && !bytes.is_empty()).then_some(from)
 }
 
 /// Wait until a batch that this broker has appended is committed.
@@ -135,7 +155,28 @@ impl TopicClient<'_> {
         check(data.error_code)?;
         let records = data.records.as_ref().filter(|records| !records.is_empty());
         let batches = records.ok_or_else(no_answer)?.to_vec();
+        if let Some(offset) = first_damage(&batches, from) {
+            self.tell_leader_of_damage(PartitionIndex(partition), offset)
+                .await;
+        }
         Ok(Fetched { batches, end })
+    }
+
+    /// A leader does not check the batches that it sends. The next read tells it again if this fails.
+    async fn tell_leader_of_damage(&self, partition: PartitionIndex, offset: Offset) {
+        let suspect = self
+            .partitions
+            .topic(self.topic)
+            .map(|topic| SuspectOffset {
+                topic_id: topic.id,
+                partition,
+                offset,
+            });
+        let request = OttlaHealthRequest {
+            suspects: Vec::from_iter(suspect),
+            ..Default::default()
+        };
+        drop(self.call(partition.0, &request, 0).await);
     }
 
     async fn list_offset(&self, partition: i32, timestamp: i64) -> io::Result<Offset> {

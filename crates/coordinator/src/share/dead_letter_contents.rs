@@ -37,16 +37,22 @@ impl Contents {
                 READ_BYTES,
                 true,
                 Source::Disk,
-            )?;
+            );
+            let slice = slice.inspect_err(|error| _ = partition.report_damage(next, error))?;
             if slice.len == 0 {
                 break;
             }
             for range in &slice.ranges {
-                for batch in batches(read_range(range)?) {
+                let read =
+                    read_range(range).inspect_err(|_| partition.suspect(Offset(contents.end)));
+                for batch in batches(read?) {
+                    let batch = batch.inspect_err(|_| partition.suspect(Offset(contents.end)));
                     let (header, body) = match batch {
-                        Err(LoadError::Batch { offset, reason }) => {
-                            ottla_runtime::warn!(partition = %partition.id, %offset, error = %reason, "dead letters have no keys and values of a corrupt batch");
-                            contents.end = offset.0 + 1;
+                        Err(
+                            error @ (LoadError::Batch { offset, .. } | LoadError::Checksum(offset)),
+                        ) => {
+                            ottla_runtime::warn!(partition = %partition.id, %offset, %error, "dead letters have no keys and values of a corrupt batch");
+                            contents.end = offset.0.max(contents.end) + 1;
                             continue 'read;
                         }
                         batch => batch?,

@@ -18,7 +18,6 @@ use super::share_partition_handle::SharePartitionHandle;
 use super::share_partition_manager::SharePartitionManager;
 use crate::computation::relay;
 use crate::coordinator::share::message::SharePartitionKey;
-use crate::error_code;
 use crate::partition::Partition;
 use crate::partition::batch_fetch::FetchedBatches;
 use crate::partition::delayed_fetch::FetchParams;
@@ -272,7 +271,9 @@ impl SharePartitionManager {
         attempt: &mut Attempt,
     ) -> Result<Option<Found>, ResponseError> {
         let visible = partition.visible(self.dependencies.clock.as_ref()).await;
-        let visible = visible.map_err(|error| error_code::of_read(&error))?;
+        let failed =
+            |error| partition.report_read_failure(partition.offsets().high_watermark, &error);
+        let visible = visible.map_err(failed)?;
         let (settings, now) = (&request.settings, self.now());
         let log_start = visible.offsets.log_start;
         let (range, expired) = shared.next_fetch(settings, log_start, max_records, now);

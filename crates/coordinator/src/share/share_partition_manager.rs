@@ -34,7 +34,6 @@ use crate::config::state_budget::StateKind;
 use crate::config::{BrokerConfig, dynamic_group};
 use crate::coordinator::share::coordinator::ShareCoordinator;
 use crate::coordinator::share::message::{self, SharePartitionKey, StateError, StateUpdate};
-use crate::error_code;
 use crate::lock::lock;
 use crate::metadata::service::MetadataService;
 use crate::partition::Partition;
@@ -283,10 +282,9 @@ impl SharePartitionManager {
         reset: OffsetReset,
     ) -> Result<Offset, ResponseError> {
         let clock = self.dependencies.clock.as_ref();
+        let failed = |error| partition.report_read_failure(partition.offsets().log_start, &error);
         let visible = partition.visible(clock).await;
-        let offsets = visible
-            .map_err(|error| error_code::of_read(&error))?
-            .offsets;
+        let offsets = visible.map_err(failed)?.offsets;
         let age = match reset {
             OffsetReset::Earliest => {
                 return Ok(partition
@@ -307,7 +305,7 @@ impl SharePartitionManager {
         let search = move || reader.offset_for_timestamp(since, end);
         match spawn::blocking(search).await {
             Ok(Ok(found)) => Ok(found.map_or(end, |found| found.offset)),
-            Ok(Err(error)) => Err(error_code::of_read(&error)),
+            Ok(Err(error)) => Err(failed(error)),
             Err(_) => Err(ResponseError::UnknownServerError),
         }
     }

@@ -261,6 +261,17 @@ impl Partition {
         known.map(|it| (it.damage, it.outlook)).collect()
     }
 
+    /// Whether the segment with this base offset has damage of which no replica has a good copy.
+    #[doc(hidden)]
+    pub fn is_beyond_repair(&self, base: Offset) -> bool {
+        let segments = self.reader().local_segments().unwrap_or_default();
+        let segment = segments.iter().find(|it| it.base_offset == base);
+        let offsets = base..segment.map_or(base, |it| it.end_offset);
+        let state = lock(&self.damage);
+        let mut here = state.known.range(offsets);
+        here.any(|(_, known)| known.outlook == Outlook::NoCopy)
+    }
+
     /// Let the log start at `offset`, because no replica has the records below it.
     #[deprecated(note = "a repair does not move the log start")]
     pub fn give_up_below(&self, offset: Offset) -> bool {

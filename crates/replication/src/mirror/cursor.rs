@@ -324,6 +324,7 @@ impl Cursor {
     fn compare(&self, theirs: &Batch<'_>) -> Result<(), Obstacle> {
         let (partition, last) = (&self.led.partition, self.end.plus(-1));
         let unreadable = |cause: &dyn std::fmt::Display| {
+            partition.suspect(last);
             Obstacle::Wait(format!(
                 "the mirror cannot read its own offset {last}: {cause}"
             ))

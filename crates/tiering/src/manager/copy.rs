@@ -112,9 +112,17 @@ impl Turn<'_> {
         self.manager.check_pause()?;
         let closed = self.log.closed_segment(first.base_offset, now);
         self.log.lock().close_idle_files();
+        let closed = closed.inspect_err(|_| _ = self.replica.report_damage(first.base_offset));
         let Some(closed) = closed.map_err(io::Error::other)? else {
             return Ok(false);
         };
+        // All replicas delete their segments once the tier has this one.
+        if !closed.is_intact().unwrap_or(false) && !self.replica.report_damage(first.base_offset) {
+            return Err(io::Error::other(format!(
+                "the segment at offset {} is damaged, and is copied when it is mended",
+                first.base_offset
+            )));
+        }
         let counters = &self.tier.counters;
         counters.copy_requests.fetch_add(1, Ordering::Relaxed);
         let copied = self.copy(&closed, epoch, now);

@@ -163,7 +163,10 @@ impl PartitionLag {
         now: Timestamp,
         search: &mut MarkerSearch<'_>,
     ) -> Result<Self, ResponseError> {
-        let unreadable = |error| error_code::of_read(&error);
+        let unreadable = |error| {
+            partition.report_damage(committed, &error);
+            error_code::of_read(&error)
+        };
         let visible = partition.visible_via(Source::Disk, now);
         let offsets = visible.map_err(unreadable)?.offsets;
         let (start, end) = (offsets.log_start, offsets.high_watermark);
