@@ -28,7 +28,7 @@ use crate::raft_types::{Companion, LogId, Membership, Payload, Vote};
 use log::Log;
 
 /// The name of the directory with the Raft files, in that of the metadata log. Backups must leave it out.
-pub const DIR_NAME: &str = "raft";
+pub const DIR_NAME: &str = ottla_storage::own_files::RAFT;
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const VOTE: &str = "vote";
 pub(crate) const LOG: &str = "log";

@@ -16,4 +16,4 @@ pub(crate) mod ring;
 pub(crate) mod side_files;
 
 /// Name of the journal in its data directory.
-pub const FILE_NAME: &str = "ottla.journal";
+pub const FILE_NAME: &str = crate::own_files::JOURNAL;

@@ -23,6 +23,7 @@
 //! | `checkpoint` | checkpoint files and `partition.metadata` |
 //! | `fs` | the file system, with simulated crashes and I/O errors for tests |
 //! | `error`, `lock` | errors of a log; locks that ignore poisoning, which the other crates use as well |
+//! | `own_files` | the table of the files that Ottla adds to a data directory |
 //! | `platform` | the calls for files that only Linux has, each with a portable alternative |
 //!
 //! # The journal
@@ -64,6 +65,8 @@ mod journal;
 pub mod lock;
 mod log;
 pub mod log_dir;
+#[doc(hidden)]
+pub mod own_files;
 pub mod platform;
 pub mod scrub;
 mod segment;

@@ -26,7 +26,7 @@ pub(crate) use crate::log::dir_name::{
 /// Name of the lock file.
 pub const LOCK_FILE: &str = ".lock";
 /// Name of the marker of a directory that was formatted with `AclAuthorizer` as the name of the authorizer.
-pub const ACL_AUTHORIZER_FILE: &str = "ottla.acl-authorizer";
+pub const ACL_AUTHORIZER_FILE: &str = crate::own_files::ACL_AUTHORIZER;
 /// Name of the clean shutdown marker.
 pub(crate) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 

@@ -36,7 +36,7 @@ use walk::{Part, Walk};
 
 /// The file in a data directory that lists the logs that the current pass has not finished, each with the offset at which
 /// it goes on. It has the format of Kafka's checkpoints, and Apache Kafka ignores it.
-const CHECKPOINT_FILE: &str = "ottla.scrub-checkpoint";
+const CHECKPOINT_FILE: &str = crate::own_files::SCRUB;
 
 /// How far [`scrub`] has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use uuid::Uuid;
 pub use crate::object_key::OWN_FOLDER;
 use crate::store::{Content, Store, StoreError};
 
-const FILE_NAME: &str = "remote-owner";
+const FILE_NAME: &str = ottla_storage::own_files::REMOTE_OWNER;
 const MAX_ID: usize = 1024;
 
 /// A node with its data directories.

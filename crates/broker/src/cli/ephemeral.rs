@@ -25,7 +25,7 @@ const MIN_FREE: u64 = 1 << 30;
 const PREFIX: &str = "ottla-ephemeral-";
 /// The file that marks a directory as disposable. It contains the name of the directory, so a copy or a directory that
 /// was renamed is not marked.
-const MARK: &str = "ottla.ephemeral";
+const MARK: &str = ottla_storage::own_files::EPHEMERAL;
 /// A younger directory may belong to a broker that has not locked it yet.
 const MIN_AGE: Duration = Duration::from_secs(60);
 

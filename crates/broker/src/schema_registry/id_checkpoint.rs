@@ -11,7 +11,7 @@ use ottla_storage::fs::{read_small, write_atomically};
 use crate::broker::Broker;
 use crate::computation::spawn;
 
-const FILE_NAME: &str = "ottla.schema-ids";
+const FILE_NAME: &str = ottla_storage::own_files::SCHEMA_IDS;
 const MAX_BYTES: usize = 16 << 20;
 
 fn paths(broker: &Broker) -> Vec<PathBuf> {

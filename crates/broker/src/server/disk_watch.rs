@@ -24,7 +24,7 @@ use crate::shutdown::Shutdown;
 use crate::telemetry::events::{Action, NewEvent};
 
 /// The file has this name only for a moment.
-const FILE_NAME: &str = "ottla.probe";
+const FILE_NAME: &str = ottla_storage::own_files::PROBE;
 const BLOCK: [u8; 4096] = [0xA5; 4096];
 /// The pause between two writes to a disk.
 const PAUSE: Duration = Duration::from_secs(1);

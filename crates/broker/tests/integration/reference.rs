@@ -1,5 +1,5 @@
-//! Keeps the references of configuration keys and of metrics equal to the tables in the code. With `OTTLA_REWRITE=1`
-//! these tests write the pages instead of comparing them.
+//! Keeps the references of configuration keys, metrics and files equal to the tables in the code. With
+//! `OTTLA_REWRITE=1` these tests write the pages instead of comparing them.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -8,6 +8,7 @@ use std::path::Path;
 use ottla_broker::config::client_metrics::CLIENT_METRICS_KEYS;
 use ottla_broker::config::{GROUP_KEYS, KEYS, TOPIC_KEYS, docs};
 use ottla_broker::telemetry::catalogue::{CATALOGUE, Kind, Metric};
+use ottla_storage::own_files::{self, Backup, Place};
 
 const BEGIN: &str = "<!-- reference: begin -->\n";
 const END: &str = "<!-- reference: end -->\n";
@@ -118,6 +119,27 @@ fn the_page_of_metrics_is_current() {
         }
     }
     keep_current("metrics.md", &text);
+}
+
+#[test]
+fn the_table_of_files_is_current() {
+    let mut text = "\n| File | In | Content | Copied by a backup |\n|---|---|---|---|\n".to_owned();
+    for file in own_files::ALL {
+        let place = match file.place {
+            Place::DataDir => "data directory",
+            Place::Log => "partition",
+            Place::MetadataLog => "metadata log",
+            Place::TrashNote => "trash",
+        };
+        let (name, content) = (file.name, file.content);
+        let copied = if file.backup == Backup::Copied {
+            "yes"
+        } else {
+            "no"
+        };
+        writeln!(text, "| `{name}` | {place} | {content} | {copied} |").unwrap();
+    }
+    keep_current("data-directory.md", &text);
 }
 
 fn as_code(names: &[&str]) -> String {

@@ -16,7 +16,7 @@ use super::record::{ConfigRecord, FeatureLevelRecord, METADATA_VERSION_FEATURE, 
 use super::snapshot::{ReadSnapshotError, SnapshotReader, SnapshotWriter, WriteSnapshotError};
 
 /// The file with these records in the directory that describes a deleted topic.
-pub const TOPIC_FILE: &str = "topic.checkpoint";
+pub const TOPIC_FILE: &str = ottla_storage::own_files::TRASHED_TOPIC;
 
 /// A deleted topic with its partitions and configs.
 #[derive(Clone, Debug)]

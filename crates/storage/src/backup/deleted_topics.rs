@@ -9,7 +9,7 @@ use ottla_protocol::ids::TopicId;
 use crate::checkpoint::uuid_text;
 use crate::fs::{Fs, read_small, write_atomically};
 
-pub(super) const FILE_NAME: &str = "remote-deleted-topics";
+pub(super) const FILE_NAME: &str = crate::own_files::DELETED_TOPICS;
 const MAX_FILE: usize = 16 << 20;
 
 /// The ids in the file of the data directory `dir`. Damaged lines are left out.

@@ -2,22 +2,30 @@
 
 use std::path::Path;
 
-use super::{deleted_topics, incarnation};
 use crate::checkpoint::{CLEANER_FILE, partition_metadata};
 use crate::inspect::FileKind;
 pub(super) use crate::log::recovery::files::QUORUM_STATE;
-use crate::log_dir::{ACL_AUTHORIZER_FILE, METADATA_TOPIC, meta_properties};
+use crate::log_dir::{METADATA_TOPIC, meta_properties};
+use crate::own_files::{self, Backup, OwnFile, Place};
 
 /// Files of a data directory that a backup contains as they are. The recovery points and log start offsets are written
 /// from the image. Apache Kafka's formatter writes `bootstrap.checkpoint`.
-pub(super) const OF_DATA_DIR: [&str; 6] = [
-    meta_properties::FILE_NAME,
-    ACL_AUTHORIZER_FILE,
-    "bootstrap.checkpoint",
-    CLEANER_FILE,
-    incarnation::FILE_NAME,
-    deleted_topics::FILE_NAME,
-];
+pub(super) fn of_data_dir() -> impl Iterator<Item = &'static str> {
+    let is_copied = |it: &&OwnFile| it.place == Place::DataDir && it.backup == Backup::Copied;
+    let own = own_files::ALL.iter().filter(is_copied).map(|it| it.name);
+    [
+        meta_properties::FILE_NAME,
+        "bootstrap.checkpoint",
+        CLEANER_FILE,
+    ]
+    .into_iter()
+    .chain(own)
+}
+
+/// Whether a restore leaves this file of a backup's data directory behind.
+pub(super) fn stays_behind(name: &str) -> bool {
+    own_files::find(Place::DataDir, name).is_some_and(|it| it.backup == Backup::StaysBehind)
+}
 
 /// Whether this is the name of the metadata log's directory.
 pub(super) fn is_metadata(log: &str) -> bool {
@@ -29,6 +37,7 @@ pub(super) fn is_metadata(log: &str) -> bool {
 pub(super) fn is_of_no_segment(name: &str) -> bool {
     name == partition_metadata::FILE_NAME
         || name == QUORUM_STATE
+        || own_files::find(Place::Log, name).is_some_and(|it| it.backup == Backup::Copied)
         || FileKind::of(Path::new(name)) == FileKind::MetadataSnapshot
 }
 

@@ -13,7 +13,7 @@ use super::{Backup, invalid};
 use crate::fs::{Fs, read_small, write_atomically};
 use crate::log_dir::meta_properties::{FILE_NAME as META, MetaProperties};
 
-pub(super) const FILE_NAME: &str = "restore-id";
+pub(super) const FILE_NAME: &str = crate::own_files::RESTORE_ID;
 const MAX_FILE: usize = 64 << 10;
 
 /// Returns the content of a small file of a backup by its path in that; `None` if the backup has no such file.

@@ -12,7 +12,7 @@ use super::{invalid, restored};
 use crate::fs::{EntryKind, Fs, OpenMode, read_small, write_all_at};
 use crate::inspect::FileKind;
 
-pub(super) const FILE_NAME: &str = "backup-segments";
+pub(super) const FILE_NAME: &str = crate::own_files::BACKUP_SEGMENTS;
 /// Enough for several million segments.
 const MAX_FILE: usize = 1 << 30;
 

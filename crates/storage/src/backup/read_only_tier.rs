@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::fs::{Fs, remove_if_exists, write_atomically};
 
 /// Name of the file.
-pub const FILE_NAME: &str = "remote-read-only";
+pub const FILE_NAME: &str = crate::own_files::READ_ONLY_TIER;
 
 /// Whether the data directory `dir` has the file.
 pub fn is_marked(fs: &dyn Fs, dir: &Path) -> bool {

@@ -14,7 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::destination::sync_all;
-use super::files::is_metadata;
+use super::files::{is_metadata, stays_behind};
 use super::finished::{Backup, segments};
 use super::{invalid, manifest, restored};
 use crate::fs::{
@@ -151,8 +151,7 @@ impl Copier<'_> {
     fn data_dir(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         for entry in self.fs.list(from)? {
             let name = entry.name.as_str();
-            let is_of_backup = name == manifest::FILE_NAME || name == restored::FILE_NAME;
-            if stays(name) || is_of_backup || is_metadata(name) || name.ends_with(".sock") {
+            if stays(name) || stays_behind(name) || is_metadata(name) || name.ends_with(".sock") {
                 continue;
             }
             match (entry.kind, DirName::parse(name)) {

@@ -19,7 +19,7 @@ use crate::log_dir::{DirName, LogDir};
 use crate::segment::{LOG_SUFFIX, parse_offset};
 
 /// Name of the file that marks a backup.
-pub const FILE_NAME: &str = "from-backup";
+pub const FILE_NAME: &str = crate::own_files::FROM_BACKUP;
 
 /// More than the length of any path.
 const MAX_FILE: usize = 64 << 10;

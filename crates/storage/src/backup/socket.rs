@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::platform::{self, ShortPath};
 
-const FILE_NAME: &str = "backup.sock";
+const FILE_NAME: &str = crate::own_files::BACKUP_SOCKET;
 /// Maximum length of a socket's path on macOS. Linux allows four bytes more.
 const MAX_PATH: usize = 103;
 

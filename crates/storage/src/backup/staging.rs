@@ -16,7 +16,7 @@ use std::time::Duration;
 use ottla_protocol::ids::{Offset, PartitionIndex, Timestamp, TopicPartition};
 use uuid::Uuid;
 
-use super::files::{OF_DATA_DIR, is_of_no_segment};
+use super::files::{is_of_no_segment, of_data_dir};
 use super::{DirImage, Image, LogImage, read_error};
 use crate::fs::{EntryKind, Fs, Source, remove_if_exists};
 use crate::log::leader_epoch::LeaderEpochs;
@@ -112,7 +112,7 @@ impl Staging {
     fn link_dirs(&self, manager: &LogManager) -> io::Result<()> {
         for (from, to) in manager.dirs().zip(&self.dirs) {
             self.fs.create_dir(to)?;
-            for name in OF_DATA_DIR {
+            for name in of_data_dir() {
                 let linked = link_if_exists(&*self.fs, &from.path().join(name), &to.join(name));
                 linked.map_err(|error| match error.kind() {
                     io::ErrorKind::Unsupported => no_links(from.path()),

@@ -451,3 +451,31 @@ fn a_backup_is_recognized_until_its_restore_is_complete() {
         assert!(!is_restored(&home.path().join("moved")));
     }
 }
+
+#[test]
+fn a_backup_has_those_of_our_own_files_that_the_table_names() {
+    use crate::own_files::{self, Place};
+    let home = TempDir::new().unwrap();
+    let logs = Logs::open(&home.path().join("data"));
+    logs.append(0, 3, 100);
+    let paths = own_files::ALL.iter().filter_map(|file| {
+        let dir = match file.place {
+            _ if file.backup == own_files::Backup::StaysBehind => return None,
+            Place::DataDir => "",
+            Place::Log => "t-0",
+            Place::MetadataLog | Place::TrashNote => return None,
+        };
+        Some((
+            Path::new(dir).join(file.name.replace('*', "1")),
+            file.backup,
+        ))
+    });
+    for (path, _) in paths.clone() {
+        fs::write(logs.dir.join(path), "").unwrap();
+    }
+    let (backup, _) = logs.back_up(&home.path().join("backups"));
+    for (path, treatment) in paths {
+        let is_copied = treatment == own_files::Backup::Copied;
+        assert_eq!(backup.join(&path).exists(), is_copied, "{path:?}");
+    }
+}

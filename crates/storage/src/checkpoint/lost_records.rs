@@ -9,7 +9,7 @@ use std::path::Path;
 use crate::fs::{Fs, remove_if_exists, write_atomically};
 
 /// File name in the data directory.
-pub const FILE_NAME: &str = "ottla.records-lost";
+pub const FILE_NAME: &str = crate::own_files::RECORDS_LOST;
 
 /// Note that the data directory `dir` may lack acknowledged records. This is on disk when it returns.
 pub fn note(fs: &dyn Fs, dir: &Path, reason: &str) -> io::Result<()> {

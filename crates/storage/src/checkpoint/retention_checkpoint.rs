@@ -17,7 +17,7 @@ use super::{MAX_FILE, format_checkpoint, parse_checkpoint, uuid_text};
 use crate::fs::{Fs, read_small, write_atomically};
 
 /// File name in the data directory.
-pub(crate) const FILE_NAME: &str = "ottla.retention-checkpoint";
+pub(crate) const FILE_NAME: &str = crate::own_files::RETENTION;
 /// Stands for a retention that is not known.
 const UNKNOWN: &str = "-";
 

@@ -367,7 +367,7 @@ impl State {
 /// An empty file in the directory of a log whose entry in the cleaner's checkpoint does not count.
 fn dirty_mark(log: &PartitionLog) -> (Arc<dyn Fs>, PathBuf) {
     let locked = log.lock();
-    (locked.fs(), locked.dir().join("ottla.dirty"))
+    (locked.fs(), locked.dir().join(crate::own_files::DIRTY))
 }
 
 fn is_marked_as_dirty(log: &PartitionLog) -> bool {

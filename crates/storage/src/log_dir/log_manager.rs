@@ -534,7 +534,7 @@ impl LogManager {
         now: Timestamp,
     ) -> Result<(), AppendError> {
         let set = log.reader.segment_set();
-        let Ok((end, _)) = set.active().scan_tail(set.active().size()) else {
+        let Ok((end, ..)) = set.active().scan_tail(set.active().size()) else {
             return Ok(());
         };
         self.truncate_to(log, end.max(log.reader.local_start_offset()), now)

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// The modules of the crate by layer, the lowest first. Modules of the same layer do not import each other.
 const LAYERS: [&[&str]; 9] = [
-    &["error", "lock", "platform"],
+    &["error", "lock", "own_files", "platform"],
     &["fs"],
     &["checkpoint", "segment"],
     &["log"],

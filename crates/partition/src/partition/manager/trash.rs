@@ -18,7 +18,7 @@ use crate::partition::trash::{TrashedTopic, select};
 use crate::telemetry::log::rfc3339;
 
 /// The file with the offsets that groups have committed for the topic.
-const OFFSETS_FILE: &str = "group-offsets";
+const OFFSETS_FILE: &str = ottla_storage::own_files::TRASHED_OFFSETS;
 /// Maximum size of the latter. Larger ones are not kept.
 const MAX_OFFSETS: usize = 1 << 30;
 

@@ -14,7 +14,6 @@ use crate::checkpoint::{
 };
 use crate::fs::{EntryKind, Fs, read_small};
 use crate::inspect::journal;
-use crate::journal::side_files;
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::Opening;
 use crate::log::recovery::files::check_present;
@@ -22,6 +21,7 @@ use crate::log_dir::log_manager::check_targets;
 use crate::log_dir::log_manager::losses::{PartitionDirs, had_records};
 use crate::log_dir::meta_properties::{self, MetaProperties};
 use crate::log_dir::{CLEAN_SHUTDOWN_FILE, DirName, LOCK_FILE};
+use crate::own_files::{self, Place, Verify};
 
 /// Result of checking a data directory.
 #[derive(Clone, Debug, Default)]
@@ -75,9 +75,12 @@ pub fn verify_dir(fs: &dyn Fs, dir: &Path, threads: usize) -> io::Result<DirRepo
     read_offsets(fs, dir, HIGH_WATERMARK_FILE, &mut report);
     read_offsets(fs, dir, CLEANER_FILE, &mut report);
     report.findings.extend(journal::verify(fs, dir, None));
-    for path in side_files::damaged(fs, dir)? {
-        let what = "a damaged journal that was kept, because acknowledged records may be missing from the logs; delete it when you no longer need it";
-        report.add_warning(path, what);
+    for entry in &entries {
+        match own_files::find(Place::DataDir, &entry.name).map(|it| it.verify) {
+            Some(Verify::Offsets) => drop(read_offsets(fs, dir, &entry.name, &mut report)),
+            Some(Verify::Warning(what)) => report.add_warning(dir.join(&entry.name), what),
+            Some(Verify::Nothing) | None => {}
+        }
     }
     let mut logs = Vec::new();
     let mut links = Vec::new();
