@@ -31,7 +31,7 @@ use crate::error::ReadError;
 use crate::fs::File;
 use crate::lock::lock;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
-use crate::segment::{LOG_SUFFIX, file_name, parse_offset, segment_of_error};
+use crate::segment::{LOG_SUFFIX, file_name, segment_of_error};
 use walk::{Part, Walk};
 
 /// The file in a data directory that lists the logs that the current pass has not finished, each with the offset at which

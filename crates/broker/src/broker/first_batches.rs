@@ -1,18 +1,19 @@
 //! Keeps a producer's first batch in a partition from being overtaken (KAFKA-15591).
 //!
-//! A log accepts any sequence from a producer that it does not know, because it may have forgotten that producer. If the
-//! first batch is refused, as it is just before a new partition is ready, the second one is already on its way and would
-//! take its place. The first could then never be written, and librdkafka would report it as delivered. So such a batch
-//! is refused if there is evidence of an earlier one:
+//! A log accepts any sequence from a producer that it does not know, because it may have forgotten that producer. If
+//! the first batch is refused, as it is just before a new partition is ready, the second one is already on its way and
+//! would take its place. The first could then never be written, and librdkafka would report it as delivered. So such a
+//! batch is refused if there is evidence of an earlier one:
 //!
 //! | Evidence | Answer |
 //! |---|---|
-//! | This broker has just refused an earlier batch, which has not come again. | NOT_ENOUGH_REPLICAS, which all clients retry |
+//! | An earlier batch was refused here, and has not come again. | NOT_ENOUGH_REPLICAS, which all clients retry |
 //! | The sequence is not 0, the log has never had a record, and the producer is new. | OUT_OF_ORDER_SEQUENCE_NUMBER |
 //!
 //! Apache Kafka 4.5 has the second rule, for all producers. But a producer continues its sequence when its topic is
-//! created anew, restored or promoted, and that error is fatal for librdkafka. A producer is *new* if it cannot have such
-//! a past: this cluster gave it its id after this broker started, and after the topic was last deleted or promoted.
+//! created anew, restored or promoted, and that error is fatal for librdkafka. A producer is *new* if it cannot have
+//! such a past: this cluster gave it its id after this broker started, and after the topic was last deleted or
+//! promoted.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};

@@ -163,8 +163,8 @@ pub fn cordoned_log_dirs(layers: &Layers<'_>) -> Vec<String> {
     Vec::<String>::from_value(value.as_ref()).unwrap_or_default()
 }
 
-/// Whether a value of `cordoned.log.dirs` includes a data directory. Either may be relative, as `log.dirs` can be, while
-/// DescribeLogDirs shows absolute paths (KAFKA-20901).
+/// Whether a value of `cordoned.log.dirs` includes a data directory. Either may be relative, as `log.dirs` can be,
+/// while DescribeLogDirs shows absolute paths (KAFKA-20901).
 #[doc(hidden)]
 pub fn is_cordoned(cordoned: &[String], dir: &Path) -> bool {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

@@ -473,7 +473,8 @@ fn a_backup_has_those_of_our_own_files_that_the_table_names() {
     for (path, _) in paths.clone() {
         fs::write(logs.dir.join(path), "").unwrap();
     }
-    let (backup, _) = logs.back_up(&home.path().join("backups"));
+    let backups = TempDir::new().unwrap();
+    let (backup, _) = logs.back_up(backups.path());
     for (path, treatment) in paths {
         let is_copied = treatment == own_files::Backup::Copied;
         assert_eq!(backup.join(&path).exists(), is_copied, "{path:?}");

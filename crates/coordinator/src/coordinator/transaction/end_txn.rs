@@ -11,8 +11,8 @@
 //! | CompleteCommit | invalid | bump epoch | success | bump epoch |
 //!
 //! "Invalid" is fatal for a producer, so it is kept for requests that no correct one sends. A commit can meet an abort
-//! after a timeout (KAFKA-20785). It can also reach a coordinator that has been replaced without knowing it, and has not
-//! seen the transaction begin. That one fails to replicate the new epoch, so the producer looks for its successor
+//! after a timeout (KAFKA-20785). It can also reach a coordinator that has been replaced without knowing it, and has
+//! not seen the transaction begin. That one fails to replicate the new epoch, so the producer looks for its successor
 //! (KAFKA-21181).
 //!
 //! While markers are written, a request has to wait: it may be a retry, or refer to the next transaction.

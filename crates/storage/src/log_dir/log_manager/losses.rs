@@ -30,7 +30,7 @@ use crate::segment::{LOG_SUFFIX, create_empty_files, file_name, parse_offset};
 
 /// A checkpoint with the offset 0 in each line. Without it, the empty log that takes the place of a missing one would count
 /// as complete at the next start.
-const INCOMPLETE_FILE: &str = "ottla.incomplete-replicas";
+const INCOMPLETE_FILE: &str = crate::own_files::INCOMPLETE_REPLICAS;
 /// The name of a renamed directory has at least this much of a long topic name.
 const KEPT_OF_TOPIC: usize = 190;
 

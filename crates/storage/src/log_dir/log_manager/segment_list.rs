@@ -27,7 +27,7 @@ use crate::segment::batch_scan::BatchScan;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{Segment, parse_offset};
 
-const FILE_NAME: &str = "ottla.segments";
+const FILE_NAME: &str = crate::own_files::SEGMENT_LIST;
 /// Enough for a million segments.
 const MAX_FILE: usize = 40 << 20;
 
