@@ -29,11 +29,11 @@ impl Check<'_> {
     fn delete_segments(&self, limits: &Retention) -> Result<(), ExpireError> {
         let (partition, reader) = (self.partition, self.partition.reader());
         let start = self.records.first_segment(limits)?;
-        // The source of a mirror has rolled its own segment if it has deleted all records.
-        if self.rules.retention.is_up_to_source {
+        // An emptied segment goes at once if the disk is full, or if the source of a mirror has deleted its own.
+        if self.rules.retention.is_up_to_source || partition.space.load().is_full() {
             return self.delete_below(start, false);
         }
-        // The active segment is rolled only if it has expired, and not because DeleteRecords has emptied the log.
+        // Otherwise the active segment is rolled only if it has expired, and not because DeleteRecords has emptied the log.
         let committed = partition.offsets().high_watermark;
         let roll = start >= reader.log_end_offset()
             && reader.expired_segments(limits, committed, self.now)?.roll;
