@@ -33,7 +33,8 @@ async fn send(client: &mut Client, topic: &str, producer: i64, sequences: &[i32]
 }
 
 async fn values(client: &mut Client, topic: &str) -> Vec<String> {
-    records::values(&client.fetch(topic, 0, 0, 1 << 20).await.records.unwrap())
+    let records = client.fetch(topic, 0, 0, 1 << 20).await.records;
+    records::values(&records.expect("records"))
 }
 
 #[tokio::test]
