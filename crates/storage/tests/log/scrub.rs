@@ -179,6 +179,19 @@ fn a_leader_epoch_with_a_flipped_sign_is_mended() {
 }
 
 #[test]
+fn a_raised_leader_epoch_in_the_last_batch_is_not_taken_over() {
+    let (damaged, intact) = (Replica::simulated(1), Replica::simulated(1));
+    let last = damaged.content().0.pop().unwrap();
+    let active = damaged.log.lock().segment_metas().unwrap().pop().unwrap();
+    damaged.flip(active.base_offset, active.size - last.len() as u64 + 14, 0);
+    let damaged = damaged.restarted();
+    let epoch = |it: &Replica| it.log.reader().latest_epoch();
+    assert_eq!(epoch(&damaged), epoch(&intact));
+    damaged.heal(&[&intact]);
+    assert!(damaged.content() == intact.content());
+}
+
+#[test]
 fn three_replicas_with_damage_in_different_places_all_become_whole() {
     for seed in seeds(150) {
         let mut random = Random(seed);

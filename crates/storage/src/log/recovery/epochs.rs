@@ -4,6 +4,7 @@
 //! find a wrong point of divergence, and the scrubber would take sound batches for corrupt.
 
 use ottla_protocol::ids::LeaderEpoch;
+use ottla_protocol::record::BatchHeader;
 
 use super::{Loading, unless_damaged};
 use crate::error::ReadError;
@@ -22,22 +23,36 @@ impl Loading<'_> {
         if saved.is_some_and(|saved| !(1..=MAX_MISSED_EPOCHS).contains(&(flushed.0 - saved.0))) {
             return Ok(());
         }
-        tracing::warn!(dir = %self.dir.get().display(), "leader-epoch-checkpoint is missing or outdated, rebuilding it from the log");
+        tracing::warn!(dir = %self.dir.get().display(), "leader-epoch-checkpoint does not have the epoch of the last batch, reading the epochs from the log");
         let latest = (self.epochs.latest()).map_or(flushed, |it| it.epoch.max(flushed));
         let (mut previous, start) = (LeaderEpoch::NONE, self.opening.log_start_offset);
+        let mut adopt = |header: BatchHeader| {
+            let epoch = header.leader_epoch();
+            if (previous..=latest).contains(&epoch) {
+                let (base, last) = (header.base_offset(), header.last_offset());
+                self.epochs_changed |= self.epochs.recover(epoch, base, last, start);
+                previous = epoch;
+            }
+        };
+        // One wrong bit raises the epoch of a batch. So an epoch counts once the next batch agrees with it.
+        let mut unconfirmed: Option<BatchHeader> = None;
         for segment in &self.segments {
             let file = segment.log.get()?;
             let mut scan = BatchScan::headers(&*file, 0, segment.size().into());
             while let Some(Some(batch)) = unless_damaged(segment, scan.next().map_err(Into::into))?
             {
-                let (header, epoch) = (batch.header, batch.header.leader_epoch());
-                if (previous..=latest).contains(&epoch) {
-                    let (base, last) = (header.base_offset(), header.last_offset());
-                    self.epochs_changed |= self.epochs.recover(epoch, base, last, start);
-                    previous = epoch;
+                let earlier = unconfirmed.replace(batch.header);
+                if let Some(earlier) = earlier
+                    && earlier.leader_epoch() <= batch.header.leader_epoch()
+                {
+                    adopt(earlier);
                 }
             }
             segment.close_files();
+        }
+        // If the file contradicts the last batch alone, the scrubber compares that with the other replicas.
+        if let (Some(last), None) = (unconfirmed, saved) {
+            adopt(last);
         }
         Ok(())
     }
