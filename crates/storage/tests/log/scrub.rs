@@ -426,6 +426,21 @@ fn a_compacted_log_gets_back_the_segments_that_it_has_lost_during_a_stop() {
     }
 }
 
+#[test]
+fn the_log_start_stays_if_the_first_segment_is_lost_with_the_leader_epochs() {
+    let (one, other) = (Replica::simulated(1), Replica::simulated(1));
+    one.log.save_segment_list().unwrap();
+    one.remove(Offset(0));
+    let epochs = one.root.join("t-0/leader-epoch-checkpoint");
+    one.manager.close(1).unwrap();
+    drop((one.manager, one.log));
+    one.fs.remove_file(&epochs).unwrap();
+    let one = Replica::open(one.fs, &one.root);
+    assert_eq!(one.log.reader().log_start_offset(), Offset(0));
+    one.heal(&[&other]);
+    assert!(one.content() == other.content());
+}
+
 /// The replica after a restart, with `cleanup.policy=delete`.
 fn no_longer_compacted(replica: Replica) -> Replica {
     replica.log.lock().set_config(small_config());

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::checkpoints::update;
+use super::segment_list;
 use super::{Dir, LogManager, Opening};
 use crate::checkpoint::{Offsets, RECOVERY_POINT_FILE, lost_records};
 use crate::fs::remove_if_exists;
@@ -266,7 +267,9 @@ impl LogManager {
             return Ok(());
         };
         let epochs = LeaderEpochs::load(&*self.fs, dir).unwrap_or_default();
-        let start = epochs.entries().first().map_or(first, |it| it.start_offset);
+        let start = epochs.entries().first().map(|it| it.start_offset);
+        // The list can be behind a deletion, so it counts only if the leader epochs are gone too.
+        let start = (start.or_else(|| segment_list::first_listed(&*self.fs, dir))).unwrap_or(first);
         // A follower that begins its log again creates an empty segment before it changes the two files.
         let stat = self.fs.stat(&dir.join(file_name(first, LOG_SUFFIX)));
         if start >= first || !stat.is_ok_and(|it| it.is_some_and(|stat| stat.len > 0)) {

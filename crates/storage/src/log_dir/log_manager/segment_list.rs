@@ -208,6 +208,12 @@ impl PartitionLog {
     }
 }
 
+/// The offset at which the first segment in the list of the log in `dir` begins.
+pub(super) fn first_listed(fs: &dyn Fs, dir: &Path) -> Option<Offset> {
+    let lines = parse(&read(fs, dir)).into_iter();
+    lines.map(|(offsets, _)| offsets.start).min()
+}
+
 fn read(fs: &dyn Fs, dir: &Path) -> String {
     let bytes = read_small(fs, &dir.join(FILE_NAME), MAX_FILE).unwrap_or_default();
     String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
