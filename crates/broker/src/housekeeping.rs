@@ -25,8 +25,6 @@ pub(crate) mod tiering;
 
 /// Interval between checks for logs that are due for a flush, unless `log.flush.scheduler.interval.ms` is set.
 const FLUSH_PERIOD: Duration = Duration::from_secs(1);
-/// As in Apache Kafka, retention is checked this long after a start, and does not wait for a whole interval.
-const FIRST_RETENTION_CHECK: Duration = Duration::from_secs(30);
 /// Interval between checks of the data directories for free space and failures, and of the replicas in them.
 const DIRS_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for new logs that the journal should take from their first write on.
@@ -76,9 +74,8 @@ pub fn start(broker: &Arc<Broker>) {
         PartitionManager::checkpoint,
     );
     let (retaining, runtime) = (Arc::clone(broker), Handle::current());
-    scheduler::every_after(
+    scheduler::every(
         "retention",
-        retention_period.min(FIRST_RETENTION_CHECK),
         retention_period,
         broker.shutdown(),
         move || {

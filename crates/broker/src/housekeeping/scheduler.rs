@@ -16,21 +16,10 @@ pub fn every(
     shutdown: &Shutdown,
     work: impl Fn() + Send + Sync + 'static,
 ) {
-    every_after(name, period, period, shutdown, work);
-}
-
-/// As [`every`], but for the first time after `delay`.
-pub(super) fn every_after(
-    name: &'static str,
-    delay: Duration,
-    period: Duration,
-    shutdown: &Shutdown,
-    work: impl Fn() + Send + Sync + 'static,
-) {
     let (shutdown, busy) = (shutdown.clone(), shutdown.busy());
     let work = Arc::new(work);
     spawn::task(async move {
-        let mut ticks = tokio::time::interval_at(Instant::now() + delay, period);
+        let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
