@@ -199,7 +199,7 @@ def an_upgrade_deletes_nothing_and_shows_what_the_last_release_has_hidden(contex
         node.binary = last_release(context)
     nodes = voters.start().nodes
     for number, node in nodes.items():
-        create(list(nodes.values()), f"aged-{number}", [number], {"min.insync.replicas": "1"})
+        create([node], f"aged-{number}", [number], {"min.insync.replicas": "1"})
         write(node, f"aged-{number}", [7 * DAY_MS + 1000, DAY_MS, 0])
         wait_for_checks(node, number)
         assert earliest(node, f"aged-{number}") == 1
