@@ -140,12 +140,9 @@ impl LogReplay {
         for leftover in names.iter().filter(|name| SnapshotId::is_leftover(name)) {
             remove(&*fs, &dir.join(leftover))?;
         }
-        // The first snapshot stands for no record of the log. If its file is empty, Apache Kafka starts without it.
-        let is_empty = |id: &SnapshotId| matches!(fs.stat(&dir.join(id.file_name())), Ok(Some(stat)) if stat.len == 0);
         let ids: Vec<_> = names
             .iter()
             .filter_map(|name| SnapshotId::parse(name))
-            .filter(|id| *id != SnapshotId::BOOTSTRAP || !is_empty(id))
             .collect();
         let latest = ids.iter().max().copied();
         let snapshot_end = latest.map_or(Offset(0), |id| id.end_offset);
