@@ -2,7 +2,7 @@
 //! time and its throttle time.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -48,8 +48,6 @@ pub struct ConnectionContext {
     pub share_sessions: OnceLock<u64>,
     /// When the last fetch of a follower was answered, in ms of the monotonic clock; 0 before the first one.
     pub follower_answered_ms: AtomicU64,
-    /// It has said that it belongs to a node of the cluster.
-    pub claims_to_be_node: AtomicBool,
 }
 
 impl ConnectionContext {
@@ -66,7 +64,6 @@ impl ConnectionContext {
             refusals: REFUSALS.of(peer_addr.ip()),
             share_sessions: OnceLock::new(),
             follower_answered_ms: AtomicU64::new(0),
-            claims_to_be_node: AtomicBool::new(false),
         }
     }
 
@@ -103,8 +100,6 @@ pub struct RequestContext<'a> {
     pub thread_time: ThreadTime,
     /// The throttle time of the client.
     pub throttle: Throttle,
-    /// A node has sent it for itself, so the quotas for bytes and for request time do not apply.
-    pub is_of_node: bool,
     /// Who sent the request, if it is a Fetch to a broker of a cluster.
     pub fetched_by: OnceLock<FetchedBy>,
 }
@@ -153,13 +148,13 @@ impl RequestContext<'_> {
 
     /// The client's quota of this kind, if one applies to the request.
     pub(crate) fn limit(&self, quotas: &ClientQuotas, kind: QuotaKind) -> Option<Limit> {
-        (quotas.limit(kind, &self.client_of_quotas())).filter(|_| !self.is_of_node)
+        (quotas.limit(kind, &self.client_of_quotas())).filter(|_| !self.throttle.is_of_node())
     }
 
     /// Record the request's thread time against the client's request quota. Call this when only the response is left to
     /// send. Returns the `throttle_time_ms` that results from all quotas.
     pub fn throttle_time_ms(&self, quotas: &ClientQuotas) -> i32 {
-        if quotas.is_set(QuotaKind::Request) && !self.is_of_node {
+        if quotas.is_set(QuotaKind::Request) && !self.throttle.is_of_node() {
             let time = self.thread_time.total();
             quotas.record_request(&self.client_of_quotas(), time, &self.throttle);
         }

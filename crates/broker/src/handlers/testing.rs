@@ -175,7 +175,6 @@ pub(super) fn context<'a>(
     api: &'static str,
 ) -> RequestContext<'a> {
     RequestContext {
-        is_of_node: false,
         fetched_by: Default::default(),
         connection,
         api,

@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -134,6 +134,8 @@ pub struct Connection {
     metrics: Arc<ListenerMetrics>,
     parked: VecDeque<Parked>,
     flush_share: FlushShare,
+    /// Its peer has said that it is a node of the cluster.
+    claims_to_be_node: AtomicBool,
     has_own_thread: bool,
     /// No request is read before this time.
     muted_until: Option<Instant>,
@@ -216,6 +218,7 @@ impl Connection {
             send_buffer,
             parked: VecDeque::new(),
             flush_share: FlushShare::default(),
+            claims_to_be_node: AtomicBool::new(false),
             has_own_thread: false,
             muted_until: None,
             just_answered: None,
@@ -584,7 +587,7 @@ impl Connection {
     ) -> Result<Handled, RequestError> {
         relay::assert_not_guest();
         let mut body = frame.bytes.clone();
-        let claims_to_be_node = &self.context.claims_to_be_node;
+        let claims_to_be_node = &self.claims_to_be_node;
         // The header of an unknown version can be decoded only up to its fixed part; only ApiVersions is handled in that
         // case.
         let client_id = if api.serves(prefix.api_version) {
@@ -597,7 +600,7 @@ impl Connection {
         } else {
             None
         };
-        let mut context = RequestContext {
+        let context = RequestContext {
             connection: &self.context,
             api: api.name,
             client_id,
@@ -606,16 +609,18 @@ impl Connection {
             waited: Waited::default(),
             thread_time: ThreadTime::default(),
             throttle: Throttle::default(),
-            is_of_node: false,
             fetched_by: OnceLock::new(),
         };
         // It needs the permission with which it could fetch as a follower, which no client quota limits either.
-        context.is_of_node = claims_to_be_node.load(Ordering::Relaxed)
+        if claims_to_be_node.load(Ordering::Relaxed)
             && (self.broker).authorize_quietly(
                 &context,
                 Operation::ClusterAction,
                 Resource::Cluster,
-            );
+            )
+        {
+            context.throttle.set_of_node();
+        }
         let quotas = self.broker.quotas();
         let answer = (api.run)(&self.broker, &context, prefix.api_version, body);
         let reply = match quotas.is_set(QuotaKind::Request) {
@@ -635,7 +640,7 @@ impl Connection {
             reply,
             remote: context.waited.total(),
             client_id: context.client_id,
-            is_of_node: context.is_of_node,
+            is_of_node: context.throttle.is_of_node(),
             fetched_by: context.fetched_by.into_inner(),
             throttle,
         })

@@ -40,9 +40,6 @@ pub enum LoadError {
         /// What is wrong with it.
         reason: RecordError,
     },
-    /// The checksum of a batch does not match.
-    #[error("the batch at offset {0} is corrupt: its checksum does not match")]
-    Checksum(Offset),
     /// A range of the log ends in the middle of a batch.
     #[error("the log ends in the middle of a batch")]
     Torn,
@@ -144,7 +141,12 @@ pub fn batches(mut bytes: Bytes) -> impl Iterator<Item = Result<(BatchHeader, By
         let batch = bytes.split_to(size);
         if !header.matches_crc(&batch) {
             bytes.clear();
-            return Some(Err(LoadError::Checksum(header.base_offset())));
+            let reason = RecordError::Malformed {
+                index: 0,
+                reason: "the checksum of the batch does not match",
+            };
+            let offset = header.base_offset();
+            return Some(Err(LoadError::Batch { offset, reason }));
         }
         Some(match ValidBatch::from_stored(header, &batch) {
             Ok(new) => Ok((*new.header(), new.body().clone())),

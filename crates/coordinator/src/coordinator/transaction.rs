@@ -268,7 +268,7 @@ impl TransactionShard {
         })
     }
 
-    /// Apply the part of a stored change that may not be in the log.
+    /// Apply the part of a stored change that is not in the log.
     fn apply_change(&mut self, change: &Change) {
         if let Some(metadata) = self.transactions.get_mut(&change.transactional_id) {
             metadata.last_producer_epoch = change.last_producer_epoch;

@@ -48,9 +48,7 @@ impl Contents {
                 for batch in batches(read?) {
                     let batch = batch.inspect_err(|_| partition.suspect(Offset(contents.end)));
                     let (header, body) = match batch {
-                        Err(
-                            error @ (LoadError::Batch { offset, .. } | LoadError::Checksum(offset)),
-                        ) => {
+                        Err(error @ LoadError::Batch { offset, .. }) => {
                             ottla_runtime::warn!(partition = %partition.id, %offset, %error, "dead letters have no keys and values of a corrupt batch");
                             contents.end = offset.0.max(contents.end) + 1;
                             continue 'read;

@@ -1,6 +1,6 @@
 //! Computes throttle times for clients that exceed a quota.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::entity::QuotaKind;
@@ -30,29 +30,46 @@ fn round(ms: f64) -> i32 {
 
 /// The throttle time of a request, which is the longest of its quotas.
 #[derive(Debug, Default)]
-pub struct Throttle(AtomicU64);
+pub struct Throttle {
+    /// The time in ms, and in the lowest byte its quota type.
+    longest: AtomicU64,
+    is_of_node: AtomicBool,
+}
 
 impl Throttle {
     /// Applies a throttle time of `ms` for the quota type `kind`.
     pub fn raise(&self, kind: QuotaKind, ms: i32) {
         if let Some(ms) = u64::try_from(ms).ok().filter(|ms| *ms > 0) {
-            self.0.fetch_max(ms << 8 | kind as u64, Ordering::Relaxed);
+            self.longest
+                .fetch_max(ms << 8 | kind as u64, Ordering::Relaxed);
         }
     }
 
     /// The `throttle_time_ms` of the response.
     #[inline]
     pub fn ms(&self) -> i32 {
-        i32::try_from(self.0.load(Ordering::Relaxed) >> 8).unwrap_or(i32::MAX)
+        i32::try_from(self.longest.load(Ordering::Relaxed) >> 8).unwrap_or(i32::MAX)
     }
 
     /// How long to mute the connection, and the quota type that causes it; `None` without throttling.
     pub fn mute(&self) -> Option<(QuotaKind, Duration)> {
-        let packed = self.0.load(Ordering::Relaxed);
+        let packed = self.longest.load(Ordering::Relaxed);
         let kind = QuotaKind::ALL
             .into_iter()
             .find(|kind| *kind as u64 == packed & 0xff)?;
         (packed > 0).then(|| (kind, Duration::from_millis(packed >> 8)))
+    }
+
+    /// Note that a node has sent the request for itself, so the quotas for bytes and for request time do not apply.
+    #[doc(hidden)]
+    pub fn set_of_node(&self) {
+        self.is_of_node.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`Self::set_of_node`].
+    #[doc(hidden)]
+    pub fn is_of_node(&self) -> bool {
+        self.is_of_node.load(Ordering::Relaxed)
     }
 }
 

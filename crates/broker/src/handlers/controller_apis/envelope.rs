@@ -94,7 +94,6 @@ async fn open(
         thread_time: ThreadTime::default(),
         // The broker throttles the client by the response; its own connection is not muted.
         throttle: Throttle::default(),
-        is_of_node: false,
         fetched_by: OnceLock::new(),
     };
     let reply = forwarded::handle((api.run)(broker, &context, prefix.api_version, body)).await;

@@ -49,11 +49,7 @@ fn fenced(old: &TransactionMetadata, new_id: ProducerId, now: Timestamp) -> Tran
         // The markers get an epoch of their own, which ends the transaction in both versions of the protocol.
         state if state == TransactionState::Ongoing || state.is_prepared() => {
             let is_committed = state == TransactionState::PrepareCommit;
-            TransactionMetadata {
-                // No request of the old producer may count as a retry.
-                last_producer_epoch: ProducerEpoch::NONE,
-                ..old.prepare(is_committed, EPOCH_BUMP_LEVEL, new_id, now)
-            }
+            old.prepare(is_committed, EPOCH_BUMP_LEVEL, new_id, now)
         }
         _ => TransactionMetadata {
             producer_epoch: ProducerEpoch(0),
@@ -91,7 +87,6 @@ mod tests {
                 new = new.complete(now);
             }
             assert_eq!((new.state, new.producer_id), (after, ProducerId(2)));
-            assert_eq!(new.last_producer_epoch, ProducerEpoch::NONE);
         }
     }
 }

@@ -142,7 +142,7 @@ pub enum AfterAppend {
     Expired,
 }
 
-/// A stored change of a transactional id, with the part of it that the log lacks with `transaction.version` 0.
+/// A stored change of a transactional id, with the part of it that is not in the log.
 #[derive(Debug)]
 pub struct Change {
     /// Transactional id.

@@ -37,7 +37,7 @@ pub struct TransactionMetadata {
     pub next_producer_id: ProducerId,
     /// Producer epoch; [`ProducerEpoch::NONE`] until the first InitProducerId.
     pub producer_epoch: ProducerEpoch,
-    /// Epoch before the last bump. A retried InitProducerId has it. It is in the log from `transaction.version` 1 on.
+    /// Epoch before the last bump. It is not in the log, so a retried InitProducerId is rejected after a restart.
     pub last_producer_epoch: ProducerEpoch,
     /// Transaction timeout, ms.
     pub timeout_ms: i32,
@@ -287,7 +287,6 @@ impl TransactionMetadata {
             transaction_start_timestamp_ms: self.started_at.0,
             client_transaction_version: self.client_version,
             next_producer_epoch: -1,
-            last_producer_epoch: self.last_producer_epoch.0,
         };
         TransactionRecord {
             key: TransactionLogKey {
@@ -311,7 +310,7 @@ impl TransactionMetadata {
             previous_producer_id: ProducerId(value.previous_producer_id),
             next_producer_id: ProducerId(value.next_producer_id),
             producer_epoch: ProducerEpoch(value.producer_epoch),
-            last_producer_epoch: ProducerEpoch(value.last_producer_epoch),
+            last_producer_epoch: ProducerEpoch::NONE,
             timeout_ms: value.transaction_timeout_ms,
             state,
             partitions,

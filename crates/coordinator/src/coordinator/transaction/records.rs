@@ -42,8 +42,6 @@ messages! {
         client_transaction_version: i16 [1+, ignorable] tag 2 = 0,
         /// Epoch for `next_producer_id`, or -1; used by two-phase commit (KIP-939).
         next_producer_epoch: i16 [1+] tag 3 = -1,
-        /// Epoch before the last bump, or -1. Kafka writes it from 4.5 on, and ignores it before (KAFKA-20357).
-        last_producer_epoch: i16 [1+, ignorable] tag 4 = -1,
     }
 
     /// Partitions of one topic.

@@ -186,27 +186,6 @@ fn commit_of_a_transaction_that_the_coordinator_has_not_seen_needs_a_write() {
     }
 }
 
-/// KAFKA-20357.
-#[test]
-fn initialization_can_be_retried_at_the_next_coordinator() {
-    for epoch in [3, i16::MAX - 1] {
-        let mut world = World::new(2, 1);
-        let previous = (begin(&mut world).id, ProducerEpoch(epoch));
-        let stored = TransactionMetadata {
-            producer_epoch: previous.1,
-            ..metadata(&world)
-        };
-        world.store("id", &stored);
-        let next = initialize(&mut world, Some(previous)).unwrap().unwrap();
-        world.restart();
-        assert_eq!(initialize(&mut world, Some(previous)), Some(Ok(next)));
-        begin(&mut world);
-        world.restart();
-        let replaced = initialize(&mut world, Some(previous));
-        assert_eq!(replaced, Some(Err(Error::ProducerFenced)));
-    }
-}
-
 #[test]
 fn version_1_keeps_the_epoch_across_transactions() {
     let mut world = World::new(2, 1);

@@ -234,10 +234,10 @@ impl World {
         let all = |shard: &TransactionShard| -> BTreeMap<_, _> {
             let transactions = shard.transactions();
             let transactions = transactions.map(|(id, metadata)| {
+                // These fields are not in the log.
                 let mut metadata = metadata.clone();
+                metadata.last_producer_epoch = ProducerEpoch::NONE;
                 if self.level == 0 {
-                    // These fields are not in the log.
-                    metadata.last_producer_epoch = ProducerEpoch::NONE;
                     metadata.previous_producer_id = ProducerId::NONE;
                 }
                 (Arc::clone(id), metadata)
