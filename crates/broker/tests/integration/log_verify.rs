@@ -147,7 +147,7 @@ async fn verify_agrees_with_a_start_and_repair_makes_it_start() {
             fs::remove_dir_all(&repaired).unwrap();
         }
     }
-    assert!(refused >= 15, "{refused} refused");
+    assert!(refused >= 14, "{refused} refused");
 }
 
 #[tokio::test]

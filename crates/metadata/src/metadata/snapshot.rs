@@ -115,6 +115,16 @@ impl SnapshotId {
         })
     }
 
+    /// The snapshots among the files in `dir` that have these names, in ascending order. The first snapshot stands for no
+    /// record of the log. If its file is empty, Apache Kafka starts without it, so it is left out.
+    pub(crate) fn among(names: &[String], fs: &dyn Fs, dir: &Path) -> Vec<Self> {
+        let is_empty = |name| matches!(fs.stat(&dir.join(name)), Ok(Some(stat)) if stat.len == 0);
+        let mut ids = Vec::from_iter(names.iter().filter_map(|name| Self::parse(name)));
+        ids.retain(|id| *id != Self::BOOTSTRAP || !is_empty(id.file_name()));
+        ids.sort();
+        ids
+    }
+
     /// Whether this is a file left behind by an interrupted write or deletion of a snapshot.
     pub fn is_leftover(name: &str) -> bool {
         name.ends_with(PART_SUFFIX) || name.ends_with(DELETED_SUFFIX)

@@ -79,8 +79,7 @@ fn is_thinned(mut records: &[u8], from: Offset) -> (bool, Offset) {
     while let Some(header) = BatchHeader::read_stored(records)
         && let Some(rest) = header.stored_size().and_then(|size| records.get(size..))
     {
-        let is_whole = header.records_count() > header.last_offset_delta();
-        is_thinned |= !header.is_legacy() && (header.base_offset() > next || !is_whole);
+        is_thinned |= header.is_thinned_after(next);
         (records, next) = (rest, header.next_offset());
     }
     (is_thinned, next)

@@ -9,6 +9,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use super::batch::{BatchHeader, CRC_START, MAGIC_AT, MAGIC_V2};
 pub use super::prefix::Prefix;
 use super::prefix::{MAGIC_V0, MAGIC_V1, legacy_header};
+use crate::ids::Offset;
 
 impl BatchHeader {
     /// The header of the stored batch that `bytes` start with; at most 61 of them are needed. `None` if there are too
@@ -35,6 +36,13 @@ impl BatchHeader {
     /// Whether this describes a compressed message of format v0 or v1, which contains other messages.
     pub fn is_wrapper(&self) -> bool {
         self.is_legacy() && self.codec_id() != 0
+    }
+
+    /// Whether records were removed from this batch, or between the offset `next` and this batch.
+    #[doc(hidden)]
+    pub fn is_thinned_after(&self, next: Offset) -> bool {
+        let is_whole = self.records_count() > self.last_offset_delta();
+        !self.is_legacy() && (self.base_offset() > next || !is_whole)
     }
 
     /// As [`Self::size`], for a header from [`Self::read_stored`].

@@ -1,14 +1,14 @@
 //! Examines the suspect segments of this broker's replicas, and mends them from the other replicas.
 //!
 //! The copies are fetched as a consumer would fetch them, which leaders and followers of Ottla and of Apache Kafka all
-//! answer. So they are committed records, and two damaged replicas can mend each other.
+//! answer. So they are below the high watermark, and two damaged replicas can mend each other.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, Offset, ProducerId};
+use ottla_protocol::ids::{BrokerId, Offset};
 use ottla_protocol::messages::FetchRequest;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ottla_protocol::messages::fetch_response::PartitionData;
@@ -251,7 +251,6 @@ impl OtherReplicas<'_> {
         let request = FetchRequest::default()
             .with_replica_id(READING_BROKER.into())
             .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(1)
             .with_topics(vec![topic]);
         (self.repair.fetch)(broker, &request)
     }
@@ -263,22 +262,15 @@ impl Replicas for OtherReplicas<'_> {
     }
 
     fn fetch(&self, replica: usize, from: Offset) -> Fetched {
-        let answer = self.ask(self.brokers[replica], from);
-        let data = match answer {
-            Some(data) if data.error_code == 0 => data,
+        match self.ask(self.brokers[replica], from) {
+            Some(data) if data.error_code == 0 => Fetched::Batches {
+                records: data.records.unwrap_or_default().into(),
+                aborted: Vec::new(),
+            },
             Some(data) if data.error_code == ResponseError::KafkaStorageError.code() => {
-                return Fetched::Damaged;
+                Fetched::Damaged
             }
-            _ => return Fetched::Unavailable,
-        };
-        let aborted = data.aborted_transactions.unwrap_or_default().into_iter();
-        let mut aborted: Vec<_> = aborted
-            .map(|it| (ProducerId(it.producer_id.0), Offset(it.first_offset)))
-            .collect();
-        aborted.sort_by_key(|(_, first)| *first);
-        Fetched::Batches {
-            records: data.records.unwrap_or_default().into(),
-            aborted,
+            _ => Fetched::Unavailable,
         }
     }
 }

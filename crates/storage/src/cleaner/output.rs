@@ -114,8 +114,6 @@ impl<'a> Output<'a> {
         let segment = self.segment;
         segment.offset_index.seal()?;
         segment.time_index.seal()?;
-        // `written` is at most MAX_SIZE.
-        segment.publish(self.written as u32, self.next);
         if !aborted.is_empty() {
             let file = segment.txn_index.file();
             install(self.fs, self.dir, segment.base(), TXN_INDEX_SUFFIX, file)?;
@@ -130,10 +128,13 @@ impl<'a> Output<'a> {
         Ok(segment)
     }
 
-    fn write_out(&mut self) -> Result<(), CleanError> {
+    /// Write the batches so far, so that they can be read from [`Self::segment`].
+    pub(crate) fn write_out(&mut self) -> Result<(), CleanError> {
         write_all_at(&*self.log, &[&self.buffer], self.written)?;
         let len = self.buffer.len() as u64;
         self.written += len;
+        // `written` is at most MAX_SIZE.
+        self.segment.publish(self.written as u32, self.next);
         self.buffer.clear();
         (self.pace)(len)
     }

@@ -9,12 +9,12 @@ use ottla_protocol::ids::{Offset, Timestamp};
 
 use crate::checkpoint::format_checkpoint;
 use crate::error::ReadError;
-use crate::fs::{File, Fs, OpenMode, Source};
+use crate::fs::{File, Fs, OpenMode};
 use crate::log::leader_epoch::EpochEntry;
 use crate::log::log_config::LogConfig;
 use crate::log::producer_state::{ProducerState, snapshot};
 use crate::log::read::LogReader;
-use crate::log::recovery::{Rebuild, aborted_in};
+use crate::log::recovery::{Rebuild, aborted_in, readable_entries};
 use crate::log::{Log, SegmentMeta};
 use crate::segment::Segment;
 use crate::segment::transaction_index::AbortedTxn;
@@ -99,7 +99,7 @@ impl ClosedSegments {
         let txn_index = &segment.txn_index;
         if segment.has_inherited_txn_index() {
             // The copy in the tier is never rebuilt.
-            let (indexed, derived) = self.aborted(segment, now)?;
+            let (indexed, derived) = self.aborted(segment, segment, now)?;
             let agree = |(a, b): (&AbortedTxn, &AbortedTxn)| {
                 a.last_offset == b.last_offset && a.first_offset <= b.first_offset
             };
@@ -131,22 +131,17 @@ impl ClosedSegments {
         }))
     }
 
-    /// The readable entries in the transaction index of a segment, and those that its batches call for.
+    /// The readable entries in the transaction index of `old`, and those that the batches of `new` call for, which is the
+    /// same segment or takes its place.
     pub(crate) fn aborted(
         &mut self,
-        segment: &Segment,
+        old: &Segment,
+        new: &Segment,
         now: Timestamp,
     ) -> Result<(Vec<AbortedTxn>, Vec<AbortedTxn>), ReadError> {
-        let mut indexed = Vec::new();
-        let read = segment.txn_index.for_each(Source::Disk, |txn| {
-            indexed.push(txn);
-            true
-        });
-        if !segment.txn_index.is_cut() {
-            read?;
-        }
-        let mut state = self.producers(|other| other <= segment.base(), segment.base(), now)?;
-        let derived = aborted_in(segment, &indexed, &mut state)?;
+        let (base, indexed) = (old.base(), readable_entries(old)?);
+        let mut state = self.producers(|other| other <= base, base, now)?;
+        let derived = aborted_in(new, &indexed, &mut state)?;
         Ok((indexed, derived))
     }
 

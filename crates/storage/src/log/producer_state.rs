@@ -156,6 +156,10 @@ pub struct ProducerState {
     unreplicated: BTreeMap<Offset, Offset>,
     /// All batches below this offset have been applied.
     end: Offset,
+    /// The offset of the snapshot that it comes from, or the start of the log.
+    restored_at: Offset,
+    /// The log had no readable batch for some offsets since then.
+    has_skipped: bool,
 }
 
 impl ProducerState {
@@ -163,6 +167,7 @@ impl ProducerState {
     pub(crate) fn starting_at(offset: Offset) -> Self {
         Self {
             end: offset,
+            restored_at: offset,
             ..Self::default()
         }
     }
@@ -210,6 +215,30 @@ impl ProducerState {
 
     pub(crate) fn set_end(&mut self, end: Offset) {
         self.end = end;
+    }
+
+    /// Go on at `offset`, where the next batch of the log is.
+    pub(crate) fn skip_to(&mut self, offset: Offset) {
+        self.has_skipped |= offset > self.end;
+        self.end = offset;
+    }
+
+    /// Whether it was derived from a batch for each offset from `offset` on.
+    pub(crate) fn has_seen_all_from(&self, offset: Offset) -> bool {
+        offset >= self.restored_at && !self.has_skipped
+    }
+
+    /// The offset from which the state was derived, if batches after it may have been missing.
+    pub(crate) fn incomplete_from(&self) -> Option<Offset> {
+        self.has_skipped.then_some(self.restored_at)
+    }
+
+    /// The markers below this offset are known to be replicated.
+    pub(crate) fn replicated_below(&self) -> Offset {
+        self.unreplicated
+            .values()
+            .copied()
+            .fold(self.end, Offset::min)
     }
 
     /// First offset of the oldest transaction that is open or whose marker may not be replicated yet.

@@ -18,7 +18,7 @@ use ottla_protocol::ids::{Offset, Timestamp, TopicId};
 
 use crate::checkpoint::{LOG_START_FILE, partition_metadata};
 use crate::error::{OpenError, ReadError};
-use crate::fs::Fs;
+use crate::fs::{Fs, Source};
 use crate::log::append::RESERVE_AFTER;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
@@ -26,6 +26,7 @@ use crate::log::log_dir_failure::is_disk_error;
 use crate::log::producer_state::ProducerState;
 use crate::log::read::LogReader;
 use crate::log::{Log, RollState, jitter_ms};
+use crate::segment::batch_scan::BatchScan;
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{LOG_SUFFIX, Segment, TXN_INDEX_SUFFIX, create_empty_files, file_name};
@@ -37,7 +38,7 @@ mod producers;
 pub(crate) mod removed;
 mod scan;
 
-pub(crate) use aborted::aborted_in;
+pub(crate) use aborted::{aborted_in, readable_entries};
 use files::Files;
 pub(crate) use producers::{Rebuild, load_or_delete};
 pub(crate) use scan::{Indexer, rebuild_indexes, replace_indexes};
@@ -180,6 +181,25 @@ impl Log {
         log.linked = files.linked;
         log.set_tiered(is_tiered);
         Ok((log, recovered))
+    }
+
+    /// Return an error if the last batch, which a clean start takes the log end offset from, has a wrong checksum.
+    pub(crate) fn check_last_batch(&self) -> Result<(), ReadError> {
+        let Some(last) = self
+            .active
+            .find(self.end.plus(-1), self.active.size(), Source::Disk)?
+        else {
+            return Ok(());
+        };
+        let file = self.active.log.get()?;
+        self.active.close_files();
+        if BatchScan::whole(&*file, last.position, last.end()).has_valid_crc(&last)? {
+            return Ok(());
+        }
+        Err(self.active.corrupt(
+            last.position,
+            "the checksum of the last batch does not match",
+        ))
     }
 
     fn assemble(

@@ -227,7 +227,9 @@ impl Log {
         cut_segment(active, position, to)?;
         self.after_cut(Arc::clone(active), to, now)?;
         self.assert_invariants();
-        self.rebuild_producers(kept, to, now)
+        self.producers = self.producers_at(to, |at| at <= to, now)?;
+        self.publish_first_unstable();
+        Ok(())
     }
 
     /// Replace the files of a segment that a backup shares by copies, because they are about to change.
@@ -327,24 +329,22 @@ impl Log {
         Ok(())
     }
 
-    fn rebuild_producers(
+    /// The producers as of offset `end`, from a `usable` snapshot and the batches after it.
+    pub(super) fn producers_at(
         &mut self,
-        segments: &[Arc<Segment>],
         end: Offset,
+        usable: impl Fn(Offset) -> bool,
         now: Timestamp,
-    ) -> Result<(), ReadError> {
-        let dir = self.dir.get();
+    ) -> Result<ProducerState, ReadError> {
+        let (dir, set) = (self.dir.get(), self.reader.segment_set());
         let rebuild = Rebuild {
             fs: &self.fs,
             dir: &dir,
-            segments,
+            segments: set.all(),
             config: &self.config,
             reindex_from: None,
         };
-        let (producers, _) = rebuild.run(&mut self.snapshots, |at| at <= end, end, now)?;
-        self.producers = producers;
-        self.publish_first_unstable();
-        Ok(())
+        Ok(rebuild.run(&mut self.snapshots, usable, end, now)?.0)
     }
 }
 

@@ -5,43 +5,34 @@ use std::ops::Range;
 
 use ottla_protocol::ids::{Offset, ProducerId};
 use ottla_protocol::record::BatchHeader;
-use ottla_protocol::record::batch::HEADER_LEN;
 
 use super::damage::{Damage, DamageKind};
 use crate::cleaner::CleanError;
 use crate::log::leader_epoch::LeaderEpochs;
-use crate::segment::batch_scan::{parse_marker, plausible};
+use crate::segment::batch_scan::plausible;
 
 /// The other replicas of a partition.
 pub trait Replicas {
     /// Their number.
     fn count(&self) -> usize;
-    /// Ask the replica with this index for its committed batches from offset `from` on.
+    /// Ask the replica with this index for its batches from offset `from` up to its high watermark.
     fn fetch(&self, replica: usize, from: Offset) -> Fetched;
 }
 
 /// The answer of another replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fetched {
-    /// The answer to a fetch with `read_committed`.
+    /// The answer to a fetch.
     Batches {
         /// Batches, of which the last one may be cut.
         records: Vec<u8>,
-        /// The producer and the first offset of each aborted transaction that overlaps them.
+        /// Ignored: the transaction index is derived from the batches.
         aborted: Vec<(ProducerId, Offset)>,
     },
     /// Its own records at that offset are damaged or missing.
     Damaged,
     /// It does not answer, or cannot read the records now.
     Unavailable,
-}
-
-/// A batch from another replica.
-pub(super) struct CopiedBatch<'a> {
-    pub(super) header: BatchHeader,
-    pub(super) bytes: &'a [u8],
-    /// If it is the marker of an aborted transaction that has records: the offset of the first one.
-    pub(super) aborted_from: Option<Offset>,
 }
 
 /// Where the copies come from.
@@ -62,19 +53,12 @@ impl Copies<'_> {
         &self,
         preferred: usize,
         damage: &Damage,
-        take: &mut dyn FnMut(CopiedBatch<'_>) -> Result<bool, CleanError>,
+        take: &mut dyn FnMut(&BatchHeader, &[u8]) -> Result<bool, CleanError>,
     ) -> Result<bool, CleanError> {
         let (mut next, mut is_certain) = (damage.from, true);
         while next < damage.below {
             let (best, have_all_answered) = self.best_answer(preferred, next);
-            let Some((
-                first,
-                Fetched::Batches {
-                    records,
-                    mut aborted,
-                },
-            )) = best
-            else {
+            let Some((first, records)) = best else {
                 return Ok(false);
             };
             is_certain &= first == next || have_all_answered;
@@ -90,13 +74,8 @@ impl Copies<'_> {
                 if header.next_offset() > damage.below || !follows {
                     break;
                 }
-                let aborted_from = take_aborted(&header, bytes, &mut aborted);
                 next = header.next_offset();
-                if !take(CopiedBatch {
-                    header,
-                    bytes,
-                    aborted_from,
-                })? {
+                if !take(&header, bytes)? {
                     return Ok(is_certain);
                 }
             }
@@ -107,21 +86,17 @@ impl Copies<'_> {
         Ok(is_certain)
     }
 
-    /// The answer whose first batch is closest to `from`, with the offset of that batch. Also returns whether each replica
+    /// The records whose first batch is closest to `from`, with the offset of that batch. Also returns whether each replica
     /// that was asked has sent a good batch.
-    fn best_answer(&self, preferred: usize, from: Offset) -> (Option<(Offset, Fetched)>, bool) {
-        let (mut best, mut have_all_answered) = (None::<(Offset, Fetched)>, true);
+    fn best_answer(&self, preferred: usize, from: Offset) -> (Option<(Offset, Vec<u8>)>, bool) {
+        let (mut best, mut have_all_answered) = (None::<(Offset, Vec<u8>)>, true);
         let count = self.replicas.count();
         for replica in (0..count).map(|index| (preferred + index) % count) {
-            let answer = self.replicas.fetch(replica, from);
-            let first = match &answer {
-                Fetched::Batches { records, .. } => self.good_batches(records, from).next(),
-                Fetched::Damaged | Fetched::Unavailable => None,
+            let (is_damaged, records) = match self.replicas.fetch(replica, from) {
+                Fetched::Batches { records, .. } => (!records.is_empty(), records),
+                other => (other == Fetched::Damaged, Vec::new()),
             };
-            let is_damaged = match &answer {
-                Fetched::Batches { records, .. } => !records.is_empty(),
-                other => *other == Fetched::Damaged,
-            };
+            let first = self.good_batches(&records, from).next();
             // A compressed message of format v0 or v1 does not tell its first offset.
             let first = first.map(|(it, _)| {
                 if it.is_wrapper() {
@@ -132,9 +107,9 @@ impl Copies<'_> {
             });
             match first {
                 None => have_all_answered &= self.is_compacted && is_damaged,
-                Some(first) if first <= from => return (Some((from, answer)), true),
+                Some(first) if first <= from => return (Some((from, records)), true),
                 Some(first) if best.as_ref().is_none_or(|(known, _)| first < *known) => {
-                    best = Some((first, answer));
+                    best = Some((first, records));
                 }
                 Some(_) => {}
             }
@@ -167,26 +142,4 @@ impl Copies<'_> {
             (is_ours && !overlaps && header.matches_crc(bytes)).then_some((header, bytes))
         })
     }
-}
-
-/// Whether a batch is the marker of an aborted transaction.
-pub(super) fn is_abort_marker(header: &BatchHeader, bytes: &[u8]) -> bool {
-    header.is_control()
-        && parse_marker(header, &bytes[HEADER_LEN..]).is_some_and(|it| !it.committed)
-}
-
-/// Remove the transaction that a batch aborts from `aborted`, and return its first offset.
-fn take_aborted(
-    header: &BatchHeader,
-    bytes: &[u8],
-    aborted: &mut Vec<(ProducerId, Offset)>,
-) -> Option<Offset> {
-    if !is_abort_marker(header, bytes) {
-        return None;
-    }
-    // A producer has one transaction at a time, and its earlier markers have taken theirs.
-    let is_ended = |(producer, first): &(ProducerId, Offset)| {
-        *producer == header.producer_id() && *first <= header.base_offset()
-    };
-    Some(aborted.remove(aborted.iter().position(is_ended)?).1)
 }

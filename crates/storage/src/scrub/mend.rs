@@ -1,31 +1,29 @@
 //! Writes a damaged segment anew, from its own good batches and the copies of other replicas.
 //!
 //! The new segment takes the place of the old one in the same steps as after a compaction, so the damaged bytes stay until
-//! the good ones are on disk. Nothing is written unless each damaged batch of the segment has a copy.
+//! the good ones are on disk. Nothing is written unless each damaged batch of the segment has a copy. Only batches are
+//! copied: all indexes are derived from them.
 //!
 //! Each replica compacts by itself. A copy may lack a tombstone whose records this log still has, or have records whose
 //! tombstone is gone here. Then the segments that may have these are replaced by copies as well.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{Offset, ProducerId, Timestamp};
+use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
 
-use super::copies::{Copies, Replicas, is_abort_marker};
+use super::copies::{Copies, Replicas};
 use super::damage::{Damage, DamageKind};
 use super::walk::{Part, Walk};
 use super::{compacted_below, damage_in};
 use crate::cleaner::output::{Output, remove_leftovers};
 use crate::cleaner::swap::{ReplacedSegments, replace_segments};
 use crate::cleaner::{CleanError, flush, mark_as_dirty};
-use crate::fs::Source;
 use crate::log::log_config::LogConfig;
 use crate::log::recovery::Indexer;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::Segment;
-use crate::segment::transaction_index::AbortedTxn;
 
 /// Number of bytes written at once.
 const CHUNK: usize = 256 << 10;
@@ -142,8 +140,8 @@ impl Mending<'_> {
         let mut best = Err(Mended::NoCopy);
         for first in 0..self.copies.replicas.count() {
             let mut received = 0;
-            let is_certain = self.copies.fetch(first, damage, &mut |batch| {
-                received += batch.bytes.len() as u64;
+            let is_certain = self.copies.fetch(first, damage, &mut |_, bytes| {
+                received += bytes.len() as u64;
                 Ok(damage.kind != DamageKind::Gap)
             })?;
             match self.fit(damage, received, is_certain) {
@@ -234,6 +232,9 @@ impl Mending<'_> {
         };
         replace_segments(self.log, &fs, &dir, new, &old)?;
         self.log.count_mend();
+        if copied.iter().any(|offsets| !offsets.is_empty()) {
+            self.log.lock().derive_after(base, self.now)?;
+        }
         (copied.into_iter()).for_each(|offsets| self.log.forget_lost(offsets));
         Ok(())
     }
@@ -243,32 +244,13 @@ impl Mending<'_> {
         &self,
         walk: &mut Walk<'_>,
         plan: &[(Damage, usize, Fit)],
-        output: Output<'_>,
+        mut output: Output<'_>,
     ) -> Result<(Segment, Vec<Range<Offset>>), CleanError> {
-        let mut writer = Writer {
-            output,
-            indexer: Indexer::new(self.config.index_interval_bytes, 0),
-            known: BTreeMap::new(),
-            aborted: Vec::new(),
-            open: BTreeMap::new(),
+        let mut indexer = Indexer::new(self.config.index_interval_bytes, 0);
+        let mut push = |header: &BatchHeader, bytes: &[u8]| -> Result<(), CleanError> {
+            let written = output.push(header, &[bytes])?;
+            Ok(indexer.add(output.segment(), &written)?)
         };
-        let has = |kind| plan.iter().any(|(it, ..)| it.kind == kind);
-        if has(DamageKind::MissingIndex) {
-            let mut segments = self.log.lock().closed_segments();
-            let (_, derived) = segments.aborted(&walk.segment, self.now)?;
-            writer
-                .known
-                .extend(derived.iter().map(|txn| (txn.last_offset, *txn)));
-        } else {
-            let read = walk.segment.txn_index.for_each(Source::Disk, |txn| {
-                writer.known.insert(txn.last_offset, txn);
-                true
-            });
-            // If all batches come from other replicas, so do the aborted transactions.
-            if !has(DamageKind::MissingFile) {
-                read?;
-            }
-        }
         // Only a new segment can grow beyond its old size by much.
         let limit = match walk.segment.size() {
             0 => u64::from(self.config.segment_bytes),
@@ -279,7 +261,7 @@ impl Mending<'_> {
         while let Some(part) = walk.next() {
             let damage = match part {
                 Part::Batch(header, bytes) => {
-                    writer.push(&header, bytes, None)?;
+                    push(&header, bytes)?;
                     continue;
                 }
                 Part::Damage(damage) => damage,
@@ -291,14 +273,13 @@ impl Mending<'_> {
                 }
             };
             let (mut received, mut next) = (0, damage.from);
-            let is_certain = self.copies.fetch(*first, &damage, &mut |batch| {
-                let size = received + batch.bytes.len() as u64;
+            let is_certain = self.copies.fetch(*first, &damage, &mut |header, bytes| {
+                let size = received + bytes.len() as u64;
                 if received > 0 && size > limit && *fit == Fit::Alone {
                     return Ok(false);
                 }
-                (received, next) = (size, batch.header.next_offset());
-                writer.push(&batch.header, batch.bytes, batch.aborted_from)?;
-                Ok(true)
+                (received, next) = (size, header.next_offset());
+                push(header, bytes).map(|()| true)
             })?;
             let fits = match fit {
                 Fit::Alone => self.fit(&damage, received, is_certain) == Some(Fit::Alone),
@@ -309,51 +290,10 @@ impl Mending<'_> {
             }
             copied.push(damage.from..next);
         }
-        writer.indexer.finish(writer.output.segment())?;
-        Ok((writer.output.finish(&writer.aborted)?, copied))
-    }
-}
-
-/// The new segment and its indexes.
-struct Writer<'a> {
-    output: Output<'a>,
-    indexer: Indexer,
-    /// The old transaction index, by the offsets of the markers.
-    known: BTreeMap<Offset, AbortedTxn>,
-    aborted: Vec<AbortedTxn>,
-    /// The first offset of each open transaction in this segment, in case that the other replicas have no index either.
-    open: BTreeMap<ProducerId, Offset>,
-}
-
-impl Writer<'_> {
-    /// Add a batch. If it aborts a transaction that the old index lacks, `aborted_from` is where that began.
-    fn push(
-        &mut self,
-        header: &BatchHeader,
-        bytes: &[u8],
-        aborted_from: Option<Offset>,
-    ) -> Result<(), CleanError> {
-        let written = self.output.push(header, &[bytes])?;
-        self.indexer.add(self.output.segment(), &written)?;
-        if header.is_transactional() && !header.is_control() {
-            (self.open.entry(header.producer_id())).or_insert(header.base_offset());
-            return Ok(());
-        }
-        let began = self.open.remove(&header.producer_id());
-        if is_abort_marker(header, bytes) {
-            let copied = aborted_from.or(began).map(|first_offset| AbortedTxn {
-                producer_id: header.producer_id(),
-                first_offset,
-                last_offset: header.base_offset(),
-                // A fetch does not tell it. One that is too low only makes readers look at more entries.
-                last_stable_offset: (self.aborted.last())
-                    .map_or(Offset(0), |it| it.last_stable_offset),
-            });
-            let known = self.known.remove(&header.base_offset());
-            // The start could not check an entry whose marker was unreadable.
-            let known = known.filter(|txn| txn.producer_id == header.producer_id());
-            self.aborted.extend(known.or(copied));
-        }
-        Ok(())
+        indexer.finish(output.segment())?;
+        output.write_out()?;
+        let mut segments = self.log.lock().closed_segments();
+        let (_, aborted) = segments.aborted(&walk.segment, output.segment(), self.now)?;
+        Ok((output.finish(&aborted)?, copied))
     }
 }

@@ -131,7 +131,7 @@ impl TransactionIndex {
         Ok(())
     }
 
-    /// Replace all entries atomically. Nothing else may use the index meanwhile.
+    /// Replace all entries atomically. Nothing may append meanwhile, and a reader may miss entries.
     pub(crate) fn replace(&self, entries: &[AbortedTxn]) -> io::Result<()> {
         let bytes: Vec<u8> = entries.iter().flat_map(AbortedTxn::encode).collect();
         let replaced = self.file.replace(&bytes);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
+use ottla_protocol::record::BatchHeader;
 use ottla_protocol::testing::{Random, seeds};
 use ottla_storage::cleaner::LogCleaner;
 use ottla_storage::fs::crash::CrashFs;
@@ -160,12 +161,9 @@ impl Replicas for Others<'_> {
         let Ok(slice) = reader.read(from, Offset(i64::MAX), 900, true) else {
             return Fetched::Unavailable;
         };
-        let Ok(aborted) = reader.aborted_transactions(&slice) else {
-            return Fetched::Unavailable;
-        };
         Fetched::Batches {
             records: bytes(&slice),
-            aborted: (aborted.iter().map(|it| (it.producer_id, it.first_offset))).collect(),
+            aborted: Vec::new(),
         }
     }
 }
@@ -227,6 +225,34 @@ fn three_replicas_with_damage_in_different_places_all_become_whole() {
 }
 
 #[test]
+fn what_a_start_has_derived_without_a_lost_segment_is_derived_again() {
+    for seed in seeds(60) {
+        let (one, other) = (Replica::simulated(seed), Replica::simulated(seed));
+        let (mut random, bases) = (Random(seed), one.bases());
+        one.log.save_segment_list().unwrap();
+        one.manager.close(1).unwrap();
+        one.remove(bases[random.below(bases.len() as u64 - 1) as usize]);
+        let Replica { fs, root, .. } = { one };
+        let (dir, lost) = (root.join("t-0"), ["snapshot", "index"]);
+        let lost = &lost[..=random.below(2) as usize];
+        for entry in fs.list(&dir).unwrap() {
+            if lost.iter().any(|suffix| entry.name.ends_with(suffix)) {
+                fs.remove_file(&dir.join(entry.name)).unwrap();
+            }
+        }
+        let one = Replica::open(fs, &root);
+        one.heal(&[&other]);
+        let check = |one: &Replica| {
+            assert_eq!(one.content().1, other.content().1, "seed {seed}");
+            assert!(one.content().0 == other.content().0, "seed {seed}");
+            assert_eq!(one.log.lock().producers().open_transactions().count(), 0);
+        };
+        check(&one);
+        check(&one.restarted());
+    }
+}
+
+#[test]
 fn every_byte_of_a_batch_is_checked_on_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let replica = Replica::filled(os_fs(), dir.path(), 1);
@@ -252,8 +278,8 @@ fn every_byte_of_a_batch_is_checked_on_a_real_disk() {
 
 #[test]
 fn a_last_batch_of_a_later_format_is_not_corrupt() {
-    // The length becomes too large, or the magic becomes 3.
-    for (position, is_corrupt) in [(9, true), (16, false)] {
+    // The length or the last offset becomes too large, or the magic becomes 3.
+    for (position, is_corrupt) in [(9, true), (25, true), (16, false)] {
         let one = Replica::simulated(2);
         let (base, last) = (*one.bases().last().unwrap(), one.content().0.pop().unwrap());
         one.manager.close(1).unwrap();
@@ -262,7 +288,9 @@ fn a_last_batch_of_a_later_format_is_not_corrupt() {
         let Replica { fs, root, .. } = { one };
         let dirs = vec![LogDir::open(Arc::clone(&fs), &root).unwrap()];
         let open = |_: &_, id| Disposition::Open(small_config(), id);
-        let (_, report) = LogManager::open(fs, dirs, &open, 1, Timestamp(0)).unwrap();
+        let manager = LogManager::find(fs, dirs, 1, Timestamp(0)).unwrap();
+        manager.set_replicated([tp("t", 0)].into());
+        let report = manager.load(&|_| true, &open, &|_, _| {}, Timestamp(0));
         assert_eq!(report.failed[0].1.has_corrupt_batch(), is_corrupt);
     }
 }
@@ -317,7 +345,19 @@ fn only_the_records_above_the_log_start_are_needed() {
     );
     one.remove(Offset(0));
     one.heal(&[&other]);
-    assert!(one.content() == other.content());
+    let aborted_batches = |replica: &Replica| {
+        let (all, aborted) = replica.content();
+        let is_aborted = |(header, _): &(BatchHeader, _)| {
+            let offset = header.base_offset();
+            aborted.iter().any(|txn| {
+                txn.producer_id == header.producer_id()
+                    && (txn.first_offset..txn.last_offset).contains(&offset)
+            })
+        };
+        Vec::from_iter(batches(&all.concat()).iter().map(is_aborted))
+    };
+    assert!(one.content().0 == other.content().0);
+    assert_eq!(aborted_batches(&one), aborted_batches(&other));
 }
 
 /// A replica of a compacted topic with one batch of one record at each of these offsets. Their timestamps are 5.
@@ -351,14 +391,16 @@ fn compacted_in(segments: &[&[i64]], delete_retention_ms: i64) -> Replica {
 #[test]
 fn recovery_keeps_a_log_that_was_compacted_earlier_whichever_checkpoint_is_gone() {
     let (compacted_below_9, older) = (Some("0\n1\nt 0 9\n"), Some("0\n1\nt 0 1\n"));
-    for (points, cleaned, end) in [
-        (None, None, 10),
-        (Some(""), None, 10),
-        (older, compacted_below_9, 10),
+    let (whole, thinned) = (&[4, 5, 6, 7, 8][..], &[4, 8][..]);
+    for (points, cleaned, third, end) in [
+        (None, None, whole, 10),
+        (Some(""), None, whole, 10),
+        (older, compacted_below_9, whole, 10),
+        (older, None, thinned, 10),
         // Nothing tells of a compaction, so a power cut has left the gap.
-        (older, None, 3),
+        (older, None, whole, 3),
     ] {
-        let one = compacted_in(&[&[0, 2], &[3], &[4, 8], &[9]], 1_000);
+        let one = compacted_in(&[&[0, 1, 2], &[3], third, &[9]], 1_000);
         one.remove(Offset(3));
         let Replica { fs, root, .. } = { one };
         for (name, text) in [("recovery-point", points), ("cleaner", cleaned)] {

@@ -70,8 +70,7 @@ impl<'a> OfflineLog<'a> {
 
     /// Read the latest snapshot. Returns its end offset, at which the log continues.
     fn read_snapshots(&mut self, names: &[String], log: &LogReport) -> Offset {
-        let mut ids: Vec<SnapshotId> = names.iter().filter_map(|n| SnapshotId::parse(n)).collect();
-        ids.sort();
+        let mut ids = SnapshotId::among(names, self.fs, self.dir);
         let Some(latest) = ids.pop() else {
             self.check_gap(log, Offset(0));
             return Offset(0);

@@ -140,11 +140,8 @@ impl LogReplay {
         for leftover in names.iter().filter(|name| SnapshotId::is_leftover(name)) {
             remove(&*fs, &dir.join(leftover))?;
         }
-        let ids: Vec<_> = names
-            .iter()
-            .filter_map(|name| SnapshotId::parse(name))
-            .collect();
-        let latest = ids.iter().max().copied();
+        let ids = SnapshotId::among(&names, &*fs, dir);
+        let latest = ids.last().copied();
         let snapshot_end = latest.map_or(Offset(0), |id| id.end_offset);
 
         let log_config = LogConfig {

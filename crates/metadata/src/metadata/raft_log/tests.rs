@@ -418,6 +418,18 @@ fn files_of_interrupted_snapshots_are_deleted() {
 }
 
 #[test]
+fn an_emptied_first_snapshot_is_not_needed() {
+    let (_dir, node) = node();
+    let (mut log, _) = node.start();
+    let written = activation_records(bootstrap(), 1);
+    log.append(&written, NOW).unwrap();
+    drop(log);
+    let expected = records(node.start().1);
+    write(node.dir().join(SnapshotId::BOOTSTRAP.file_name()), "").unwrap();
+    assert_eq!(records(node.start().1), expected);
+}
+
+#[test]
 fn log_with_other_voters_is_rejected() {
     let (_dir, node) = node();
     drop(node.start());

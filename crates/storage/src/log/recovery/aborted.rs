@@ -12,7 +12,7 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use super::files::Files;
 use super::{Loading, Rebuild, unless_damaged};
 use crate::error::ReadError;
-use crate::fs::{Source, is_no_space};
+use crate::fs::{Source, is_no_space, is_out_of_descriptors};
 use crate::log::producer_state::ProducerState;
 use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
@@ -88,19 +88,35 @@ pub(crate) fn aborted_in(
     let mut entries = Vec::new();
     while let Some(batch) = scan.next()? {
         let (header, marker) = (&batch.header, scan.marker(&batch)?);
+        state.skip_to(header.base_offset());
         let rebuilt = state.apply(header, marker).and_then(|it| it.index_entry());
         let known = old.remove(&header.base_offset());
         let known = known.filter(|txn| txn.producer_id == header.producer_id());
         if header.is_control() && !scan.has_valid_crc(&batch)? {
             entries.extend(known);
         } else {
-            entries.extend(rebuilt.or(known.filter(|_| marker.is_some_and(|it| !it.committed))));
+            let is_abort = marker.is_some_and(|it| !it.committed);
+            let unseen = known.filter(|txn| is_abort && !state.has_seen_all_from(txn.first_offset));
+            entries.extend(rebuilt.or(unseen));
         }
     }
     if scan.position() < size {
         entries.extend(old.split_off(&state.end()).into_values());
     }
     Ok(entries)
+}
+
+/// The entries of a transaction index, as far as its file can be read.
+pub(crate) fn readable_entries(segment: &Segment) -> Result<Vec<AbortedTxn>, ReadError> {
+    let mut entries = Vec::new();
+    let read = segment.txn_index.for_each(Source::Disk, |txn| {
+        entries.push(txn);
+        true
+    });
+    match read {
+        Err(error) if is_out_of_descriptors(&error) => Err(error.into()),
+        _ => Ok(entries),
+    }
 }
 
 /// The entries that the transaction index of a segment can have if the segment ends at `end`, and whether the file has

@@ -48,13 +48,22 @@ impl Loading<'_> {
             }
         }
         let mut expected: Option<Offset> = None;
-        for index in above.saturating_sub(1)..self.segments.len() {
+        let first = above.saturating_sub(1);
+        for index in first..self.segments.len() {
             let segment = Arc::clone(&self.segments[index]);
             let base = segment.base();
             // Compaction may remove the last records of a segment. Above what was flushed or compacted, a gap means that a
             // power cut has taken records.
-            let may_gap = |end| self.config.compact || end < recovery_point.max(self.gaps_below);
-            let follows = expected.is_none_or(|end| end == base || (end < base && may_gap(end)));
+            let may_gap =
+                |it: &Self, end| it.config.compact || end < recovery_point.max(it.gaps_below);
+            if expected.is_some_and(|end| end < base && !may_gap(self, end))
+                && shows_compaction(&self.segments[first..], recovery_point)?
+            {
+                // The cleaner works below the recovery point, so the checkpoints are outdated copies.
+                self.gaps_below = Offset(i64::MAX);
+            }
+            let follows =
+                expected.is_none_or(|end| end == base || (end < base && may_gap(self, end)));
             if !follows {
                 return Ok(self.remove_from(index, expected.unwrap_or(base))?);
             }
@@ -310,6 +319,22 @@ impl Segment {
         }
         Ok(end)
     }
+}
+
+/// Whether records from offset `from` on were removed before or within an intact batch, which no power cut does.
+fn shows_compaction(segments: &[Arc<Segment>], from: Offset) -> io::Result<bool> {
+    for segment in segments {
+        let (file, mut next) = (segment.log.get()?, segment.base());
+        segment.close_files();
+        let mut scan = BatchScan::headers(&*file, 0, segment.size().into()).not_below(next);
+        while let Some(batch) = scan.next()? {
+            if next >= from && batch.header.is_thinned_after(next) && scan.has_valid_crc(&batch)? {
+                return Ok(true);
+            }
+            next = batch.header.next_offset();
+        }
+    }
+    Ok(false)
 }
 
 /// Replace the entries of the offset index and the time index by those for the batches of the segment, without checking

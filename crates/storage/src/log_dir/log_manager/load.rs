@@ -26,6 +26,7 @@ use crate::lock::{lock, unpoisoned};
 use crate::log::Log;
 use crate::log::log_config::LogConfig;
 use crate::log::log_dir_failure::LogDirFailure;
+use crate::log::recovery::read_error;
 use crate::log_dir::{DirName, LogDir, METADATA_TOPIC, STRAY_SUFFIX, parse_deleted, parse_future};
 use ottla_protocol::ids::{Offset, Timestamp, TopicId, TopicPartition};
 
@@ -321,9 +322,15 @@ impl LogManager {
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp), self.dirs[dir].gaps_below(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
+        let is_replicated = lock(&self.replicated).contains(tp);
+        if is_replicated && opening.clean && log.log_end_offset() != opening.recovery_point {
+            // With a wrong end, this replica would pass for the most complete one.
+            log.check_last_batch()
+                .map_err(|error| read_error(&path, error))?;
+        }
         self.check_complete(tp, dir, &opening, &log).map_err(io)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
-        if lock(&self.replicated).contains(tp) {
+        if is_replicated {
             log.find_lost_ranges();
         }
         self.register(&log);
