@@ -14,6 +14,7 @@ mod cached_read;
 pub mod crash;
 mod error;
 pub mod fault;
+mod file_system_sync;
 pub(crate) mod lock;
 pub(crate) mod open_files;
 pub mod os;
@@ -21,6 +22,7 @@ mod source;
 
 pub use error::is_no_space;
 pub(crate) use error::{is_out_of_descriptors, is_unreadable, unreachable_link};
+pub(crate) use file_system_sync::FileSystemSync;
 pub use os::OsFs;
 pub use source::Source;
 

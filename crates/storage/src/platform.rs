@@ -88,7 +88,7 @@ pub trait Platform: Sync {
     /// memory is wasted, but nothing breaks.
     fn drop_pages(&self, _file: BorrowedFd<'_>, _at: u64, _len: Option<NonZeroU64>) {}
 
-    /// Preallocate disk space without changing the length of the file.
+    /// Preallocate disk space without changing the length of the file, on file systems that gain from it.
     ///
     /// # Errors
     /// Callers write without preallocation after any error.

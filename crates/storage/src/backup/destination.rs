@@ -10,12 +10,10 @@ use std::sync::Arc;
 use super::Image;
 use super::files::is_backup;
 use super::store::{Store, Stored};
-use crate::fs::{EntryKind, Fs, LockError, LockGuard, OpenMode};
+use crate::fs::{EntryKind, FileSystemSync, Fs, LockError, LockGuard, OpenMode};
 
 pub(super) const UNFINISHED: &str = ".unfinished";
 const LOCK_FILE: &str = ".lock";
-/// With more new files than this, the whole file system is synced if possible, which is faster than each file.
-const MANY: usize = 64;
 
 /// Why a directory cannot hold backups.
 #[derive(Debug, thiserror::Error)]
@@ -172,14 +170,13 @@ impl Destination {
 
 /// Sync a directory tree, including files that it shares with another one.
 pub(super) fn sync_all(fs: &dyn Fs, dir: &Path, new_files: usize) -> io::Result<()> {
-    let whole = match new_files > MANY {
-        true => fs.whole(dir)?,
-        false => None,
-    };
-    match whole {
-        Some(whole) => whole.sync_all(),
-        None => sync_tree(fs, dir),
+    let file_system = FileSystemSync::open(fs, dir);
+    if !file_system.is_worth(new_files) {
+        return sync_tree(fs, dir);
     }
+    // The kernel has reported the failed write now, so the syncs of single files could succeed.
+    let failed = || io::Error::other(format!("cannot sync the file system of {}", dir.display()));
+    file_system.sync().then_some(()).ok_or_else(failed)
 }
 
 fn sync_tree(fs: &dyn Fs, dir: &Path) -> io::Result<()> {

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
+use nix::sys::time::TimeSpec;
 use ottla_protocol::ids::Timestamp;
 use rustix::fs::{AtFlags, CWD};
 use rustix::io::Errno;
@@ -238,13 +239,14 @@ struct OsWholeFs(fs::File);
 
 impl WholeFs for OsWholeFs {
     fn sync_all(&self) -> io::Result<()> {
-        platform::current().sync_file_system(&self.0)?;
+        let platform = platform::current();
+        platform.sync_file_system(&self.0)?;
+        if !platform.reports_failed_commits() {
+            // A file system that could not commit its log takes no further change, so one more shows the failure.
+            nix::sys::stat::futimens(&self.0, &TimeSpec::UTIME_NOW, &TimeSpec::UTIME_NOW)?;
+        }
         // An ext4 without a journal of its own writes the last inodes after it has flushed the cache of the disk.
         platform::sync_all(&self.0)
-    }
-
-    fn reports_all_errors(&self) -> bool {
-        platform::current().reports_failed_commits()
     }
 
     fn holds(&self, path: &Path) -> io::Result<bool> {

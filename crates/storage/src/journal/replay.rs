@@ -26,7 +26,9 @@ use crate::checkpoint::{
     LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, lost_records, partition_metadata, read_offsets,
 };
 use crate::error::ReadError;
-use crate::fs::{File, Fs, OpenMode, Source, WholeFs, read_up_to, remove_if_exists, write_all_at};
+use crate::fs::{
+    File, FileSystemSync, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at,
+};
 use crate::lock::{lock, unpoisoned};
 use crate::log::dir_name::DirName;
 use crate::log::journal_mark::{Generation, MarkName, random_bits};
@@ -35,9 +37,6 @@ use crate::segment::lazy_file::LogPath;
 use crate::segment::{
     INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, file_name, parse_offset,
 };
-
-/// With this many segments to replay, the whole file system is synced instead of each.
-const MANY: usize = 32;
 
 /// The entries of a journal that were not replayed yet.
 pub(crate) struct Replay {
@@ -270,12 +269,10 @@ impl Replay {
     ) -> io::Result<()> {
         let is_wanted = |segment: &&Journaled| only.is_none_or(|only| segment.partition == *only);
         let wanted: Vec<&Journaled> = self.segments.values().filter(is_wanted).collect();
-        // It is opened before the writes, so that it reports if they fail.
-        let whole_fs = (wanted.len() >= MANY).then(|| fs.whole(&self.dir).unwrap_or_default());
-        let whole_fs = whole_fs.flatten().filter(|it| it.reports_all_errors());
-        let mut outcomes = self.replay_all(fs, &wanted, whole_fs.as_deref(), threads);
-        if let Some(Err(error)) = whole_fs.map(|whole_fs| whole_fs.sync_all()) {
-            tracing::warn!(%error, "cannot sync the whole file system, replaying and syncing each segment separately");
+        let file_system = FileSystemSync::open(&**fs, &self.dir);
+        let shared = Some(&file_system).filter(|it| it.is_worth(wanted.len()));
+        let mut outcomes = self.replay_all(fs, &wanted, shared, threads);
+        if shared.is_some_and(|it| !it.sync()) {
             outcomes = self.replay_all(fs, &wanted, None, threads);
         }
         let mut first_error = Ok(());
@@ -290,19 +287,19 @@ impl Replay {
         first_error
     }
 
-    /// Replay these segments, `threads` at a time. Those on `whole_fs` are not synced.
+    /// Replay these segments, `threads` at a time. Those on `shared` are not synced.
     fn replay_all(
         &self,
         fs: &Arc<dyn Fs>,
         segments: &[&Journaled],
-        whole_fs: Option<&dyn WholeFs>,
+        shared: Option<&FileSystemSync>,
         threads: usize,
     ) -> Vec<(Key, io::Result<Option<Offset>>)> {
         let (left, outcomes) = (Mutex::new(segments.iter()), Mutex::new(Vec::new()));
         let next = || lock(&left).next();
         let work = || {
             while let Some(segment) = next() {
-                let outcome = self.replay(fs, segment, whole_fs);
+                let outcome = self.replay(fs, segment, shared);
                 lock(&outcomes).push(((segment.generation, segment.base), outcome));
             }
         };
@@ -325,13 +322,13 @@ impl Replay {
         Ok(())
     }
 
-    /// Write the batches of one segment, and sync it unless it is on `whole_fs`. Returns their end offset, or `None` if they
+    /// Write the batches of one segment, and sync it unless it is on `shared`. Returns their end offset, or `None` if they
     /// no longer count.
     fn replay(
         &self,
         fs: &Arc<dyn Fs>,
         segment: &Journaled,
-        whole_fs: Option<&dyn WholeFs>,
+        shared: Option<&FileSystemSync>,
     ) -> io::Result<Option<Offset>> {
         let dir = self.log_dir(segment);
         let path = |suffix| dir.join(file_name(segment.base, suffix));
@@ -366,7 +363,7 @@ impl Replay {
             write_all_at(&*file, &[&bytes], (*position).into())?;
             written_to = written_to.max(Some(position + piece.len));
         }
-        let is_shared = |path: &Path| whole_fs.is_some_and(|it| it.holds(path).unwrap_or(false));
+        let is_shared = |path: &Path| shared.is_some_and(|it| it.holds(path));
         if !is_shared(&path(LOG_SUFFIX)) {
             file.sync_data()?;
         }

@@ -18,8 +18,10 @@ use crate::log::producer_state::BatchMetadata;
 use crate::segment::batch_scan::parse_marker;
 use crate::segment::time_index::TimestampOffset;
 
-/// Bytes preallocated at once after the write position.
-const RESERVE_STEP: u64 = 8 << 20;
+/// The space that is preallocated after the write position is at most this many bytes, and at most this part of what the
+/// segment holds.
+const MAX_RESERVE: u64 = 8 << 20;
+const RESERVE_DIVISOR: u64 = 8;
 /// A segment must have grown by this many bytes before space is preallocated, so that idle partitions use none.
 pub(super) const RESERVE_AFTER: u64 = 1 << 20;
 
@@ -174,7 +176,8 @@ impl Log {
         }
         let limit = u64::from(self.config.segment_bytes);
         let from = self.reserved.max(position);
-        let upto = (position + size + RESERVE_STEP).min(limit.max(position + size));
+        let ahead = (position / RESERVE_DIVISOR).min(MAX_RESERVE);
+        let upto = (position + size + ahead).min(limit.max(position + size));
         self.reserved = match file.reserve(from, upto.saturating_sub(from)) {
             Ok(()) => upto,
             Err(_) => u64::MAX,

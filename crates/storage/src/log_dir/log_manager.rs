@@ -13,7 +13,7 @@ use ottla_protocol::ids::{Offset, Timestamp, TopicId, TopicPartition};
 
 use crate::checkpoint::Offsets;
 use crate::error::{AppendError, OpenError};
-use crate::fs::{Fs, WholeFs};
+use crate::fs::Fs;
 use crate::lock::{lock, unpoisoned};
 use crate::log::Log;
 use crate::log::flush::FlushPlan;
@@ -238,8 +238,6 @@ pub struct LogManager {
 struct Dir {
     log_dir: LogDir,
     failure: Arc<LogDirFailure>,
-    /// The file system of the directory, if it can be synced as a whole.
-    whole_fs: Option<Box<dyn WholeFs>>,
     /// The last shutdown was clean.
     was_clean: bool,
     /// The start has found a checkpoint of the recovery points.

@@ -21,13 +21,16 @@ const PAGE: u64 = 4096;
 /// The largest pipe that needs no privilege, and so the size of a direct write.
 const PIPE_LEN: i32 = 1 << 20;
 
+/// The numbers of file systems are those of `linux/magic.h`.
+const EXT4: u32 = 0xEF53;
+const XFS: u32 = 0x5846_5342;
+
 pub(super) struct Linux;
 
 impl Platform for Linux {
     fn file_system(&self, file: &File) -> FileSystem {
-        // The numbers are those of `linux/magic.h`.
         match rustix::fs::fstatfs(file).map(|stat| stat.f_type as u32) {
-            Ok(0xEF53 | 0x5846_5342 | 0x9123_683E | 0xF2F5_2010) => FileSystem::Local,
+            Ok(EXT4 | XFS | 0x9123_683E | 0xF2F5_2010) => FileSystem::Local,
             Ok(0x0102_1994 | 0x8584_58F6) => FileSystem::Memory,
             Ok(0x794C_7630) => FileSystem::Overlay,
             Ok(0x6969) => FileSystem::Nfs,
@@ -47,6 +50,10 @@ impl Platform for Linux {
     }
 
     fn reserve(&self, file: &File, at: u64, len: u64) -> io::Result<()> {
+        // Btrfs frees an extent only as a whole, so the space that is not written would never come back.
+        if ![EXT4, XFS].contains(&(rustix::fs::fstatfs(file)?.f_type as u32)) {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         let flags = FallocateFlags::KEEP_SIZE;
         Ok(rustix::fs::fallocate(file, flags, at, len)?)
     }

@@ -11,10 +11,6 @@ use std::sync::{Arc, Mutex};
 use super::{Dir, LogManager, PartitionLog};
 use crate::lock::{lock, unpoisoned};
 
-/// With fewer dirty logs in a data directory, they are synced separately, which is faster and does not sync files of
-/// other programs.
-const MANY: usize = 16;
-
 type PartitionLogs = Vec<Arc<PartitionLog>>;
 
 /// State collected while the logs are closed.
@@ -66,28 +62,19 @@ impl LogManager {
         dir: usize,
         dirty: PartitionLogs,
     ) -> (PartitionLogs, PartitionLogs) {
-        match &self.dirs[dir].whole_fs {
-            Some(whole_fs) if dirty.len() >= MANY => dirty.into_iter().partition(|log| {
-                let log = log.lock();
-                !log.has_links() && whole_fs.holds(&log.dir()).unwrap_or(false)
-            }),
-            _ => (Vec::new(), dirty),
-        }
+        let file_system = self.file_system(dir);
+        let is_worth = file_system.is_worth(dirty.len());
+        dirty.into_iter().partition(|log| {
+            let log = log.lock();
+            is_worth && !log.has_links() && file_system.holds(&log.dir())
+        })
     }
 
     /// Sync the file system that contains these logs. False if each log must be synced separately.
     fn sync_together(&self, dir: usize, logs: &[Arc<PartitionLog>]) -> bool {
-        let whole_fs = self.dirs[dir].whole_fs.as_ref();
-        let Some(whole_fs) = whole_fs.filter(|_| !logs.is_empty()) else {
-            return false;
-        };
         // If this fails, the log goes offline. It is then not closed cleanly, and the directory gets no marker.
         self.for_each(logs, |log| drop(log.lock().write_temporary_epochs()));
-        let synced = whole_fs.sync_all();
-        if let Err(error) = &synced {
-            tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately");
-        }
-        synced.is_ok()
+        !logs.is_empty() && self.file_system(dir).sync()
     }
 
     fn close_dir(
@@ -100,14 +87,13 @@ impl LogManager {
         let Dir {
             log_dir,
             failure,
-            whole_fs,
             was_clean,
             checkpoints,
             ..
         } = &self.dirs[dir];
-        if let Some(whole_fs) = whole_fs.as_ref().filter(|_| together) {
-            // Files were renamed after the first sync. If this sync fails, the old recovery points remain valid.
-            whole_fs.sync_all()?;
+        // Files were renamed after the first sync. If this sync fails, the old recovery points remain valid.
+        if together && !self.file_system(dir).sync() {
+            return Err(io::Error::other("cannot sync the file system"));
         }
         self.journals[dir].checkpoint();
         self.journals[dir].close();

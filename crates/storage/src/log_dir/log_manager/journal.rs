@@ -388,7 +388,7 @@ impl Journal {
             // The large ones one after the other, so that a commit never waits for the disk behind much.
             let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
             let rest = &logs[index..];
-            if is_urgent && self.shared.is_possible(rest.len() / 2)
+            if is_urgent && self.shared.is_worth(rest.len() / 2)
                 || index == large && small_ones_share && self.shared.is_quick()
             {
                 self.shared.flush_anyway(rest).iter().for_each(sync);

@@ -110,13 +110,10 @@ impl LogManager {
             damaged_journals.push(is_damaged == Some(true));
             journals.push(Arc::new(journal));
             failure.or_failed(log_dir.clear_clean_shutdown())?;
-            // If this is not available, files are synced separately.
-            let whole_fs = fs.whole(log_dir.path()).unwrap_or_default();
             scanned_dirs.push(Dir {
                 compacted_at_start: log_dir.read_checkpoint(CLEANER_FILE).unwrap_or_default(),
                 log_dir,
                 failure,
-                whole_fs,
                 was_clean: state.clean,
                 had_recovery_points: state.has_recovery_points,
                 lost_records: LostRecords::default(),

@@ -8,9 +8,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{LogManager, PartitionLog};
 
-/// Fewer logs are flushed one by one, because a sync of the file system also waits for the writes of other programs.
-const MANY: usize = 32;
-
 #[derive(Default)]
 pub(super) struct RecoverySync {
     logs: AtomicUsize,
@@ -22,22 +19,19 @@ impl LogManager {
     pub fn request_recovery_sync(&self, log: &PartitionLog) {
         let dir = &self.dirs[log.dir_index()];
         let is_flushed = log.lock().recovery_point() == log.reader().log_end_offset();
-        if is_flushed || dir.recovery_sync.logs.fetch_add(1, Ordering::Relaxed) < MANY {
-            return;
+        let (count, file_system) = (&dir.recovery_sync.logs, self.file_system(log.dir_index()));
+        if !is_flushed && file_system.is_worth(count.fetch_add(1, Ordering::Relaxed) + 1) {
+            dir.recovery_sync
+                .has_succeeded
+                .get_or_init(|| file_system.sync());
         }
-        // It is opened anew, because each handle reports a failed write only once.
-        let sync = || match self.fs.whole(dir.log_dir.path()) {
-            Ok(Some(whole_fs)) => whole_fs.sync_all().is_ok(),
-            _ => false,
-        };
-        dir.recovery_sync.has_succeeded.get_or_init(sync);
     }
 
     /// Whether [`Self::request_recovery_sync`] has put on disk what earlier processes wrote to this log.
     pub fn has_recovery_sync(&self, log: &PartitionLog) -> bool {
-        let (dir, log) = (&self.dirs[log.dir_index()], log.lock());
-        dir.recovery_sync.has_succeeded.get() == Some(&true)
+        let (dir, log) = (log.dir_index(), log.lock());
+        self.dirs[dir].recovery_sync.has_succeeded.get() == Some(&true)
             && !log.has_links()
-            && (dir.whole_fs.as_ref()).is_some_and(|it| it.holds(&log.dir()).unwrap_or(false))
+            && self.file_system(dir).holds(&log.dir())
     }
 }

@@ -1,21 +1,17 @@
 //! Makes many logs of a data directory durable with one sync of its whole file system, instead of several syncs for each.
 //!
-//! Such a sync also waits for what other programs have written, so it is worth it only for many logs. It only ever saves
-//! syncs: a log that it cannot serve is left to the caller, who flushes it by itself. That is so for all logs if the file
-//! system has no such sync, once it has failed, and while the logs of the directory have much to write.
+//! A log that the sync cannot serve is left to the caller, who flushes it by itself. That is so for all logs unless
+//! `fs/file_system_sync.rs` finds it worth it, and while the logs of the directory have much to write.
 //! `log/shared_flush.rs` has the steps of each log.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use super::{LogManager, PartitionLog};
-use crate::fs::{Fs, WholeFs};
+use crate::fs::{FileSystemSync, Fs};
 use crate::lock::lock;
 use crate::log::Log;
-
-/// Fewer logs are synced one by one.
-const MANY: usize = 32;
 
 /// A log with this many unsynced bytes is worth a sync of its own in the background. If many such logs were written at once,
 /// the writes of the journal would queue behind them.
@@ -27,15 +23,9 @@ const MAX_BACKLOG: u64 = 256 << 20;
 /// The file system of a data directory.
 pub(super) struct SharedSync {
     fs: Arc<dyn Fs>,
-    /// `None` if it cannot be synced as a whole.
-    whole_fs: Option<Box<dyn WholeFs>>,
-    reports_all_errors: bool,
-    /// Held during a sync. The kernel reports a failed write once, so the second of two syncs could succeed.
-    syncing: Mutex<()>,
-    has_failed: AtomicBool,
+    pub(super) file_system: FileSystemSync,
     /// Held during a flush, because two of them would take the logs from each other.
     flushing: Mutex<()>,
-    many: AtomicUsize,
     max_backlog: AtomicU64,
     /// The logs that were opened in the data directory.
     logs: Mutex<Vec<Weak<PartitionLog>>>,
@@ -43,15 +33,10 @@ pub(super) struct SharedSync {
 
 impl SharedSync {
     pub(super) fn new(fs: &Arc<dyn Fs>, dir: &Path) -> Self {
-        let whole_fs = fs.whole(dir).unwrap_or_default();
         Self {
             fs: Arc::clone(fs),
-            reports_all_errors: whole_fs.as_ref().is_some_and(|it| it.reports_all_errors()),
-            whole_fs,
-            syncing: Mutex::default(),
-            has_failed: AtomicBool::new(false),
+            file_system: FileSystemSync::open(&**fs, dir),
             flushing: Mutex::default(),
-            many: AtomicUsize::new(MANY),
             max_backlog: AtomicU64::new(MAX_BACKLOG),
             logs: Mutex::default(),
         }
@@ -75,34 +60,12 @@ impl SharedSync {
 
     /// Whether this many logs share a sync, if it is quick.
     pub(super) fn is_worth(&self, logs: usize) -> bool {
-        self.is_possible(logs) && self.reports_all_errors
-    }
-
-    /// Whether this many logs share a sync if the journal is about to be full.
-    pub(super) fn is_possible(&self, logs: usize) -> bool {
-        logs >= self.many.load(Ordering::Relaxed)
-            && self.whole_fs.is_some()
-            && !self.has_failed.load(Ordering::Relaxed)
+        self.file_system.is_worth(logs)
     }
 
     /// Whether the log in `dir` is on this file system, as far as that can be told.
     pub(super) fn covers(&self, dir: &Path) -> bool {
-        let is_held = |whole_fs: &dyn WholeFs| whole_fs.holds(dir).unwrap_or(false);
-        matches!(self.fs.read_link(dir), Ok(None)) && self.whole_fs.as_deref().is_none_or(is_held)
-    }
-
-    /// False unless everything that was written before is on disk.
-    fn sync(&self) -> bool {
-        let _one_at_a_time = lock(&self.syncing);
-        let whole_fs = self.whole_fs.as_ref();
-        let Some(whole_fs) = whole_fs.filter(|_| !self.has_failed.load(Ordering::Relaxed)) else {
-            return false;
-        };
-        let synced = whole_fs.sync_all().inspect_err(|error| {
-            tracing::warn!(%error, "cannot sync the whole file system, syncing each log separately from now on");
-            self.has_failed.store(true, Ordering::Relaxed);
-        });
-        synced.is_ok()
+        matches!(self.fs.read_link(dir), Ok(None)) && self.file_system.holds(dir)
     }
 
     /// Run the first step for each log that is on this file system, and return the results with the indexes of their logs.
@@ -134,13 +97,13 @@ impl SharedSync {
     pub(super) fn flush_anyway(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
         let _one_at_a_time = lock(&self.flushing);
         let mut flushes = self.begin(logs, Log::begin_shared_flush);
-        let mut is_synced = !flushes.is_empty() && self.sync();
+        let mut is_synced = !flushes.is_empty() && self.file_system.sync();
         if is_synced && flushes.iter().any(|(_, flush)| flush.has_epochs()) {
             flushes.retain(|(index, flush)| {
                 !flush.has_epochs()
                     || logs[*index].between_flushes(|log| log.continue_shared_flush(flush))
             });
-            is_synced = self.sync();
+            is_synced = self.file_system.sync();
         }
         let mut done = vec![false; logs.len()];
         for (index, flush) in flushes.iter().filter(|_| is_synced) {
@@ -165,7 +128,7 @@ impl SharedSync {
         }
         let logs = Vec::from_iter(indexes.iter().map(|at| Arc::clone(&logs[*at])));
         let commits = self.begin(&logs, Log::begin_shared_commit);
-        let is_synced = !commits.is_empty() && self.sync();
+        let is_synced = !commits.is_empty() && self.file_system.sync();
         for (at, commit) in commits {
             done[indexes[at]] =
                 logs[at].between_flushes(|log| log.end_shared_commit(commit, is_synced));
@@ -191,7 +154,7 @@ impl LogManager {
     /// Let `logs` or more logs of a data directory share a sync of its file system. The default is 32.
     pub fn share_syncs_from(&self, logs: usize) {
         for journal in self.journals() {
-            journal.shared.many.store(logs, Ordering::Relaxed);
+            journal.shared.file_system.set_threshold(logs);
         }
     }
 
@@ -200,6 +163,11 @@ impl LogManager {
         for journal in self.journals() {
             journal.shared.max_backlog.store(bytes, Ordering::Relaxed);
         }
+    }
+
+    /// The file system of the data directory with this index.
+    pub(super) fn file_system(&self, dir: usize) -> &FileSystemSync {
+        &self.journals[dir].shared.file_system
     }
 
     /// Flush these logs together, in each data directory that has many of them. Returns those that are not flushed.
