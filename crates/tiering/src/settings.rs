@@ -272,6 +272,12 @@ impl S3Settings {
             return Err(SettingsError::Invalid(what.into()));
         }
         let is_amazon = (endpoint.as_deref()).is_none_or(is_of_amazon);
+        let storage_class = plugin("storage.s3.storage.class").filter(|class| class != "STANDARD");
+        // Other stores use these names for classes that can be read at once.
+        if is_amazon && matches!(storage_class.as_deref(), Some("GLACIER" | "DEEP_ARCHIVE")) {
+            let what = "names a class whose objects cannot be read without a restore: use GLACIER_IR or STANDARD_IA";
+            return Err(invalid("storage.s3.storage.class", what));
+        }
         let is_path_style = flag(plugin, "storage.s3.path.style.access.enabled")?;
         let timeout = positive(plugin, "storage.s3.api.call.attempt.timeout")?;
         Ok(Self {
@@ -280,7 +286,7 @@ impl S3Settings {
             bucket: bucket.to_owned(),
             region,
             endpoint: endpoint.map(|url| url.trim_end_matches('/').to_owned()),
-            storage_class: plugin("storage.s3.storage.class").filter(|class| class != "STANDARD"),
+            storage_class,
             stores_checksums: flag(plugin, "storage.aws.checksum.check.enabled")? == Some(true),
             timeout: Duration::from_millis(timeout.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
             credentials: Credentials::choose(plugin, env, is_amazon)?,
@@ -370,12 +376,29 @@ fn refuse_other_layouts(plugin: Lookup<'_>) -> Result<(), SettingsError> {
     }
 }
 
+/// The domain of most of Amazon's regions.
+pub(crate) const COMMERCIAL: &str = "amazonaws.com";
+/// How the names of the other regions begin, and their domains.
+pub(crate) const PARTITIONS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+    ("us-isof-", "csp.hci.ic.gov"),
+];
+
 /// Whether the host of a URL is one of Amazon's.
 pub(crate) fn is_of_amazon(url: &str) -> bool {
     let is_domain = |host: &str| {
-        [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"]
+        let mut domains = PARTITIONS
             .iter()
-            .any(|end| host.ends_with(end))
+            .map(|(_, domain)| *domain)
+            .chain([COMMERCIAL]);
+        domains.any(|domain| {
+            host.strip_suffix(domain)
+                .is_some_and(|rest| rest.ends_with('.'))
+        })
     };
     url.parse::<hyper::Uri>()
         .is_ok_and(|url| url.host().is_some_and(is_domain))

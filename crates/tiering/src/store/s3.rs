@@ -148,6 +148,7 @@ impl S3 {
             http::Http::new(&self.settings, &self.options)?,
         );
         let bucket = dialect::build(all, Dialect::default(), None, http.clone())?;
+        http.sign_with(bucket.credentials());
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("remote-http")

@@ -19,6 +19,8 @@ pub(crate) enum Fault {
     None,
     /// It gets this status and error code.
     Status(u16, &'static str),
+    /// It is sent to this host and port with the status 307.
+    Redirect(&'static str, u16),
     /// The connection is closed without an answer.
     Close,
     /// The connection is closed in the middle of the body.
@@ -110,6 +112,10 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         let fault = state.faults.pop_front().unwrap_or(Fault::None);
         let (status, headers, mut body) = match fault {
             Fault::Status(status, code) => error(status, code, &request),
+            Fault::Redirect(host, port) => {
+                let to = format!("location: http://{host}:{port}/b/{}\r\n", request.key);
+                (307, to, error(307, "TemporaryRedirect", &request).2)
+            }
             Fault::Close => return None,
             Fault::Hang => continue,
             _ => {

@@ -53,6 +53,52 @@ fn a_range_with_the_status_200_is_taken_if_it_is_the_right_one() {
 }
 
 #[test]
+fn a_temporary_redirect_is_followed_with_a_new_signature_but_not_to_another_host() {
+    let (first, second) = (FakeS3::start(), FakeS3::start());
+    let store = open(&first, &[], &[]);
+    let port = second.endpoint.rsplit(':').next().unwrap().parse().unwrap();
+    first.state().faults = [
+        Fault::Redirect("127.0.0.1", port),
+        Fault::Redirect("localhost", port),
+    ]
+    .into();
+    put(&*store, "k", b"value").unwrap();
+    assert_eq!(second.state().objects["k"], b"value");
+    let [before, after] =
+        [&first, &second].map(|fake| fake.state().seen[0].1["authorization"].clone());
+    assert_ne!(before, after);
+    let signed = |header: &str| header.split("Signature=").next().unwrap().to_owned();
+    assert_eq!(signed(&before), signed(&after));
+    let refused = put(&*store, "other", b"value").unwrap_err().to_string();
+    assert!(refused.contains("TemporaryRedirect"), "{refused}");
+    assert_eq!(second.state().requests, 1);
+}
+
+#[test]
+fn an_upload_for_which_the_store_has_waited_too_long_is_repeated() {
+    let fake = FakeS3::start();
+    fake.state().faults = [Fault::Status(400, "RequestTimeout")].into();
+    put(&*open(&fake, &[], &[]), "k", b"value").unwrap();
+    assert_eq!(fake.state().requests, 2);
+}
+
+#[test]
+fn a_storage_class_of_amazon_that_needs_a_restore_is_refused() {
+    let is_accepted = |class| {
+        storage(
+            "s3://b",
+            &[("storage.s3.storage.class", class)],
+            ENVIRONMENT,
+        )
+        .is_ok()
+    };
+    assert_eq!(
+        ["GLACIER", "DEEP_ARCHIVE", "GLACIER_IR"].map(is_accepted),
+        [false, false, true]
+    );
+}
+
+#[test]
 fn a_bucket_with_object_lock_gets_checksums() {
     for bytes in [vec![1], large(1)] {
         let fake = FakeS3::start();
@@ -195,8 +241,13 @@ fn wrong_options_are_named_without_their_secrets() {
 #[test]
 fn a_token_goes_to_the_sts_of_its_store() {
     let (endpoint, region) = ("storage.s3.endpoint.url", "storage.s3.region");
-    let table: [(Pairs<'_>, Pairs<'_>, &str); 6] = [
+    let table: [(Pairs<'_>, Pairs<'_>, &str); 7] = [
         (&[], &[], "https://sts.us-east-1.amazonaws.com"),
+        (
+            &[(region, "eusc-de-east-1")],
+            &[],
+            "https://sts.eusc-de-east-1.amazonaws.eu",
+        ),
         (
             &[(region, "cn-north-1")],
             &[],

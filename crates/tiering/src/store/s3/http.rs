@@ -6,29 +6,30 @@ use std::error::Error;
 use std::future::Future;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{CONTENT_RANGE, RANGE};
-use hyper::{Method, Response, StatusCode};
+use hyper::header::{AUTHORIZATION, CONTENT_RANGE, LOCATION, RANGE};
+use hyper::{HeaderMap, Method, Response, StatusCode, Uri};
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use object_store::ClientOptions;
+use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
+use object_store::{ClientOptions, CredentialProvider};
 use tokio::sync::Notify;
 use tokio::time::Sleep;
 
 use super::connector::{self, Connector};
 use super::options::S3Options;
-use crate::settings::S3Settings;
+use crate::settings::{S3Settings, is_http_url, is_of_amazon};
 use crate::store::StoreError;
 
 /// S3 closes connections that are idle for 20 s.
@@ -44,6 +45,9 @@ pub(super) struct Http {
     client: Client<HttpsConnector<Connector>, WatchedBody>,
     /// How long a request or its response may make no progress.
     timeout: Duration,
+    region: String,
+    /// The source of the keys, which has a copy of this client.
+    keys: Arc<OnceLock<Weak<dyn CredentialProvider<Credential = AwsCredential>>>>,
 }
 
 impl Http {
@@ -53,8 +57,52 @@ impl Http {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_LIMIT)
             .build(connector::with_tls(settings, options)?);
-        let timeout = settings.timeout;
-        Ok(Self { client, timeout })
+        Ok(Self {
+            client,
+            timeout: settings.timeout,
+            region: settings.region.clone(),
+            keys: Arc::default(),
+        })
+    }
+
+    /// Sign redirected requests with these keys.
+    pub(super) fn sign_with(&self, keys: &AwsCredentialProvider) {
+        self.keys.get_or_init(|| Arc::downgrade(keys));
+    }
+
+    /// The request for the `Location` of a temporary redirect, which S3 sends for a new bucket. It has records and a token,
+    /// so it goes only to the same host, or from one of Amazon's to another.
+    async fn redirected(
+        &self,
+        mut request: HttpRequest,
+        answer: &HeaderMap,
+    ) -> Option<HttpRequest> {
+        let to: Uri = answer.get(LOCATION)?.to_str().ok()?.parse().ok()?;
+        let from = request.uri();
+        let is_trusted = from.host() == to.host()
+            || [from, &to].iter().all(|uri| is_of_amazon(&uri.to_string()));
+        if !is_trusted
+            || from.scheme() != to.scheme()
+            || !is_http_url(to.to_string().split('?').next()?)
+        {
+            return None;
+        }
+        // Requests for the keys have no such header.
+        let digest = request
+            .headers()
+            .get("x-amz-content-sha256")?
+            .to_str()
+            .ok()?;
+        let bytes = (0..digest.len())
+            .step_by(2)
+            .map(|at| u8::from_str_radix(digest.get(at..at + 2)?, 16).ok());
+        let digest: Option<Vec<u8>> = bytes.collect();
+        let keys = self.keys.get()?.upgrade()?.get_credential().await.ok()?;
+        request.headers_mut().remove(AUTHORIZATION);
+        *request.uri_mut() = to;
+        let signer = AwsAuthorizer::new(&keys, "s3", &self.region);
+        signer.try_authorize(&mut request, digest.as_deref()).ok()?;
+        Some(request)
     }
 
     /// Send a request, and wait for the head of its response.
@@ -90,7 +138,13 @@ impl HttpService for Http {
         let is_of_upload = request.method() == Method::POST
             && (request.uri().query()).is_some_and(|query| query.contains("upload"));
         let has_range = request.headers().contains_key(RANGE);
-        let (mut head, body) = self.send(request).await?.into_parts();
+        let mut answer = self.send(request.clone()).await?;
+        if answer.status() == StatusCode::TEMPORARY_REDIRECT
+            && let Some(again) = self.redirected(request, answer.headers()).await
+        {
+            answer = self.send(again).await?;
+        }
+        let (mut head, body) = answer.into_parts();
         let body = TimedBody {
             body,
             timeout: self.timeout,
@@ -113,6 +167,9 @@ impl HttpService for Http {
         if head.status.is_redirection() {
             // The library would drop the reason.
             head.status = StatusCode::MISDIRECTED_REQUEST;
+        } else if head.status == StatusCode::BAD_REQUEST && text == "RequestTimeout" {
+            // S3 has waited too long for the body. The library repeats a request only after the usual status for that.
+            head.status = StatusCode::REQUEST_TIMEOUT;
         }
         Ok(HttpResponse::from_parts(head, text.into()))
     }
@@ -150,7 +207,13 @@ fn reason(body: &str, region: Option<&str>) -> String {
         ("NoSuchBucket", _) => "the bucket does not exist".into(),
         ("InvalidAccessKeyId", _) => "the store does not know the access key".into(),
         ("SignatureDoesNotMatch", _) => "the secret key is wrong".into(),
-        ("PermanentRedirect" | "AuthorizationHeaderMalformed", Some(region)) => {
+        ("InvalidObjectState", _) => {
+            "a rule of the bucket has archived the object: restore it".into()
+        }
+        (
+            "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed",
+            Some(region),
+        ) => {
             format!("the bucket is in the region {region}")
         }
         _ => return code.to_owned(),

@@ -8,7 +8,8 @@ use hyper::Uri;
 use percent_encoding::percent_decode_str;
 
 use crate::settings::{
-    Lookup, S3Settings, Secret, SettingsError, is_http_url, is_of_amazon, present,
+    COMMERCIAL, Lookup, PARTITIONS, S3Settings, Secret, SettingsError, is_http_url, is_of_amazon,
+    present,
 };
 
 const ALGORITHMS: [&str; 3] = ["AES256", "aws:kms", "aws:kms:dsse"];
@@ -125,6 +126,10 @@ pub(super) fn bucket_url(settings: &S3Settings) -> String {
 
 /// The end of the host names of Amazon's services in a region.
 fn amazon_domain(region: &str) -> String {
-    let country = if region.starts_with("cn-") { ".cn" } else { "" };
-    format!("{region}.amazonaws.com{country}")
+    let mut partitions = PARTITIONS.iter();
+    let partition = partitions.find(|(prefix, _)| region.starts_with(prefix));
+    format!(
+        "{region}.{}",
+        partition.map_or(COMMERCIAL, |(_, domain)| domain)
+    )
 }
