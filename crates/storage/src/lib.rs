@@ -95,7 +95,7 @@ pub use log::truncate::remove_garbage;
 pub use log::{Log, SegmentMeta};
 pub use log::{append, leader_epoch, log_config, producer_state, read, retention};
 pub use log_dir::log_manager::{
-    Disposition, Journal, JournalStats, LoadReport, LogManager, PartitionLog,
+    Disposition, Journal, JournalStats, LoadReport, LogManager, PartitionLog, Writeback,
 };
 pub use log_dir::meta_properties::MetaProperties;
 pub use log_dir::{LogDir, LogDirError};

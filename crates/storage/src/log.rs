@@ -35,6 +35,7 @@ mod retention_cache;
 mod roll;
 mod shared_flush;
 pub(crate) mod truncate;
+pub(crate) mod writeback;
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -68,6 +69,7 @@ pub struct Log {
     roll: RollState,
     /// Position up to which disk space is preallocated in the active segment.
     reserved: u64,
+    writeback: writeback::Request,
     epochs: LeaderEpochs,
     producers: ProducerState,
     /// Offsets of the producer snapshots in the directory.

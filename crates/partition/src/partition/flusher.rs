@@ -17,7 +17,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-use ottla_storage::{Journal, PartitionLog};
+use ottla_storage::{Journal, PartitionLog, Writeback};
 
 use crate::clock::Clock;
 use crate::computation::relay;
@@ -31,6 +31,12 @@ use gathering::{EndedRound, Gathering};
 
 mod gathering;
 pub mod own_rounds;
+
+/// The least time from one flush of a writeback to the next. Each has the file system commit its own log, which would slow
+/// down the rounds on a fast disk.
+const WRITEBACK_INTERVAL: Duration = Duration::from_millis(5);
+/// A writeback ends after this many flushes, in case that nobody waits for the disk any more.
+const WRITEBACK_FLUSHES: usize = 200;
 
 /// Handle to the thread pool; the threads stop when it is dropped.
 pub struct Flusher(Arc<Shared>);
@@ -73,6 +79,8 @@ enum Job {
     FlushAlone(Arc<Partition>),
     /// Create a journal, or sync segments to free it.
     Maintain(Arc<Journal>, Arc<DiskSpace>),
+    /// Flush the logs that have grown, before they have much to write.
+    WriteBack(Writeback),
 }
 
 #[derive(Debug)]
@@ -231,7 +239,7 @@ impl Queue {
         match job {
             Job::Round(_) | Job::FlushAlone(_) => true,
             Job::Flush(it) => !it.log.journal().is_worth_shared_sync(self.jobs.len()),
-            Job::Maintain(..) => false,
+            Job::Maintain(..) | Job::WriteBack(_) => false,
         }
     }
 
@@ -361,6 +369,12 @@ impl Shared {
                 let _logged_by_the_hook = catch_unwind(AssertUnwindSafe(maintain));
                 self.lock()
             }
+            Job::WriteBack(writeback) => {
+                self.wake(queue);
+                let _logged_by_the_hook =
+                    catch_unwind(AssertUnwindSafe(|| write_back(writeback, &*self.clock)));
+                self.lock()
+            }
         }
     }
 
@@ -484,6 +498,9 @@ impl Shared {
             }
         }
         jobs.extend(maintenance);
+        if self.max_threads > 1 {
+            jobs.extend(journal.take_writeback().map(Job::WriteBack));
+        }
         Outcome {
             again,
             jobs,
@@ -510,6 +527,17 @@ impl Shared {
 fn maintenance(journal: &Arc<Journal>, partition: &Partition) -> Option<Job> {
     let job = || Job::Maintain(Arc::clone(journal), partition.space.load_full());
     journal.take_due().then(job)
+}
+
+/// Work off a backlog for a while. The next round takes it up again.
+fn write_back(writeback: Writeback, clock: &dyn Clock) {
+    for _ in 0..WRITEBACK_FLUSHES {
+        let next = clock.monotonic() + WRITEBACK_INTERVAL;
+        if !writeback.flush_next() {
+            return;
+        }
+        thread::sleep(next.saturating_sub(clock.monotonic()));
+    }
 }
 
 impl Collect for FlushTimes {

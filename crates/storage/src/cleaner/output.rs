@@ -12,6 +12,7 @@ use super::error::CleanError;
 use super::throttler::Pace;
 use crate::fs::{File, Fs, OpenMode, remove_if_exists, write_all_at};
 use crate::log::recovery::files::CLEANED_SUFFIX;
+use crate::log::writeback::UnsyncedCopy;
 use crate::segment::batch_scan::FoundBatch;
 use crate::segment::lazy_file::{LazyFile, LogPath};
 use crate::segment::transaction_index::AbortedTxn;
@@ -30,6 +31,7 @@ pub(crate) struct Output<'a> {
     log: Arc<dyn File>,
     /// Number of bytes in the file.
     written: u64,
+    unsynced: UnsyncedCopy,
     buffer: Vec<u8>,
     /// Number of bytes buffered before a write.
     chunk: usize,
@@ -62,6 +64,7 @@ impl<'a> Output<'a> {
             segment,
             log,
             written: 0,
+            unsynced: UnsyncedCopy::default(),
             buffer: Vec::new(),
             chunk,
             next: base,
@@ -133,6 +136,7 @@ impl<'a> Output<'a> {
         write_all_at(&*self.log, &[&self.buffer], self.written)?;
         let len = self.buffer.len() as u64;
         self.written += len;
+        self.unsynced.add(&*self.log, len)?;
         // `written` is at most MAX_SIZE.
         self.segment.publish(self.written as u32, self.next);
         self.buffer.clear();

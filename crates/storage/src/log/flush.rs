@@ -189,7 +189,7 @@ impl Log {
 
     /// Number of bytes that this process has appended since the segments were last synced.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
-        let appended = self.active_end().appended();
+        let appended = self.active.appended_before + i64::from(self.active.size());
         u64::try_from(appended - self.synced_bytes).unwrap_or(0)
     }
 

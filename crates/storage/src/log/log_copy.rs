@@ -28,6 +28,7 @@ use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
 use crate::log::recovery::files::{CLEANED_SUFFIX, is_removed, remove_segment};
+use crate::log::writeback::UnsyncedCopy;
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{
@@ -36,9 +37,6 @@ use crate::segment::{
 
 /// Number of bytes that are copied at once.
 const CHUNK: usize = 1 << 20;
-/// The copy is synced after this many bytes. Otherwise its data would displace everything else in the page cache, and the
-/// last sync would take long.
-const SYNC_EVERY: u64 = 32 << 20;
 
 /// A piece of the work, with its size in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -450,16 +448,13 @@ fn copy_range(
     pace: &Pace<'_>,
 ) -> io::Result<()> {
     let mut buffer = vec![0; chunk(to - from)];
-    let (mut at, mut synced) = (from, from);
+    let (mut at, mut unsynced) = (from, UnsyncedCopy::default());
     while at < to {
         let bytes = &mut buffer[..chunk(to - at)];
         read_exactly(file, bytes, at)?;
         write_all_at(copy, &[bytes], at)?;
         at += bytes.len() as u64;
-        if at - synced >= SYNC_EVERY {
-            copy.sync_data()?;
-            synced = at;
-        }
+        unsynced.add(copy, bytes.len() as u64)?;
         pace(Piece::Copied(bytes.len() as u64))?;
     }
     copy.sync_data()

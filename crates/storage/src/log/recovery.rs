@@ -243,6 +243,7 @@ impl Log {
             reader: Arc::new(LogReader::new(set, loading.epochs.clone(), start)),
             active,
             reserved: 0,
+            writeback: Default::default(),
             epochs: loading.epochs,
             producers,
             unchecked_snapshots: snapshots.iter().copied().collect(),

@@ -46,6 +46,7 @@ mod shared_sync;
 mod tiered;
 mod trash;
 mod unopened;
+mod writeback;
 
 use checkpoints::{Checkpoints, LogStart};
 use future_log::FutureLogs;
@@ -61,6 +62,8 @@ use segment_list::SegmentList;
 pub(crate) use shared_dirs::check_targets;
 use trash::Trash;
 use unopened::{Found, Unopened};
+#[doc(hidden)]
+pub use writeback::Writeback;
 
 /// The log of a partition, shared between threads.
 pub struct PartitionLog {

@@ -116,7 +116,7 @@ impl Broker {
         broker
     }
 
-    fn journal(&self) -> &Journal {
+    fn journal(&self) -> &Arc<Journal> {
         &self.manager.journals()[0]
     }
 

@@ -18,6 +18,7 @@ use ottla_protocol::record::stored::split_stored;
 use uuid::Uuid;
 
 use super::shared_sync::SharedSync;
+use super::writeback::Backlog;
 use super::{LogManager, PartitionLog};
 use crate::error::{AppendError, OpenError};
 use crate::fs::{Fs, is_no_space, is_out_of_descriptors, read_up_to, temporary};
@@ -40,6 +41,10 @@ const MIN_TOTAL_TO_JOURNAL: u64 = 20;
 /// Segments are synced once the journal has this many bytes for each of them. More would keep the disk busy for so long
 /// that producers notice it.
 const BYTES_PER_SYNC: u64 = 8 << 20;
+/// More logs than this share a sync to free the journal, because their own syncs would take too much CPU time.
+const MAX_SEPARATE_SYNCS: usize = 2_000;
+/// How fast the journal fills is judged by at least this many syncs.
+const MIN_SAMPLE: usize = 16;
 /// The logs are also flushed after this many rolls, because the files of their closed segments stay open until then.
 const MAX_ROLLS: usize = 512;
 
@@ -59,6 +64,7 @@ pub struct Journal {
     /// Held while the file is created or segments are synced, and locked before `open`.
     maintenance: Mutex<()>,
     pub(super) shared: SharedSync,
+    pub(super) backlog: Backlog,
     /// Number of logs that were opened since [`LogManager::mark_logs`] last looked.
     opened_logs: AtomicUsize,
     /// What a crash has left and could not be replayed yet. While that is in the file of the ring, the file is not written.
@@ -114,6 +120,7 @@ impl Journal {
             open: Mutex::default(),
             maintenance: Mutex::default(),
             shared: SharedSync::new(fs, dir),
+            backlog: Backlog::default(),
             opened_logs: AtomicUsize::new(0),
             unreplayed: Mutex::default(),
             durable_ends: Mutex::default(),
@@ -374,7 +381,6 @@ impl Journal {
         let logs = listed.iter().filter_map(Weak::upgrade);
         let logs = logs.filter(|log| log.lock().only_in_journal().is_some());
         let (mut logs, small): (Vec<_>, Vec<_>) = logs.partition(|log| log.is_worth_own_sync());
-        let large = logs.len();
         logs.extend(small);
         let mut failed = Vec::new();
         let mut sync = |log: &Arc<PartitionLog>| {
@@ -382,14 +388,15 @@ impl Journal {
                 failed.push(Arc::downgrade(log));
             }
         };
-        // Most of them would take one sync, and not several as in a flush.
-        let small_ones_share = self.shared.is_worth((logs.len() - large) / 2);
-        for (index, log) in logs.iter().enumerate() {
-            // The large ones one after the other, so that a commit never waits for the disk behind much.
-            let is_urgent = self.used.load(Ordering::Relaxed) > capacity / 2;
-            let rest = &logs[index..];
-            if is_urgent && self.shared.is_worth(rest.len() / 2)
-                || index == large && small_ones_share && self.shared.is_quick()
+        let used_before = self.used.load(Ordering::Relaxed);
+        // One after the other, so that a commit never waits for the disk behind much.
+        for (done, log) in logs.iter().enumerate() {
+            let (rest, used) = (&logs[done..], self.used.load(Ordering::Relaxed));
+            let growth = used.saturating_sub(used_before) / done.max(MIN_SAMPLE) as u64;
+            let would_fill = used + growth * rest.len() as u64 > capacity / 8 * 7;
+            // Most of them would take one sync, and not several as in a flush.
+            if (would_fill || rest.len() > MAX_SEPARATE_SYNCS && self.shared.is_quick())
+                && self.shared.is_worth(rest.len() / 2)
             {
                 self.shared.flush_anyway(rest).iter().for_each(sync);
                 break;
@@ -444,6 +451,7 @@ impl Journal {
 
     pub(super) fn add_opened_log(&self, log: &Arc<PartitionLog>) {
         self.shared.add(log);
+        log.join_writeback();
         self.opened_logs.fetch_add(1, Ordering::Relaxed);
     }
 

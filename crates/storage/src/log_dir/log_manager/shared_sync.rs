@@ -13,10 +13,6 @@ use crate::fs::{FileSystemSync, Fs};
 use crate::lock::lock;
 use crate::log::Log;
 
-/// A log with this many unsynced bytes is worth a sync of its own in the background. If many such logs were written at once,
-/// the writes of the journal would queue behind them.
-const LARGE: u64 = 256 << 10;
-
 /// With this many unsynced bytes in all logs, a sync of the file system may take seconds. Producers with acks=1 leave that.
 const MAX_BACKLOG: u64 = 256 << 20;
 
@@ -146,7 +142,7 @@ impl PartitionLog {
 
     /// Whether it has so much to write that it should not share a sync in the background.
     pub(super) fn is_worth_own_sync(&self) -> bool {
-        self.lock().unsynced_bytes() >= LARGE
+        self.lock().needs_writeback()
     }
 }
 

@@ -262,6 +262,30 @@ fn epochs_below_the_log_start_leave_their_file_at_the_next_checkpoint() {
 }
 
 #[test]
+fn logs_that_have_grown_are_written_back_one_at_a_time_while_the_journal_is_in_use() {
+    let broker = Broker::wide(CrashFs::default(), 3);
+    let grow = |index: usize| (0..400).for_each(|_| produce(&broker.logs[index], 1_000));
+    let are_flushed = || {
+        let logs = broker.logs.iter().map(|log| log.lock());
+        Vec::from_iter(logs.map(|log| log.recovery_point() == log.log_end_offset()))
+    };
+    grow(2);
+    assert!(broker.journal().take_writeback().is_none());
+    broker.use_journal();
+    produce(&broker.logs[1], 1_000);
+    grow(0);
+    let writeback = broker.journal().take_writeback().unwrap();
+    assert!(broker.journal().take_writeback().is_none());
+    assert!(writeback.flush_next());
+    assert_eq!(are_flushed(), [false, false, true]);
+    assert!(writeback.flush_next() && !writeback.flush_next());
+    assert_eq!(are_flushed(), [true, false, true]);
+    drop(writeback);
+    grow(2);
+    assert!(broker.journal().take_writeback().is_some());
+}
+
+#[test]
 fn no_thread_waits_for_one_that_maintains_the_journal() {
     let broker = Broker::wide(CrashFs::default(), MANY);
     broker.write();
