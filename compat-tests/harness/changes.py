@@ -20,7 +20,7 @@ RULES = {
     "docs/delay-topics.md docs/testing.md": "documentation in-tests testcontainers-manual",
     "docs/helm.md": "documentation helm",
     "*.md docs/*": "documentation",
-    ".github/* tests/ktls/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
+    ".github/* tests/ktls/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
     "deploy/python/*": "scripts in-tests",
     "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus*",
     "grafana/*": "scripts tests documentation prometheus*",
