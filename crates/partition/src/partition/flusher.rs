@@ -28,15 +28,11 @@ use crate::partition::flushed_offset::CommitWait;
 use crate::telemetry::histogram::Histogram;
 use crate::telemetry::{Collect, Name, Page};
 use gathering::{EndedRound, Gathering};
+use writeback::write_back;
 
 mod gathering;
 pub mod own_rounds;
-
-/// The least time from one flush of a writeback to the next. Each has the file system commit its own log, which would slow
-/// down the rounds on a fast disk.
-const WRITEBACK_INTERVAL: Duration = Duration::from_millis(5);
-/// A writeback ends after this many flushes, in case that nobody waits for the disk any more.
-const WRITEBACK_FLUSHES: usize = 200;
+mod writeback;
 
 /// Handle to the thread pool; the threads stop when it is dropped.
 pub struct Flusher(Arc<Shared>);
@@ -527,17 +523,6 @@ impl Shared {
 fn maintenance(journal: &Arc<Journal>, partition: &Partition) -> Option<Job> {
     let job = || Job::Maintain(Arc::clone(journal), partition.space.load_full());
     journal.take_due().then(job)
-}
-
-/// Work off a backlog for a while. The next round takes it up again.
-fn write_back(writeback: Writeback, clock: &dyn Clock) {
-    for _ in 0..WRITEBACK_FLUSHES {
-        let next = clock.monotonic() + WRITEBACK_INTERVAL;
-        if !writeback.flush_next() {
-            return;
-        }
-        thread::sleep(next.saturating_sub(clock.monotonic()));
-    }
 }
 
 impl Collect for FlushTimes {

@@ -5,11 +5,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::Offset;
 
 use super::Log;
-use super::recovery::{aborted_in, readable_entries};
-use crate::error::ReadError;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{Segment, create_empty_files};
 
@@ -71,41 +69,6 @@ impl Log {
             (self.reader.segments).store(Arc::new(SegmentSet::new(segments)));
         }
         Ok(())
-    }
-
-    /// The segment at `base` has got batches back. What was derived without them may have a transaction open that has
-    /// ended, or may not know where an aborted one began.
-    pub(crate) fn derive_after(&mut self, base: Offset, now: Timestamp) -> Result<(), ReadError> {
-        let set = self.reader.segment_set();
-        set.from(base)[1..]
-            .iter()
-            .for_each(|segment| segment.doubt_txn_index());
-        self.reader.abort_check.inherit(self.end);
-        let Some(from) = self
-            .producers
-            .incomplete_from()
-            .filter(|from| *from <= base)
-        else {
-            return Ok(());
-        };
-        let mut producers = self.producers_at(base, |at| at <= from, now)?;
-        for segment in set.from(base) {
-            let indexed = readable_entries(segment)?;
-            let derived = aborted_in(segment, &indexed, &mut producers)?;
-            if derived != indexed {
-                segment.txn_index.replace(&derived)?;
-            }
-        }
-        producers.skip_to(self.end);
-        producers.on_high_watermark(self.producers.replicated_below());
-        self.producers = producers;
-        self.publish_first_unstable();
-        let wrong: Vec<Offset> = self.snapshots.range(from.plus(1)..).copied().collect();
-        self.changed = true;
-        self.dir_changes += 1;
-        Ok(wrong
-            .into_iter()
-            .try_for_each(|at| self.remove_snapshot(at))?)
     }
 
     /// Finish the replacement, and delete the producer snapshots of segments that no longer exist. `garbage` are the

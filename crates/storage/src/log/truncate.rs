@@ -227,9 +227,7 @@ impl Log {
         cut_segment(active, position, to)?;
         self.after_cut(Arc::clone(active), to, now)?;
         self.assert_invariants();
-        self.producers = self.producers_at(to, |at| at <= to, now)?;
-        self.publish_first_unstable();
-        Ok(())
+        self.rebuild_producers(kept, to, now)
     }
 
     /// Replace the files of a segment that a backup shares by copies, because they are about to change.
@@ -329,22 +327,24 @@ impl Log {
         Ok(())
     }
 
-    /// The producers as of offset `end`, from a `usable` snapshot and the batches after it.
-    pub(super) fn producers_at(
+    fn rebuild_producers(
         &mut self,
+        segments: &[Arc<Segment>],
         end: Offset,
-        usable: impl Fn(Offset) -> bool,
         now: Timestamp,
-    ) -> Result<ProducerState, ReadError> {
-        let (dir, set) = (self.dir.get(), self.reader.segment_set());
+    ) -> Result<(), ReadError> {
+        let dir = self.dir.get();
         let rebuild = Rebuild {
             fs: &self.fs,
             dir: &dir,
-            segments: set.all(),
+            segments,
             config: &self.config,
             reindex_from: None,
         };
-        Ok(rebuild.run(&mut self.snapshots, usable, end, now)?.0)
+        let (producers, _) = rebuild.run(&mut self.snapshots, |at| at <= end, end, now)?;
+        self.producers = producers;
+        self.publish_first_unstable();
+        Ok(())
     }
 }
 

@@ -58,11 +58,6 @@ impl Segment {
     /// The indexes were found on disk, and need [`Self::check_indexes`].
     pub(crate) fn doubt_indexes(&self) {
         (self.index_trust.is_unchecked).store(self.size() > 0, Ordering::Release);
-        self.doubt_txn_index();
-    }
-
-    /// The transaction index may have been written without some of the batches that the log has now.
-    pub(crate) fn doubt_txn_index(&self) {
         (self.index_trust.is_txn_index_inherited).store(self.size() > 0, Ordering::Release);
     }
 

@@ -31,16 +31,15 @@ const MAX_STRETCHES: usize = 32;
 /// Which parts of a log were compared with their transaction indexes.
 #[derive(Default)]
 pub(in crate::log) struct AbortCheck {
-    /// This process has written the batches from this offset on, and knew all earlier ones then.
+    /// This process has written the batches from this offset on.
     inherited_below: AtomicI64,
     /// The most recently used one is last.
     stretches: Mutex<Vec<Stretch>>,
 }
 
 impl AbortCheck {
-    /// The log was opened or repaired, and ends at `end`.
+    /// The log was opened, and ends at `end`.
     pub(in crate::log) fn inherit(&self, end: Offset) {
-        lock(&self.stretches).clear();
         self.inherited_below.store(end.0, Ordering::Release);
     }
 

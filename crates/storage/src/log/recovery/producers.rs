@@ -132,7 +132,7 @@ impl Rebuild<'_> {
             let base = segment.base();
             let is_recovered = reindex_from.is_some_and(|from| base >= from);
             if is_recovered && base > restored_at && !snapshots.contains(&base) {
-                state.skip_to(base);
+                state.set_end(base);
                 snapshots.extend(self.replace_snapshot(&state)?);
             }
             batches += replay(segment, &mut state, end, reindex_from)?;
@@ -140,7 +140,7 @@ impl Rebuild<'_> {
                 segment.close_files();
             }
         }
-        state.skip_to(end);
+        state.set_end(end);
         Ok((state, batches))
     }
 
@@ -252,7 +252,6 @@ fn replay(
             break;
         }
         batches += 1;
-        state.skip_to(batch.header.base_offset());
         let marker = scan.marker(&batch)?;
         let completed = state.apply(&batch.header, marker);
         if let Some(txn) = completed.and_then(|txn| txn.index_entry())

@@ -49,6 +49,11 @@ impl Journal {
 }
 
 impl Writeback {
+    /// The journal of its data directory.
+    pub fn journal(&self) -> &Journal {
+        &self.0
+    }
+
     /// Flush the log that has waited longest. False if none waits.
     pub fn flush_next(&self) -> bool {
         let next = || lock(&self.0.backlog.logs).pop_front();
