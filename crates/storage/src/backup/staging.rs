@@ -360,8 +360,9 @@ impl StagedLog {
         }
         let old = known.as_deref().map_or(&[][..], SegmentSet::all);
         for gone in old.iter().filter(|segment| !holds(&set, segment)) {
-            for path in SUFFIXES.map(|suffix| self.files().join(file_name(gone.base(), suffix))) {
-                remove_if_exists(fs, &path)?;
+            let names = SUFFIXES.map(|suffix| file_name(gone.base(), suffix));
+            for name in names.into_iter().chain([snapshot::file_name(gone.base())]) {
+                remove_if_exists(fs, &self.files().join(name))?;
             }
         }
         let is_known =
