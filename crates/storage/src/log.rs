@@ -29,6 +29,7 @@ mod producer_append;
 pub mod producer_state;
 pub mod read;
 pub(crate) mod recovery;
+mod repaired;
 mod replace;
 pub mod retention;
 mod retention_cache;

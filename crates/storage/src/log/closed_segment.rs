@@ -99,7 +99,8 @@ impl ClosedSegments {
         let txn_index = &segment.txn_index;
         if segment.has_inherited_txn_index() {
             // The copy in the tier is never rebuilt.
-            let (indexed, derived) = self.aborted(segment, segment, now)?;
+            let indexed = readable_entries(segment)?;
+            let derived = aborted_in(segment, &indexed, &mut self.producers_before(base, now)?)?;
             let agree = |(a, b): (&AbortedTxn, &AbortedTxn)| {
                 a.last_offset == b.last_offset && a.first_offset <= b.first_offset
             };
@@ -131,18 +132,13 @@ impl ClosedSegments {
         }))
     }
 
-    /// The readable entries in the transaction index of `old`, and those that the batches of `new` call for, which is the
-    /// same segment or takes its place.
-    pub(crate) fn aborted(
+    /// The producers before the segment with this base offset.
+    pub(crate) fn producers_before(
         &mut self,
-        old: &Segment,
-        new: &Segment,
+        base: Offset,
         now: Timestamp,
-    ) -> Result<(Vec<AbortedTxn>, Vec<AbortedTxn>), ReadError> {
-        let (base, indexed) = (old.base(), readable_entries(old)?);
-        let mut state = self.producers(|other| other <= base, base, now)?;
-        let derived = aborted_in(new, &indexed, &mut state)?;
-        Ok((indexed, derived))
+    ) -> Result<ProducerState, ReadError> {
+        self.producers(|other| other <= base, base, now)
     }
 
     /// Make sure that the producer snapshot at the base offset `at` is valid and on disk. The caller syncs the directory.

@@ -158,8 +158,6 @@ pub struct ProducerState {
     end: Offset,
     /// The offset of the snapshot that it comes from, or the start of the log.
     restored_at: Offset,
-    /// The log had no readable batch for some offsets since then.
-    has_skipped: bool,
 }
 
 impl ProducerState {
@@ -217,20 +215,23 @@ impl ProducerState {
         self.end = end;
     }
 
-    /// Go on at `offset`, where the next batch of the log is.
-    pub(crate) fn skip_to(&mut self, offset: Offset) {
-        self.has_skipped |= offset > self.end;
-        self.end = offset;
+    /// It has seen the batches from this offset on, and knows the earlier ones from a snapshot at most.
+    pub(crate) fn restored_at(&self) -> Offset {
+        self.restored_at
     }
 
-    /// Whether it was derived from a batch for each offset from `offset` on.
-    pub(crate) fn has_seen_all_from(&self, offset: Offset) -> bool {
-        offset >= self.restored_at && !self.has_skipped
-    }
-
-    /// The offset from which the state was derived, if batches after it may have been missing.
-    pub(crate) fn incomplete_from(&self) -> Option<Offset> {
-        self.has_skipped.then_some(self.restored_at)
+    /// Whether it has the same open transactions as `other`, which is as of the same offset. Where it knows a transaction
+    /// only from its snapshot, it first takes the word of `other`, because compaction may have removed the marker.
+    pub(crate) fn reconcile(&mut self, other: &Self) -> bool {
+        let later = self.ongoing.split_off(&self.restored_at);
+        for id in std::mem::replace(&mut self.ongoing, later).into_values() {
+            let first = other.get(id).and_then(|entry| entry.txn_first_offset);
+            self.producers
+                .entry(id)
+                .and_modify(|entry| entry.txn_first_offset = first);
+            self.ongoing.extend(first.map(|first| (first, id)));
+        }
+        self.ongoing == other.ongoing
     }
 
     /// The markers below this offset are known to be replicated.

@@ -183,23 +183,30 @@ impl Log {
         Ok((log, recovered))
     }
 
-    /// Return an error if the last batch, which a clean start takes the log end offset from, has a wrong checksum.
-    pub(crate) fn check_last_batch(&self) -> Result<(), ReadError> {
-        let Some(last) = self
-            .active
-            .find(self.end.plus(-1), self.active.size(), Source::Disk)?
-        else {
-            return Ok(());
-        };
-        let file = self.active.log.get()?;
-        self.active.close_files();
-        if BatchScan::whole(&*file, last.position, last.end()).has_valid_crc(&last)? {
+    /// Return an error if the log does not end at `flushed`, where a clean stop has left it, because its last batch is
+    /// corrupt. Otherwise the checkpoint is an older copy, or batches are missing.
+    pub(crate) fn check_last_batch(&self, flushed: Offset) -> Result<(), ReadError> {
+        let active = &self.active;
+        let find = |offset| active.find(offset, active.size(), Source::Disk);
+        if self.end == flushed {
             return Ok(());
         }
-        Err(self.active.corrupt(
-            last.position,
-            "the checksum of the last batch does not match",
-        ))
+        let Some(last) = find(self.end.plus(-1))? else {
+            return Ok(());
+        };
+        // The checksum does not cover the base offset. A raised one leaves a gap where the batch would end at `flushed`.
+        let unmoved = last.header.base_offset().plus(flushed.0 - self.end.0);
+        let is_moved = (active.base()..last.header.base_offset()).contains(&unmoved)
+            && find(unmoved)?.is_some_and(|it| it.position == last.position);
+        let file = active.log.get()?;
+        active.close_files();
+        if is_moved || !BatchScan::whole(&*file, last.position, last.end()).has_valid_crc(&last)? {
+            return Err(active.corrupt(
+                last.position,
+                "the last batch has a wrong offset or checksum",
+            ));
+        }
+        Ok(())
     }
 
     fn assemble(

@@ -236,6 +236,8 @@ pub struct LogManager {
     tiered: Mutex<HashSet<String>>,
     /// See [`Self::set_replicated`].
     replicated: Mutex<HashSet<TopicPartition>>,
+    /// See [`Self::set_once_tiered`].
+    once_tiered: Mutex<HashSet<String>>,
 }
 
 struct Dir {

@@ -21,7 +21,8 @@ use crate::cleaner::output::{Output, remove_leftovers};
 use crate::cleaner::swap::{ReplacedSegments, replace_segments};
 use crate::cleaner::{CleanError, flush, mark_as_dirty};
 use crate::log::log_config::LogConfig;
-use crate::log::recovery::Indexer;
+use crate::log::producer_state::ProducerState;
+use crate::log::recovery::{Indexer, aborted_in, readable_entries};
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::Segment;
 
@@ -123,6 +124,13 @@ enum Fit {
     WithOtherSegments,
 }
 
+/// The batches that have come back for one damaged place.
+struct Copied {
+    offsets: Range<Offset>,
+    /// No replica has further batches below this offset.
+    settled: Offset,
+}
+
 struct Mending<'a> {
     log: &'a PartitionLog,
     config: LogConfig,
@@ -221,7 +229,7 @@ impl Mending<'_> {
         let (old, base) = (Arc::clone(&walk.segment), walk.segment.base());
         let written = Output::create(&fs, &dir, base, CHUNK, &pace)
             .and_then(|output| self.write(walk, plan, output));
-        let (new, copied) = written.inspect_err(|_| {
+        let (new, producers, copied) = written.inspect_err(|_| {
             // Files that cannot be deleted now are deleted by the next attempt or the next start.
             let _ = remove_leftovers(&*fs, &dir.get(), base);
         })?;
@@ -232,20 +240,26 @@ impl Mending<'_> {
         };
         replace_segments(self.log, &fs, &dir, new, &old)?;
         self.log.count_mend();
-        if copied.iter().any(|offsets| !offsets.is_empty()) {
-            self.log.lock().derive_after(base, self.now)?;
-        }
-        (copied.into_iter()).for_each(|offsets| self.log.forget_lost(offsets));
-        Ok(())
+        let mut lost = self.log.lost_ranges();
+        lost.retain(|it| {
+            copied
+                .iter()
+                .all(|copy| it.start < copy.offsets.start || copy.settled < it.end)
+        });
+        (copied.into_iter()).for_each(|copy| self.log.forget_lost(copy.offsets));
+        Ok(self
+            .log
+            .lock()
+            .correct_after(base, producers, &lost, self.now)?)
     }
 
-    /// Returns the new segment, and the offsets that were copied.
+    /// Returns the new segment, the producers after it, and what was copied.
     fn write(
         &self,
         walk: &mut Walk<'_>,
         plan: &[(Damage, usize, Fit)],
         mut output: Output<'_>,
-    ) -> Result<(Segment, Vec<Range<Offset>>), CleanError> {
+    ) -> Result<(Segment, ProducerState, Vec<Copied>), CleanError> {
         let mut indexer = Indexer::new(self.config.index_interval_bytes, 0);
         let mut push = |header: &BatchHeader, bytes: &[u8]| -> Result<(), CleanError> {
             let written = output.push(header, &[bytes])?;
@@ -272,10 +286,11 @@ impl Mending<'_> {
                     _ => return Err(CleanError::GivenUp),
                 }
             };
-            let (mut received, mut next) = (0, damage.from);
+            let (mut received, mut next, mut settled) = (0, damage.from, damage.below);
             let is_certain = self.copies.fetch(*first, &damage, &mut |header, bytes| {
                 let size = received + bytes.len() as u64;
                 if received > 0 && size > limit && *fit == Fit::Alone {
+                    settled = next;
                     return Ok(false);
                 }
                 (received, next) = (size, header.next_offset());
@@ -288,12 +303,20 @@ impl Mending<'_> {
             if !fits {
                 return Err(CleanError::GivenUp);
             }
-            copied.push(damage.from..next);
+            copied.push(Copied {
+                offsets: damage.from..next,
+                settled: if is_certain { settled } else { next },
+            });
         }
         indexer.finish(output.segment())?;
         output.write_out()?;
         let mut segments = self.log.lock().closed_segments();
-        let (_, aborted) = segments.aborted(&walk.segment, output.segment(), self.now)?;
-        Ok((output.finish(&aborted)?, copied))
+        let mut producers = segments.producers_before(walk.segment.base(), self.now)?;
+        let aborted = aborted_in(
+            output.segment(),
+            &readable_entries(&walk.segment)?,
+            &mut producers,
+        )?;
+        Ok((output.finish(&aborted)?, producers, copied))
     }
 }

@@ -225,13 +225,16 @@ fn three_replicas_with_damage_in_different_places_all_become_whole() {
 }
 
 #[test]
-fn what_a_start_has_derived_without_a_lost_segment_is_derived_again() {
+fn what_a_start_has_derived_from_a_damaged_log_is_corrected_by_its_repair() {
     for seed in seeds(60) {
         let (one, other) = (Replica::simulated(seed), Replica::simulated(seed));
         let (mut random, bases) = (Random(seed), one.bases());
         one.log.save_segment_list().unwrap();
         one.manager.close(1).unwrap();
-        one.remove(bases[random.below(bases.len() as u64 - 1) as usize]);
+        let pick = |random: &mut Random| bases[random.below(bases.len() as u64 - 1) as usize];
+        // The last byte of a producer id.
+        one.flip(pick(&mut random), 50, 4);
+        (0..random.below(3)).for_each(|_| one.remove(pick(&mut random)));
         let Replica { fs, root, .. } = { one };
         let (dir, lost) = (root.join("t-0"), ["snapshot", "index"]);
         let lost = &lost[..=random.below(2) as usize];
@@ -240,7 +243,11 @@ fn what_a_start_has_derived_without_a_lost_segment_is_derived_again() {
                 fs.remove_file(&dir.join(entry.name)).unwrap();
             }
         }
-        let one = Replica::open(fs, &root);
+        let mut one = Replica::open(fs, &root);
+        if random.below(2) == 0 {
+            // The stop saves what was derived.
+            one = one.restarted();
+        }
         one.heal(&[&other]);
         let check = |one: &Replica| {
             assert_eq!(one.content().1, other.content().1, "seed {seed}");
@@ -278,8 +285,8 @@ fn every_byte_of_a_batch_is_checked_on_a_real_disk() {
 
 #[test]
 fn a_last_batch_of_a_later_format_is_not_corrupt() {
-    // The length or the last offset becomes too large, or the magic becomes 3.
-    for (position, is_corrupt) in [(9, true), (25, true), (16, false)] {
+    // The base offset, the length or the last offset becomes too large, or the magic becomes 3.
+    for (position, is_corrupt) in [(6, true), (9, true), (25, true), (16, false)] {
         let one = Replica::simulated(2);
         let (base, last) = (*one.bases().last().unwrap(), one.content().0.pop().unwrap());
         one.manager.close(1).unwrap();
@@ -504,6 +511,32 @@ fn the_gaps_of_a_log_that_was_compacted_earlier_are_no_damage() {
         assert_eq!((gaps_at_start(&one.log), one.suspects()), (vec![], vec![]));
         assert_eq!(one.mend(Offset(0), &[&less]), Mended::NoCopy);
     }
+}
+
+#[test]
+fn a_repair_does_not_reopen_a_transaction_whose_marker_was_compacted_away() {
+    let [one, other] = [(); 2].map(|()| {
+        let replica = Replica::open(Arc::new(CrashFs::default()), Path::new("/data"));
+        let mut log = replica.log.lock();
+        produce(&mut log, 1, 0, true).unwrap();
+        log.roll(Timestamp(5)).unwrap();
+        end_txn(&mut log, 1, true);
+        for sequence in 0..2 {
+            log.roll(Timestamp(5)).unwrap();
+            produce(&mut log, 2, sequence, false).unwrap();
+        }
+        drop(log);
+        replica.manager.checkpoint().unwrap();
+        replica
+    });
+    let bases = one.bases();
+    let marker = one.fs.open(&one.path(bases[1], "log"), OpenMode::Write);
+    marker.unwrap().set_len(0).unwrap();
+    one.fs.remove_file(&one.path(bases[2], "snapshot")).unwrap();
+    let one = one.restarted();
+    one.flip(bases[2], 70, 0);
+    assert_eq!(one.mend(bases[2], &[&other]), Mended::Changed);
+    assert_eq!(one.log.lock().producers().open_transactions().count(), 0);
 }
 
 #[test]

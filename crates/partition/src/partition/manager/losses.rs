@@ -118,11 +118,12 @@ impl PartitionManager {
         let listed = self.logs.incomplete_replicas().inspect_err(|error| {
             ottla_runtime::warn!(%error, "cannot read which replicas are incomplete, so all count as that until they are in sync");
         });
-        let mut local = HashSet::new();
+        let (mut replicated, mut once_tiered) = (HashSet::new(), HashSet::new());
         for topic in image.topics.iter() {
-            // The first segments of a topic that is or was tiered are missing on purpose.
             let mut keys = image.configs.topic(topic.name()).keys();
-            let is_local = !keys.any(|key| key.starts_with("remote."));
+            if keys.any(|key| key.starts_with("remote.")) {
+                once_tiered.insert(topic.name().to_string());
+            }
             for (partition, known) in topic.partitions() {
                 let topic = topic.name().to_string();
                 let id = TopicPartition { topic, partition };
@@ -131,12 +132,13 @@ impl PartitionManager {
                     && listed.as_ref().is_ok_and(|listed| !listed.contains(&id));
                 let verdict = self.decide(Finding::Start { is_complete }, Some(known));
                 if let Verdict::Become(history @ (RESTARTED | INCOMPLETE)) = verdict {
-                    local.extend(is_local.then(|| id.clone()));
+                    replicated.insert(id.clone());
                     lock(&self.losses.histories).insert(id, history);
                 }
             }
         }
-        self.logs.set_replicated(local);
+        self.logs.set_replicated(replicated);
+        self.logs.set_once_tiered(once_tiered);
         *lock(&self.losses.saved) = listed.ok();
         self.save_incomplete_replicas();
     }

@@ -88,7 +88,6 @@ pub(crate) fn aborted_in(
     let mut entries = Vec::new();
     while let Some(batch) = scan.next()? {
         let (header, marker) = (&batch.header, scan.marker(&batch)?);
-        state.skip_to(header.base_offset());
         let rebuilt = state.apply(header, marker).and_then(|it| it.index_entry());
         let known = old.remove(&header.base_offset());
         let known = known.filter(|txn| txn.producer_id == header.producer_id());
@@ -96,7 +95,7 @@ pub(crate) fn aborted_in(
             entries.extend(known);
         } else {
             let is_abort = marker.is_some_and(|it| !it.committed);
-            let unseen = known.filter(|txn| is_abort && !state.has_seen_all_from(txn.first_offset));
+            let unseen = known.filter(|txn| is_abort && txn.first_offset < state.restored_at());
             entries.extend(rebuilt.or(unseen));
         }
     }

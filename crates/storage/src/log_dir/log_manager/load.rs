@@ -176,6 +176,7 @@ impl LogManager {
             future_logs: FutureLogs::new(found.future_logs),
             tiered: Mutex::default(),
             replicated: Mutex::default(),
+            once_tiered: Mutex::default(),
         };
         for (dir, is_damaged) in damaged_journals.into_iter().enumerate() {
             manager.find_lost_records(dir, is_damaged);
@@ -319,15 +320,14 @@ impl LogManager {
         let fs = Arc::clone(&self.fs);
         let config = (config, self.is_tiered(tp), self.dirs[dir].gaps_below(tp));
         let (log, recovered) = Log::open_found(fs, &path, id, expected, config, opening, now)?;
-        let is_replicated = lock(&self.replicated).contains(tp);
-        if is_replicated && opening.clean && log.log_end_offset() != opening.recovery_point {
+        if opening.clean && lock(&self.replicated).contains(tp) {
             // With a wrong end, this replica would pass for the most complete one.
-            log.check_last_batch()
-                .map_err(|error| read_error(&path, error))?;
+            let checked = log.check_last_batch(opening.recovery_point);
+            checked.map_err(|error| read_error(&path, error))?;
         }
         self.check_complete(tp, dir, &opening, &log).map_err(io)?;
         let log = Arc::new(PartitionLog::new(tp.clone(), dir, log, self));
-        if is_replicated {
+        if self.has_all_segments_here(tp) {
             log.find_lost_ranges();
         }
         self.register(&log);

@@ -233,9 +233,21 @@ impl LogManager {
         }
     }
 
-    /// Name the logs that have other replicas and all their segments on this disk, before they are opened.
+    /// Name the logs that have other replicas, before they are opened.
     pub fn set_replicated(&self, partitions: HashSet<TopicPartition>) {
         *lock(&self.replicated) = partitions;
+    }
+
+    /// Name the topics that are or were tiered, before their logs are opened. Their first segments are missing on purpose.
+    #[doc(hidden)]
+    pub fn set_once_tiered(&self, topics: HashSet<String>) {
+        *lock(&self.once_tiered) = topics;
+    }
+
+    /// Whether a log has other replicas, and should have all its segments on this disk.
+    pub(super) fn has_all_segments_here(&self, partition: &TopicPartition) -> bool {
+        lock(&self.replicated).contains(partition)
+            && !lock(&self.once_tiered).contains(&partition.topic)
     }
 
     /// Create an empty first segment if both the checkpoint and the leader epochs say that the replica in `dir` has records
@@ -247,7 +259,7 @@ impl LogManager {
         dir: &Path,
         opening: &Opening,
     ) -> io::Result<()> {
-        if !lock(&self.replicated).contains(partition) {
+        if !self.has_all_segments_here(partition) {
             return Ok(());
         }
         // What cannot be read here is reported when the log is opened.
