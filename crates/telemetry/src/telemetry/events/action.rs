@@ -2,7 +2,7 @@
 
 use super::Event;
 
-/// Each kind of event has its own logger, and its own room in the list.
+/// Each kind of event has its own logger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An administrative change.
@@ -27,10 +27,10 @@ impl Kind {
     }
 }
 
-/// Whether an event is of an action that [may flood](Action::may_flood).
-pub(super) fn is_frequent(event: &Event) -> bool {
-    let mut frequent = TABLE.iter().filter(|(.., flags)| flags & FLOODS != 0);
-    frequent.any(|(_, name, _)| *name == event.action)
+/// The index of an event's action. All actions that later releases have added share the one after the last.
+pub(super) fn index_of(event: &Event) -> usize {
+    let known = TABLE.iter().position(|(_, name, _)| *name == event.action);
+    known.unwrap_or(TABLE.len())
 }
 
 const PLAIN: u8 = 0;
