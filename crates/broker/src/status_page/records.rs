@@ -213,7 +213,12 @@ fn choose<'a>(
             }
             let has_all = |copy: &&Arc<Partition>| {
                 let own = own_bounds(broker, copy, Place::End, &mut |_| {});
-                own.is_ok_and(|own| own.start <= bounds.start && own.end >= bounds.end)
+                // Without the markers of all ended transactions, it would not know which records are aborted.
+                own.is_ok_and(|own| {
+                    own.start <= bounds.start
+                        && own.end >= bounds.end
+                        && own.stable >= bounds.stable
+                })
             };
             let copy = replica.filter(has_all).map(|it| Origin::Disk(it.reader()));
             Ok(Some((copy.unwrap_or(Origin::Leader(fetch)), bounds)))

@@ -45,6 +45,9 @@ pub(super) struct Leaders<'a> {
 
 impl Leaders<'_> {
     /// The offsets of each partition, or why its leader has not told them. All leaders are asked at once.
+    ///
+    /// The last stable offset is asked for when the high watermark is known. If it were the older of the two, the records
+    /// between them would seem to wait for a transaction.
     pub(super) fn bounds(
         &self,
         is_tiered: bool,
@@ -55,21 +58,31 @@ impl Leaders<'_> {
             false => OffsetSpec::Earliest.code(),
         };
         let latest = OffsetSpec::Latest.code();
-        let mut questions = vec![(earliest, false), (latest, false), (latest, true)];
-        questions.extend(time.map(|time| (time.0, false)));
+        let mut questions = vec![earliest, latest];
+        questions.extend(time.map(|time| time.0));
         let by_leader = self.ids.iter().map(|(index, leader)| (*leader, *index));
         let asked = by_leader.grouped().into_iter().map(|(leader, indexes)| {
-            let pending = questions.iter().map(|(timestamp, is_committed)| {
-                let request = self.list_offsets(&indexes, *timestamp, *is_committed);
+            let pending = questions.iter().map(|timestamp| {
+                let request = self.list_offsets(&indexes, *timestamp, false);
                 self.peers.ask(leader, request, LIST_OFFSETS)
             });
             let pending: Vec<_> = pending.collect();
-            (indexes, pending)
+            (leader, indexes, pending)
+        });
+        let asked: Vec<_> = asked.collect();
+        let asked = asked.into_iter().map(|(leader, indexes, pending)| {
+            let answers: Result<Vec<_>, _> = pending.into_iter().map(|it| it.wait()).collect();
+            let request = self.list_offsets(&indexes, latest, true);
+            let answers = answers.map(|it| (it, self.peers.ask(leader, request, LIST_OFFSETS)));
+            (indexes, answers)
         });
         let asked: Vec<_> = asked.collect();
         let mut bounds = HashMap::new();
-        for (indexes, pending) in asked {
-            let answers: Result<Vec<_>, _> = pending.into_iter().map(|it| it.wait()).collect();
+        for (indexes, answers) in asked {
+            let answers = answers.and_then(|(mut answers, stable)| {
+                answers.insert(2, stable.wait()?);
+                Ok(answers)
+            });
             for index in indexes {
                 let answers = answers.as_deref().map_err(Absence::clone);
                 bounds.insert(index, answers.and_then(|answers| bounds_in(answers, index)));
@@ -135,7 +148,7 @@ impl Leaders<'_> {
     }
 }
 
-/// `answers` are those to the questions of [`Leaders::bounds`], in their order.
+/// `answers` have the first offset, the high watermark, the last stable offset and perhaps the offset for a time.
 fn bounds_in(answers: &[ListOffsetsResponse], index: i32) -> Result<Bounds, Absence> {
     let offset = |number: usize| {
         let topics = answers.get(number).into_iter().flat_map(|it| &it.topics);
@@ -150,10 +163,11 @@ fn bounds_in(answers: &[ListOffsetsResponse], index: i32) -> Result<Bounds, Abse
         offset(number)?.ok_or_else(|| Absence::Refusing("it has told no offset".to_owned()))
     };
     let start = required(0)?;
+    let end = required(1)?.max(start);
     Ok(Bounds {
         start,
-        end: required(1)?.max(start),
-        stable: required(2)?,
+        end,
+        stable: required(2)?.min(end),
         since: offset(3)?,
     })
 }
