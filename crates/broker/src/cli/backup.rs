@@ -90,7 +90,7 @@ pub(super) fn run(args: &BackupArgs) -> Exit {
 }
 
 fn back_up(args: &BackupArgs, to: &Path) -> Result<String, Failure> {
-    let loaded = load::from_args(&args.config);
+    let loaded = load::of_running_node(&args.config);
     let config = loaded.and_then(|loaded| loaded.config.map_err(|error| error.to_string()));
     let config = config.map_err(|error| (Exit::Config, error))?;
     let dirs = config.log_dirs();

@@ -63,7 +63,8 @@ pub(super) fn check(file: PathBuf, strict: bool) -> Exit {
 
 /// Prints every key with its value and source.
 pub(super) fn print(args: &ConfigArgs) -> Exit {
-    match load::from_args(args).and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
+    match load::of_running_node(args)
+        .and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
     {
         Ok(config) => write(&text::effective(&config)),
         Err(error) => fail(Exit::Config, &error),

@@ -1,7 +1,14 @@
 //! What differs in the container images, which set `OTTLA_IN_CONTAINER`.
 
-use super::connect::variable;
-use super::{ConfigArgs, load};
+use std::ffi::{OsStr, OsString};
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+
+use super::connect::{notice, variable};
+use super::{Cli, Command, ConfigArgs, load};
 use crate::client::ClientConfig;
 
 fn is_inside() -> bool {
@@ -17,9 +24,116 @@ pub(super) fn registry_address(is_ephemeral: bool) -> &'static str {
     }
 }
 
+/// The node that runs in this container, as it was started.
+#[derive(Debug)]
+pub(super) struct NodeProcess {
+    pub(super) args: ConfigArgs,
+    /// With the variables that a start script has set. `None` if this user may not read it.
+    pub(super) environment: Option<Vec<(OsString, OsString)>>,
+    /// Its working directory; empty if this user may not read it.
+    pub(super) directory: PathBuf,
+}
+
+/// `None` outside of a container, and while its node does not run.
+pub(super) fn node_process() -> Option<NodeProcess> {
+    is_inside().then(|| find_node(Path::new("/proc")))?
+}
+
+/// The first process that runs `ottla serve` with the same mounts as this one. Containers may see each other's processes.
+fn find_node(processes: &Path) -> Option<NodeProcess> {
+    let mounts = fs::read(processes.join("self/mountinfo")).ok()?;
+    let entries = fs::read_dir(processes).ok()?.flatten();
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let mut ids: Vec<_> = ids.collect();
+    ids.sort_unstable();
+    ids.into_iter().find_map(|id| {
+        let process = processes.join(id.to_string());
+        let args = serve_args(&words(&fs::read(process.join("cmdline")).ok()?))?;
+        if fs::read(process.join("mountinfo")).ok()? != mounts {
+            return None;
+        }
+        let environment = fs::read(process.join("environ")).ok();
+        Some(NodeProcess {
+            args,
+            environment: environment.map(|it| words(&it).iter().filter_map(assignment).collect()),
+            directory: fs::read_link(process.join("cwd")).unwrap_or_default(),
+        })
+    })
+}
+
+/// The words of a file in `/proc`, each of which ends with a zero byte.
+fn words(bytes: &[u8]) -> Vec<OsString> {
+    let words = bytes
+        .strip_suffix(&[0])
+        .unwrap_or(bytes)
+        .split(|it| *it == 0);
+    words.map(|it| OsStr::from_bytes(it).to_owned()).collect()
+}
+
+fn assignment(word: &OsString) -> Option<(OsString, OsString)> {
+    let mut parts = word.as_bytes().splitn(2, |byte| *byte == b'=');
+    let mut next = || parts.next().map(|it| OsStr::from_bytes(it).to_owned());
+    Some((next()?, next()?))
+}
+
+/// Where the settings come from, if the command line is that of a node.
+fn serve_args(words: &[OsString]) -> Option<ConfigArgs> {
+    if Path::new(words.first()?).file_name()? != "ottla" {
+        return None;
+    }
+    let cli = Cli::try_parse_from(words).ok()?;
+    match cli.command {
+        None => Some(cli.serve.config),
+        Some(Command::Serve(args)) => Some(args.config),
+        Some(_) => None,
+    }
+}
+
 /// How a command that is told nothing reaches the node of its container. The addresses that the nodes advertise to clients
 /// often work only outside, and a secured node lets in nobody without a login.
 pub(super) fn own_node() -> Option<ClientConfig> {
-    let config = is_inside().then(|| load::if_valid(&ConfigArgs::default()))??;
-    ClientConfig::for_own_node(&config)
+    let loaded = is_inside().then(|| load::of_running_node(&ConfigArgs::default()))?;
+    match loaded.and_then(|it| it.config.map_err(|error| error.to_string())) {
+        Ok(config) => ClientConfig::for_own_node(&config),
+        Err(error) => {
+            notice(&format!(
+                "the settings of this container's node are not used: {error}"
+            ));
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_node_is_the_process_that_serves_with_the_same_mounts() {
+        let processes = tempfile::tempdir().unwrap();
+        let add = |id: &str, line: &str, mounts: &str| {
+            let process = processes.path().join(id);
+            fs::create_dir(&process).unwrap();
+            fs::write(process.join("cmdline"), line.replace(' ', "\0") + "\0").unwrap();
+            fs::write(process.join("mountinfo"), mounts).unwrap();
+            fs::write(process.join("environ"), "KAFKA_A=b=c\0").unwrap();
+        };
+        add("self", "ottla topic list", "own");
+        add("1", "/sbin/docker-init -- /ottla serve", "own");
+        add("2", "ottla serve --config /other", "of another container");
+        add("3", "ottla healthcheck", "own");
+        assert!(find_node(processes.path()).is_none());
+        add(
+            "10",
+            "/ottla --config=/node.properties --override a=b",
+            "own",
+        );
+        let node = find_node(processes.path()).unwrap();
+        assert_eq!(node.args.config, Some("/node.properties".into()));
+        assert_eq!(node.args.overrides, ["a=b"]);
+        assert_eq!(
+            node.environment.unwrap(),
+            [("KAFKA_A".into(), "b=c".into())]
+        );
+    }
 }

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) fn run(args: &ConfigArgs, wait_seconds: u32) -> Exit {
-    let config = match load::from_args(args)
+    let config = match load::of_running_node(args)
         .and_then(|loaded| loaded.config.map_err(|error| error.to_string()))
     {
         Ok(config) => config,

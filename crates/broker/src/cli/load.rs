@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{ConfigArgs, ephemeral};
+use super::{ConfigArgs, container, ephemeral};
 pub(super) use crate::config::input::read_file as read;
 use crate::config::load::{Input, load};
 use crate::config::report::Report;
@@ -22,15 +22,35 @@ pub(super) struct LoadedConfig {
 
 /// Reads the given or default file, the environment and the overrides.
 pub(super) fn from_args(args: &ConfigArgs) -> Result<LoadedConfig, String> {
-    let found = || {
-        let of_bitnami = mounts::of_bitnami(&|name| std::env::var(name).ok());
-        let mut own = DEFAULT_FILES.iter().map(PathBuf::from);
-        let mut dirs = [mounts::OF_APACHE, &of_bitnami].into_iter();
-        own.find(|path| path.is_file())
-            .or_else(|| dirs.find_map(|dir| mounted_file(Path::new(dir))))
+    let variables = environment();
+    let file = (args.config.clone()).or_else(|| default_file(Path::new(""), &variables));
+    from_file(file, variables, args.overrides.clone(), args.strict)
+}
+
+/// As [`from_args`], for a command that looks at a running node. In a container and without arguments, these are the file,
+/// the variables and the overrides with which the container's node was started.
+pub(super) fn of_running_node(args: &ConfigArgs) -> Result<LoadedConfig, String> {
+    let is_told = args.config.is_some() || !args.overrides.is_empty();
+    let Some(node) = (!is_told).then(container::node_process).flatten() else {
+        return from_args(args);
     };
-    let file = args.config.clone().or_else(found);
-    from_file(file, environment(), args.overrides.clone(), args.strict)
+    let variables = node.environment.map_or_else(environment, as_text);
+    let named = node.args.config.map(|path| node.directory.join(path));
+    let file = named.or_else(|| default_file(&node.directory, &variables));
+    let read = |path: &Path| read(&node.directory.join(path));
+    from_sources(file, variables, node.args.overrides, args.strict, &read)
+}
+
+/// The properties file of a process that is told none, and has this working directory.
+fn default_file(directory: &Path, variables: &[(String, String)]) -> Option<PathBuf> {
+    let of_bitnami = mounts::of_bitnami(&|name| {
+        let found = variables.iter().find(|(it, _)| it == name);
+        found.map(|(_, value)| value.clone())
+    });
+    let mut own = DEFAULT_FILES.iter().map(|name| directory.join(name));
+    let mut dirs = [mounts::OF_APACHE, &of_bitnami].into_iter();
+    own.find(|path| path.is_file())
+        .or_else(|| dirs.find_map(|dir| mounted_file(Path::new(dir))))
 }
 
 /// The configuration, for a command that can do without one.
@@ -84,6 +104,17 @@ fn from_file(
     overrides: Vec<String>,
     strict: bool,
 ) -> Result<LoadedConfig, String> {
+    from_sources(file, environment, overrides, strict, &read)
+}
+
+/// `read` reads the properties file, and the files that its values refer to.
+fn from_sources(
+    file: Option<PathBuf>,
+    environment: Vec<(String, String)>,
+    overrides: Vec<String>,
+    strict: bool,
+    read: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
+) -> Result<LoadedConfig, String> {
     let contents = match &file {
         None => None,
         Some(path) => match read(path) {
@@ -96,7 +127,7 @@ fn from_file(
         environment,
         overrides,
         strict,
-        read: &read,
+        read,
     });
     Ok(LoadedConfig {
         file,
@@ -105,8 +136,12 @@ fn from_file(
     })
 }
 
-/// The environment. As in a properties file, a value that is not valid UTF-8 is read as ISO-8859-1.
 fn environment() -> Vec<(String, String)> {
+    as_text(std::env::vars_os().collect())
+}
+
+/// As in a properties file, a value that is not valid UTF-8 is read as ISO-8859-1.
+fn as_text(variables: Vec<(OsString, OsString)>) -> Vec<(String, String)> {
     let text = |(name, value): (OsString, OsString)| {
         let latin1 = |value: OsString| {
             value
@@ -121,7 +156,7 @@ fn environment() -> Vec<(String, String)> {
             value.into_string().unwrap_or_else(latin1),
         ))
     };
-    std::env::vars_os().filter_map(text).collect()
+    variables.into_iter().filter_map(text).collect()
 }
 
 #[cfg(test)]

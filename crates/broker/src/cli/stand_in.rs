@@ -166,7 +166,10 @@ fn broker_of_container(zookeeper: Option<&str>) -> Option<String> {
     let names = ["KAFKA_ZOOKEEPER_CONNECT", "KAFKA_CFG_ZOOKEEPER_CONNECT"];
     let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
     values.find(|value| Some(&**value) == zookeeper)?;
-    let config = load::if_valid(&ConfigArgs::default())?;
+    let config = load::of_running_node(&ConfigArgs::default())
+        .ok()?
+        .config
+        .ok()?;
     let mut listeners = config.open_listeners();
     let open = listeners.find(|it| it.protocol == SecurityProtocol::Plaintext && !it.is_controller);
     Some(open?.endpoint.local().to_string())
