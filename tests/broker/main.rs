@@ -7,6 +7,7 @@ mod bad_input;
 mod catching_up;
 mod client_quotas;
 mod client_telemetry;
+mod client_usage;
 mod commands;
 mod compaction;
 mod connections;

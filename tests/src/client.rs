@@ -31,6 +31,7 @@ const MAX_RESPONSE: usize = 256 << 20;
 pub struct Client {
     stream: TcpStream,
     next_id: i32,
+    client_id: String,
 }
 
 impl Client {
@@ -40,14 +41,28 @@ impl Client {
             .await
             .expect("the broker accepts connections");
         stream.set_nodelay(true).expect("a live socket");
-        Self { stream, next_id: 1 }
+        Self::on(stream)
     }
 
     /// Connect, or return `None` if the port is closed.
     pub async fn try_connect(addr: SocketAddr) -> Option<Self> {
         let stream = TcpStream::connect(addr).await.ok()?;
         stream.set_nodelay(true).ok()?;
-        Some(Self { stream, next_id: 1 })
+        Some(Self::on(stream))
+    }
+
+    fn on(stream: TcpStream) -> Self {
+        Self {
+            stream,
+            next_id: 1,
+            client_id: "ottla-test".to_owned(),
+        }
+    }
+
+    /// Send further requests with this client id.
+    pub fn named(self, client_id: &str) -> Self {
+        let client_id = client_id.to_owned();
+        Self { client_id, ..self }
     }
 
     /// Send a request and read its response.
@@ -61,7 +76,7 @@ impl Client {
         let id = self.next_id;
         self.next_id += 1;
         let frame =
-            wire::encode_request(version, id, "ottla-test", request).expect("a valid request");
+            wire::encode_request(version, id, &self.client_id, request).expect("a valid request");
         self.stream.write_all(&frame).await.ok()?;
         let mut frame = self.receive_raw().await?;
         let (got, response) =
@@ -75,7 +90,7 @@ impl Client {
         let id = self.next_id;
         self.next_id += 1;
         let frame =
-            wire::encode_request(version, id, "ottla-test", request).expect("a valid request");
+            wire::encode_request(version, id, &self.client_id, request).expect("a valid request");
         self.send_raw(&frame).await;
         id
     }

@@ -10,6 +10,8 @@ use ottla_protocol::ids::Timestamp;
 use self::first_batches::FirstBatches;
 use self::producer_limit::ProducerLimit;
 use self::recent_connections::RecentConnections;
+use crate::client_usage::ClientUsage;
+use crate::client_usage::refusal::Refusal;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -19,6 +21,7 @@ use crate::coordinator::transaction::coordinator::TransactionCoordinator;
 use crate::metadata::controller_client::{ControllerClient, Requester};
 use crate::metadata::controller_server::ControllerServer;
 use crate::metadata::service::MetadataService;
+use crate::metadata::topic_name;
 use crate::mirror::Mirrors;
 use crate::partition::fetch_session::cache::FetchSessionCache;
 use crate::partition::manager::PartitionManager;
@@ -50,6 +53,8 @@ pub struct Broker {
     pub(crate) metadata: MetadataService,
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) authorizer: Arc<Authorizer>,
+    /// Shared by all listeners of the node.
+    pub(crate) usage: Arc<ClientUsage>,
     pub(crate) role: Role,
 }
 
@@ -212,12 +217,26 @@ impl Broker {
         &self.quotas
     }
 
+    /// Whether the metadata has a topic with this name.
+    pub(crate) fn has_topic(&self, name: &str) -> bool {
+        self.metadata.image().topics.by_name(name).is_some()
+    }
+
+    /// Note that a client has named a topic that this broker does not serve, unless that is only new or not needed yet.
+    pub(crate) fn note_missing_topic(&self, context: &RequestContext<'_>, name: &str) {
+        if !topic_name::is_internal(name) && !self.has_topic(name) {
+            let refusal = Refusal::of_missing_topic(name);
+            self.usage.refused(context, &refusal);
+        }
+    }
+
     /// Whether an authorizer is configured.
     pub fn has_authorizer(&self) -> bool {
         self.authorizer.is_configured()
     }
 
-    /// Whether the client of a request may perform `operation` on `resource`. A denial is logged.
+    /// Whether the client of a request may perform `operation` on `resource`. A denial is logged, and counts
+    /// as a refusal of the client.
     pub fn authorize(
         &self,
         context: &RequestContext<'_>,
@@ -233,6 +252,11 @@ impl Broker {
         }
         if !decision.is_allowed() {
             self.log_denial(context.connection.peer_addr.ip(), context.api, &decision);
+            // Permissions on tokens and users mostly decide what a list includes.
+            if !matches!(resource, Resource::DelegationToken(_) | Resource::User(_)) {
+                let refusal = Refusal::of_denial(operation, resource, decision.is_denied_by_acl());
+                self.usage.refused(context, &refusal);
+            }
         } else {
             log_grant(context, &decision);
         }

@@ -118,7 +118,8 @@ enum Command {
     /// List open transactions and abort them
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
-    /// Show the health and the events of a cluster, change the configs of its brokers, and move replicas between brokers
+    /// Show the health, the events and the clients of a cluster, change the configs of its brokers, and move replicas
+    /// between brokers
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Show and change the voters of the metadata quorum, or recover after most of them are lost

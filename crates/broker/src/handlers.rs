@@ -269,7 +269,7 @@ static OWN_APIS: &[Api] = &[
     api::<ottla_health::OttlaHealth>(),
     api::<ottla_lag::OttlaLag>(),
     api::<ottla_mirror::OttlaMirror>(),
-    api::<ottla_status::OttlaStatus>(),
+    ottla_status::API,
 ];
 
 /// Those of them that the controller listeners have too.

@@ -25,6 +25,7 @@
 //! | `handlers` | one file per API or small family of APIs, and the tables of all APIs; `controller_apis` has those of the controller listeners |
 //! | `housekeeping` | periodic jobs: retention, compaction, checkpoints, flushes, tiered storage, and those of a controller |
 //! | `broker` | the state that all handlers share |
+//! | `client_usage` | what each client writes and reads, and why it is refused or throttled |
 //! | `request` | the context of a request, and what a handler returns |
 //! | `banner`, `preflight` | startup messages, and checks of the data directories before the start |
 //! | `supervisor` | notifications to systemd |
@@ -69,6 +70,7 @@ mod banner;
 #[doc(hidden)]
 pub mod broker;
 pub mod cli;
+mod client_usage;
 #[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::broker::Broker;
+use crate::client_usage::ClientUsage;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::Membership;
 use crate::computation::spawn;
@@ -149,11 +150,13 @@ impl RunningBroker {
             &config,
             bound.map(|(name, address, protocol)| (&**name, *address, *protocol)),
         );
+        let usage = Arc::new(ClientUsage::new(Arc::clone(&clock)));
         let opening = Opening {
             fs: &fs,
             config: &config,
             clock: &clock,
             telemetry: &telemetry,
+            usage: &usage,
             shutdown: &shutdown,
         };
         if !config.controls_cluster() {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/` | problems, traffic, brokers, voters, and the most important topics, groups and clients |
 //! | `/topics`, `/groups`, `/clients` | all of them; `?q=` filters, `?sort=` sorts, `?from=` continues |
+//! | `/clients/connections` | the open connections; `/clients` has the first of them below what the clients do |
 //! | `/topics/NAME`, `/groups/ID` | one of them with its partitions |
 //! | `/topics/NAME/records` | the records of a topic |
 //! | `/schemas/ID` | a schema among the versions of its subject |
@@ -15,6 +16,7 @@
 //! escapes whatever clients have named.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -44,6 +46,7 @@ use reader::Reader;
 use reports::Reports;
 use table::{Listing, ROWS};
 use topic::{PartitionRow, TopicDetails};
+use usage::Usage;
 use verdict::Line;
 
 mod clients;
@@ -75,6 +78,7 @@ mod topic;
 mod topics;
 mod units;
 mod url;
+mod usage;
 mod verdict;
 
 /// Lags are sampled at most for one part in this many of the time, so that many groups do not keep the broker busy.
@@ -99,6 +103,8 @@ pub(crate) struct Pages {
     exchange: EventExchange,
     history: History,
     lags: Mutex<LastLags>,
+    /// Number of records in all topics at the last sample.
+    records: AtomicU64,
 }
 
 /// When lags were sampled last.
@@ -133,6 +139,7 @@ impl Pages {
             exchange: EventExchange::new(Handle::current(), others),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
+            records: AtomicU64::new(0),
         });
         let sampled = Arc::clone(&pages);
         let sample = move || sampled.sample();
@@ -188,6 +195,9 @@ impl Pages {
         }
         let traffic = telemetry.topics.traffic();
         let records = traffic.total.records_in;
+        let is_written = self.records.swap(records, Ordering::Relaxed) != records;
+        let written = is_written.then(|| broker.partitions().topics());
+        (broker.usage).sample(&written.unwrap_or_default(), &|name| broker.has_topic(name));
         let listeners = telemetry.network.listeners();
         let refusals = listeners
             .iter()
@@ -253,7 +263,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let Some(topic) = cluster.topic(name) else {
         return false;
     };
-    let asked = cluster.ask_events();
+    let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, Some(name)));
     let mut reports = cluster.ask(&OttlaStatusRequest {
         partitions_of: Some(name.to_owned()),
         groups: true,
@@ -269,7 +279,9 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let row = cluster.row(&topic, &figures);
     let expired_records = cluster.expired_records(&topic);
     let partitions = topic.partitions.into_iter().zip(figures.partitions);
+    let usage = Usage::of(cluster, usage);
     let partitions = partitions.map(|(known, reported)| PartitionRow {
+        rate_in: usage.rates.as_ref().map(|rates| rates.of(known.index)),
         known,
         reported: reported.unwrap_or_default(),
     });
@@ -281,7 +293,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
         has_all_groups: groups.missing_shards.is_empty(),
         groups: groups.known,
     };
-    topic::page(details, listing, !cluster.is_single_node(), html);
+    topic::page(details, &usage, listing, !cluster.is_single_node(), html);
     let events = cluster.events(asked, &|it| it.topic.as_deref() == Some(name));
     events.section(html.markup("<section id=\"events\" data-live>"));
     html.markup("</section>");
@@ -338,13 +350,21 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     true
 }
 
-fn clients_page(cluster: &Cluster<'_>, listing: &Listing, html: &mut Html) {
+/// Without `with_usage`, the page has only the connections.
+fn clients_page(cluster: &Cluster<'_>, with_usage: bool, listing: &Listing, html: &mut Html) {
+    let usage = with_usage.then(|| Usage::ask(cluster, None));
     let reports = cluster.ask(&OttlaStatusRequest {
         clients: true,
         ..OttlaStatusRequest::default()
     });
     caveats(cluster, &reports, None, html);
-    clients::page(reports.clients(), reports.is_complete(), listing, html);
+    let (connected, is_complete) = (reports.clients(), reports.is_complete());
+    if let Some(usage) = usage {
+        Usage::of(cluster, usage).page(listing, html.markup("<h1>Clients</h1>"));
+        clients::section(connected, is_complete, listing, html);
+    } else {
+        clients::page(connected, is_complete, listing, html);
+    }
 }
 
 fn identity(broker: &Broker) -> Identity {
@@ -446,8 +466,13 @@ impl Pages {
                 html
             }
             ("clients", None) => document(&identity, "/clients", "Clients", |html| {
-                clients_page(cluster, listing, html);
+                clients_page(cluster, true, listing, html);
             }),
+            ("clients", Some(name)) if name == "connections" => {
+                document(&identity, "/clients", "Connections", |html| {
+                    clients_page(cluster, false, listing, html);
+                })
+            }
             ("events", None) => document(&identity, "/events", "Events", |html| {
                 cluster
                     .events(cluster.ask_events(), &|_| true)

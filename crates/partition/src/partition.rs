@@ -3,7 +3,7 @@
 //! See [`role`] for how a partition learns that this broker leads it.
 
 use std::io;
-use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
@@ -206,6 +206,9 @@ pub struct Partition {
     space: ArcSwap<DiskSpace>,
     /// Counts the records that the broker itself writes, not clients.
     pub own_writes: OwnWrites,
+    /// Bytes that clients have written since the partition's rate was last sampled.
+    #[doc(hidden)]
+    pub produced_bytes: AtomicU64,
 }
 
 impl Partition {
@@ -244,6 +247,7 @@ impl Partition {
             flusher,
             space: ArcSwap::new(space),
             own_writes: OwnWrites::default(),
+            produced_bytes: AtomicU64::new(0),
         }
     }
 

@@ -24,6 +24,7 @@ pub mod ottla_mirror;
 pub mod ottla_presence;
 pub mod ottla_raft;
 pub mod ottla_status;
+pub mod ottla_usage;
 pub mod read_share_group_state;
 pub mod read_share_group_state_summary;
 pub mod share_acknowledge;
@@ -84,10 +85,11 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
-static OWN: [DeclaredApi; 7] = [
+static OWN: &[DeclaredApi] = &[
     api::<ottla_events::OttlaEventsRequest>(),
     api::<ottla_mirror::OttlaMirrorRequest>().large(),
     api::<ottla_status::OttlaStatusRequest>().large(),
+    api::<ottla_usage::OttlaUsageRequest>(),
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_health::OttlaHealthRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
@@ -108,12 +110,12 @@ impl DeclaredApi {
 
 /// The table of an API.
 pub(crate) fn of(api_key: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().chain(&OWN).find(|api| api.key() == api_key)
+    ALL.iter().chain(OWN).find(|api| api.key() == api_key)
 }
 
 /// The API whose requests of this version have a table.
 pub(crate) fn find(api_key: i16, version: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().chain(&OWN).find(|api| {
+    ALL.iter().chain(OWN).find(|api| {
         let request = &api.request;
         api.key() == api_key && request.low <= version && version <= request.high
     })

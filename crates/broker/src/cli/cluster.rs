@@ -9,6 +9,7 @@ use crate::cluster_health::listed;
 use reassignment::MoveArgs;
 use replicate::Wanted;
 
+mod clients;
 mod config;
 mod cordon;
 pub(super) mod events;
@@ -40,6 +41,14 @@ pub(super) enum ClusterCommand {
     Events {
         #[command(flatten)]
         common: Common,
+    },
+    /// Show what each client writes and reads in each topic, the busiest first, and why it was refused or throttled
+    Clients {
+        #[command(flatten)]
+        common: Common,
+        /// Show only the clients of this topic, and say if one of its partitions is hot
+        #[arg(short, long)]
+        topic: Option<String>,
     },
     /// Show how far the brokers have checked their logs for damage. Exits with 1 if a replica is damaged
     Scrub {
@@ -118,6 +127,7 @@ pub(super) enum ClusterCommand {
 pub(super) fn run(command: &ClusterCommand) -> Exit {
     let (ClusterCommand::Status { common }
     | ClusterCommand::Events { common }
+    | ClusterCommand::Clients { common, .. }
     | ClusterCommand::Scrub { common, .. }
     | ClusterCommand::Config { common, .. }
     | ClusterCommand::Rebalance { common, .. }
@@ -129,6 +139,9 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
     connect::run(&common.connect, async |client| match command {
         ClusterCommand::Status { .. } => status::run(&client, json).await,
         ClusterCommand::Events { .. } => events::run(&client, json).await,
+        ClusterCommand::Clients { topic, .. } => {
+            clients::run(&client, topic.as_deref(), json).await
+        }
         ClusterCommand::Scrub { start, .. } => scrub::run(&client, *start, json).await,
         ClusterCommand::Config { broker, change, .. } => {
             config::run(&client, *broker, change, json).await

@@ -70,7 +70,7 @@ pub(super) const API: Api = Api {
         Box::pin(async move {
             let mut request = fetch_request::decode(&mut body, version)?;
             let fetched = fetch(broker, context, version, &mut request).await?;
-            fetched.count_traffic();
+            fetched.count_traffic(broker, context);
             fetched.count_errors(broker.telemetry());
             Ok(Reply::Parts(
                 fetched.into_parts(context.correlation_id, version)?,

@@ -15,6 +15,7 @@ use ottla_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::transaction_request::fenced_before;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::client_usage::refusal::Refusal;
 use crate::metadata::controller::restore::was_restored_within;
 use crate::metadata::service::MetadataService;
 use crate::request::RequestContext;
@@ -125,6 +126,10 @@ fn authorize(
             ResponseError::ClusterAuthorizationFailed,
         ),
     };
+    if !is_allowed && transactional_id.is_none() {
+        let refusal = Refusal::of_denial(Operation::Write, Resource::Topic(""), false);
+        broker.usage.refused(context, &refusal);
+    }
     is_allowed.then_some(()).ok_or(error)
 }
 

@@ -31,6 +31,7 @@ use super::nodes::{Node, nodes};
 use super::partition_view;
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::client_usage::refusal::{Cause, Refusal};
 use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::metadata::topic_name;
 use crate::request::RequestContext;
@@ -96,6 +97,8 @@ impl Handler for Metadata {
             RequestedTopics::Some(topics) => {
                 let described = |topic| view.requested_topic(topic, &created);
                 let topics: Vec<_> = topics.into_iter().map(described).collect();
+                let failed = topics.iter().filter(|topic| topic.error_code != 0);
+                failed.for_each(|topic| note_missing(broker, context, topic, may_create));
                 let ids = topics.iter().map(|topic| TopicId(topic.topic_id));
                 broker.partitions().open_first(ids);
                 topics
@@ -136,6 +139,29 @@ impl Handler for Metadata {
         );
         response
     }
+}
+
+/// Note why a client is told of no such topic, unless that is just being created.
+fn note_missing(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    topic: &MetadataResponseTopic,
+    may_create: bool,
+) {
+    let (Some(name), Some(error)) = (&topic.name, ResponseError::try_from_code(topic.error_code))
+    else {
+        return;
+    };
+    let reason = match error {
+        ResponseError::UnknownTopicOrPartition if !may_create => {
+            return broker.note_missing_topic(context, name);
+        }
+        ResponseError::InvalidTopicException => "no topic can have this name".to_owned(),
+        error if error.is_retriable() => return,
+        error => format!("the topic does not exist, and cannot be created: {error}"),
+    };
+    let refusal = Refusal::new(Cause::MissingTopic, name, reason);
+    broker.usage.refused(context, &refusal);
 }
 
 /// The topics requested.

@@ -12,6 +12,7 @@
 //! (KIP-516).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,8 @@ use super::current_leader::CurrentLeaders;
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
 use crate::broker::first_batches::Overtaking;
+use crate::client_usage::handles::Direction;
+use crate::client_usage::refusal::{Cause, Refusal};
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
@@ -244,7 +247,11 @@ fn refuse_request(
         broker.authorize(context, Operation::Write, Resource::TransactionalId(id))
     };
     match is_transactional? {
-        Err(invalid) => Some((invalid.error_code(), Some(invalid.to_string()))),
+        Err(invalid) => {
+            let refusal = Refusal::new(Cause::InvalidBatch, "", invalid.to_string());
+            broker.usage.refused(context, &refusal);
+            Some((invalid.error_code(), Some(invalid.to_string())))
+        }
         Ok(_) if (request.transactional_id.as_ref()).is_some_and(may_write) => None,
         Ok(_) => Some((ResponseError::TransactionalIdAuthorizationFailed, None)),
     }
@@ -270,7 +277,10 @@ fn find_topic(
         return Ok(topic);
     }
     check(&data.name)?;
-    (partitions.topic(&data.name)).ok_or(ResponseError::UnknownTopicOrPartition)
+    partitions.topic(&data.name).ok_or_else(|| {
+        broker.note_missing_topic(context, &data.name);
+        ResponseError::UnknownTopicOrPartition
+    })
 }
 
 /// A topic as a request names it: by name or by id, depending on the version.
@@ -299,6 +309,7 @@ impl TopicProduce<'_> {
     ) -> Vec<PartitionProduceResponse> {
         self.topic.counters.produce_requested();
         let mut responses = Vec::with_capacity(partitions.len());
+        let mut written = 0;
         for data in partitions {
             let index = data.index;
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
@@ -306,6 +317,10 @@ impl TopicProduce<'_> {
             let header = header_of(&data);
             responses.push(match self.append(data, header, position) {
                 Ok((partition, Produced { info, commit_upto })) => {
+                    if !info.duplicate {
+                        written += bytes as u64;
+                        (partition.produced_bytes).fetch_add(bytes as u64, Ordering::Relaxed);
+                    }
                     match commit_upto {
                         Some(upto) if self.acks == ACKS_NONE => partition.commit_soon(upto),
                         Some(upto) => commits.get_or_insert_default().add(
@@ -325,6 +340,7 @@ impl TopicProduce<'_> {
             });
             tokio::task::consume_budget().await;
         }
+        (self.broker.usage).count(self.context, self.topic, Direction::In, written);
         responses
     }
 
@@ -470,9 +486,32 @@ impl TopicProduce<'_> {
         Ok(())
     }
 
+    /// See [`Cause::of_produce`].
+    fn cause_of(&self, index: i32, failure: &Failure) -> Option<Cause> {
+        let partition = self.topic.partition(PartitionIndex(index));
+        if matches!(failure.refusal, Some((RejectedBatch::NoKey, _))) {
+            Some(Cause::MissingKey)
+        } else if failure.cause == ResponseError::NotEnoughReplicas
+            && partition.is_ok_and(|partition| partition.is_mirror())
+        {
+            Some(Cause::ReadOnly)
+        } else {
+            Cause::of_produce(failure.cause)
+        }
+    }
+
     fn log_rejection(&self, index: i32, bytes: usize, failure: &Failure) {
         if failure.is_lost_race {
             return;
+        }
+        if let Some(cause) = self.cause_of(index, failure) {
+            let reason = match cause {
+                Cause::MissingKey => "a record has no key, which a compacted topic requires",
+                Cause::ReadOnly if self.topic.internal => "only brokers write to this topic",
+                _ => &failure.reason,
+            };
+            let refusal = Refusal::new(cause, &self.topic.name, reason.to_owned());
+            self.broker.usage.refused(self.context, &refusal);
         }
         let counters = &self.topic.counters;
         counters.produce_failed();

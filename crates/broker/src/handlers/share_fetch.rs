@@ -28,6 +28,7 @@ use super::fetch::max_response_bytes;
 use super::share_request::{self, Acknowledged, Acknowledger, refusal};
 use super::{Api, Reply, ResponseFuture};
 use crate::broker::Broker;
+use crate::client_usage::handles::Direction;
 use crate::partition::Partition;
 use crate::partition::topic::Topic;
 use crate::quota::QuotaKind;
@@ -143,6 +144,11 @@ async fn fetch(
     let (acknowledged, (topics, fetched)) = tokio::join!(acknowledged, records);
     if request.share_session_epoch == FINAL_EPOCH {
         shares.close_session(&member);
+    }
+    for ((id, _), (_, result)) in &fetched {
+        if let (Some(Ok(topic)), Ok(records)) = (topics.get(id), result) {
+            (broker.usage).count(context, topic, Direction::Out, records.len.into());
+        }
     }
     let leaders = CurrentLeaders::new(broker.metadata(), context.connection);
     Ok(respond(&settings, &topics, leaders, acknowledged, fetched))

@@ -14,6 +14,7 @@ use super::{Handler, Response};
 use crate::broker::first_batches::FirstBatches;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::broker::{Broker, BrokerParts, Role};
+use crate::client_usage::ClientUsage;
 use crate::clock::{Clock, ManualClock};
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::lag::Leaders;
@@ -154,6 +155,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
             committed_from_outside: Default::default(),
         }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(&clock))),
+        usage: Arc::new(ClientUsage::new(Arc::clone(&clock))),
         config,
         clock,
         telemetry,

@@ -25,6 +25,8 @@ use ottla_protocol::messages::ApiKey;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
+use crate::client_usage::refusal::{Cause, Refusal};
+use crate::client_usage::{Client, handles};
 use crate::computation::relay;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
@@ -46,7 +48,7 @@ use crate::security::sasl::AuthenticationError;
 use crate::security::{Operation, Resource};
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
-use authentication::OpenSession;
+use authentication::{OpenSession, claimed_user};
 use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
 mod authentication;
@@ -250,7 +252,7 @@ impl Connection {
                     (self, served) = returned;
                     self.flush_share = FlushShare::default();
                 }
-                Ok(()) => served = self.serve_requests().await,
+                Ok(()) => served = handles::keep(self.serve_requests()).await,
             }
         };
         if let Closed::Send(error) = &closed
@@ -266,6 +268,7 @@ impl Connection {
         if let Some(refusal) = closed.refusal() {
             let software = self.context.software.get().map(String::as_str);
             self.metrics.refused_clients.count(refusal, software);
+            self.note_refusal(refusal, &closed);
             let foreign = match &closed {
                 Closed::Frame(FrameError::Foreign(protocol)) => Some(*protocol),
                 _ => None,
@@ -287,6 +290,31 @@ impl Connection {
         if let Transport::Tcp(socket) = &self.stream {
             linger::close(socket, last).await;
         }
+    }
+
+    /// Note in the client's row why the broker closes its connection. `label` is that of [`Closed::refusal`].
+    fn note_refusal(&self, label: &'static str, closed: &Closed) {
+        let name = self.handle.client();
+        let refusal = match closed {
+            // Produce has noted the cause, unless that was only a leader that has moved.
+            Closed::Refused(RequestError::UnacknowledgedFailure(_)) => return,
+            Closed::Frame(FrameError::Length { length: 1.., .. }) if name.is_some() => {
+                Refusal::new(Cause::TooLarge, "", closed.to_string())
+            }
+            _ => {
+                let software = self.context.software.get().map(String::as_str);
+                Refusal::of_connection(label, software, closed)
+            }
+        };
+        let uses_sasl = (self.broker.config().sasl_listener(&self.context.listener)).is_some();
+        let user = match closed {
+            Closed::Unauthenticated(error) => claimed_user(error),
+            _ if uses_sasl && self.session.is_none() => "",
+            _ => self.context.user(),
+        };
+        let id = (self.refused_client.as_deref()).or(name.map(|name| &*name.id));
+        let client = Client::new(user, id.unwrap_or_default(), self.context.peer_addr.ip());
+        self.broker.usage.refused_client(client, &refusal);
     }
 
     async fn finish(&mut self, closed: Closed) -> Closed {
@@ -635,6 +663,7 @@ impl Connection {
         if let Some((kind, time)) = context.throttle.mute() {
             throttle = time;
             quotas.throttled(kind, &context.client_of_quotas(), time);
+            self.broker.usage.throttled(&context, kind, time);
         }
         Ok(Handled {
             reply,

@@ -11,6 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
 use crate::broker::Broker;
+use crate::client_usage;
+use crate::client_usage::refusal::Refusal;
 use crate::computation::spawn;
 use crate::network::NetworkResources;
 use crate::network::connection::Connection;
@@ -288,6 +290,9 @@ impl Client {
         metrics: &ListenerMetrics,
     ) {
         metrics.refused_clients.count(label, None);
+        let client = client_usage::Client::new("", "", self.peer.ip());
+        let refusal = Refusal::of_connection(label, None, reason);
+        self.broker.usage.refused_client(client, &refusal);
         let (peer, listener) = (self.peer, &self.listener);
         if let Some(suppressed) = HANDSHAKES.of(peer.ip()).pass(self.broker.now()) {
             tracing::info!(%peer, %listener, %reason, suppressed, "connection closed by the broker");

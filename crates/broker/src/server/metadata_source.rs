@@ -12,6 +12,7 @@ use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::embedded_controller::{self, limits};
 use crate::client::{Brokers, ClientConfig};
+use crate::client_usage::ClientUsage;
 use crate::clock::Clock;
 use crate::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
 use crate::config::BrokerConfig;
@@ -46,6 +47,7 @@ pub(super) struct Opening<'a> {
     pub(super) config: &'a Arc<BrokerConfig>,
     pub(super) clock: &'a Arc<dyn Clock>,
     pub(super) telemetry: &'a Arc<Telemetry>,
+    pub(super) usage: &'a Arc<ClientUsage>,
     pub(super) shutdown: &'a Shutdown,
 }
 

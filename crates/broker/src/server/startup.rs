@@ -198,6 +198,7 @@ pub(super) fn assemble(
         }),
         quotas: Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock))),
         authorizer: Arc::new(authorizer),
+        usage: Arc::clone(opening.usage),
     };
     Ok((Arc::new(broker), brokers))
 }

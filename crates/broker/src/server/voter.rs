@@ -177,6 +177,7 @@ impl RunningVoter {
             metadata: MetadataService::new(no_id, Arc::clone(config), cache, client, no_epoch),
             quotas,
             authorizer: Arc::new(authorizer),
+            usage: Arc::clone(opening.usage),
             role: Role::Controller(Arc::clone(&server)),
         });
         let voter = Self {

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use ottla_protocol::declared::ottla_status::ClientStatus;
 
 use super::html::Html;
-use super::table::{self, Column, Listing, Row};
-use super::units::{duration, signed};
+use super::table::{self, Column, Listing, ROWS, Row};
+use super::units::{count, duration, signed};
 
 /// The columns of the list.
 pub(super) const COLUMNS: &[Column<ClientStatus>] = &[
@@ -51,19 +51,56 @@ pub(super) fn table(rows: &[ClientStatus], listing: Option<&Listing>, html: &mut
     table::close(html);
 }
 
-/// The page with all clients.
-pub(super) fn page(rows: Vec<ClientStatus>, is_complete: bool, listing: &Listing, html: &mut Html) {
-    html.markup("<h1>Clients</h1>");
-    listing.form("client id or library", COLUMNS, html);
-    html.markup("<section id=\"rows\" data-live>");
-    let matches = |row: &ClientStatus| listing.matches(&row.id) || listing.matches(&row.software);
-    let selection = listing.select(rows.into_iter().filter(matches).collect(), COLUMNS);
-    selection.pages(listing, html);
-    match selection.rows.is_empty() {
-        true if listing.filter.is_empty() => none(is_complete, html),
-        true => _ = html.markup("<p>No client is called this.</p>"),
-        false => table(&selection.rows, Some(listing), html),
+fn matching(mut rows: Vec<ClientStatus>, listing: &Listing) -> Vec<ClientStatus> {
+    rows.retain(|row| {
+        let texts = [&row.id, &row.software, &row.address];
+        texts.into_iter().any(|text| listing.matches(text))
+    });
+    rows
+}
+
+/// The table of `rows`, or why there are none.
+fn list(rows: &[ClientStatus], is_complete: bool, listing: &Listing, sorts: bool, html: &mut Html) {
+    if !rows.is_empty() {
+        table(rows, sorts.then_some(listing), html);
+    } else if listing.filter.is_empty() {
+        none(is_complete, html);
+    } else {
+        html.markup("<p>No connected client is called this.</p>");
     }
+}
+
+/// The first connections, below the table of what the clients do.
+pub(super) fn section(
+    rows: Vec<ClientStatus>,
+    is_complete: bool,
+    listing: &Listing,
+    html: &mut Html,
+) {
+    let rows = matching(rows, listing);
+    html.markup("<section id=\"rows\" data-live><h2>Connections <a href=\"/clients/connections?q=")
+        .url_part(&listing.filter)
+        .markup("\">all ")
+        .text(count(rows.len() as u64))
+        .markup("</a></h2>");
+    list(
+        &rows[..rows.len().min(ROWS)],
+        is_complete,
+        listing,
+        false,
+        html,
+    );
+    html.markup("</section>");
+}
+
+/// The page with all connections.
+pub(super) fn page(rows: Vec<ClientStatus>, is_complete: bool, listing: &Listing, html: &mut Html) {
+    html.markup("<h1>Connections</h1>");
+    listing.form("client id, library or address", COLUMNS, html);
+    html.markup("<section id=\"rows\" data-live>");
+    let selection = listing.select(matching(rows, listing), COLUMNS);
+    selection.pages(listing, html);
+    list(&selection.rows, is_complete, listing, true, html);
     selection.pages(listing, html);
     html.markup("</section>");
 }

@@ -15,6 +15,7 @@ use super::nodes::{self, BrokerRow};
 use super::reports::Reports;
 use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
+use super::usage::Usage;
 use super::verdict::{self, Line};
 use super::{clients, groups, mirrors, remote_tier};
 use crate::cluster_health::{
@@ -47,6 +48,7 @@ pub(super) struct Overview {
     has_all_groups: bool,
     /// The clients to show, and the number of all.
     clients: (Vec<ClientStatus>, usize),
+    usage: Usage,
     /// The address of a listener that needs neither encryption nor a password.
     address: Option<SocketAddr>,
 }
@@ -54,7 +56,7 @@ pub(super) struct Overview {
 impl Overview {
     /// Asks all nodes.
     pub(super) fn of(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
-        let asked = cluster.ask_events();
+        let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, None));
         let (mut reports, controllers) = cluster.ask_with_controllers(&OttlaStatusRequest {
             node: true,
             topics: true,
@@ -104,6 +106,7 @@ impl Overview {
             groups,
             has_all_groups,
             clients: first(reports.clients()),
+            usage: Usage::of(cluster, usage),
             reports,
             address,
         }
@@ -183,6 +186,7 @@ pub(super) fn page(overview: &Overview, html: &mut Html) {
     } else {
         totals(overview, html);
     }
+    overview.usage.troubled(html);
     overview.events.section(html);
     if !overview.brokers.is_empty() {
         nodes::brokers(&overview.brokers, overview.own_id, html);
@@ -202,10 +206,17 @@ pub(super) fn page(overview: &Overview, html: &mut Html) {
             topics::table(rows, None, html);
         });
     }
+    overview.usage.busiest(html);
     let clients = &overview.clients;
-    section("Clients", "/clients", clients, html, |rows, html| {
-        clients::table(rows, None, html);
-    });
+    section(
+        "Connections",
+        "/clients/connections",
+        clients,
+        html,
+        |rows, html| {
+            clients::table(rows, None, html);
+        },
+    );
     if clients.1 == 0 {
         clients::none(reports.is_complete(), html);
     }

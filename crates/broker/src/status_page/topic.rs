@@ -1,4 +1,4 @@
-//! The page of a topic: its traffic, partitions, settings and groups.
+//! The page of a topic: its traffic, partitions, settings, clients and groups.
 
 use ottla_protocol::declared::ottla_status::{GroupStatus, PartitionStatus};
 
@@ -8,7 +8,8 @@ use super::html::Html;
 use super::layout::fact;
 use super::table::{self, Column, Listing, Row};
 use super::topics::TopicRow;
-use super::units::{bytes, count, per_second};
+use super::units::{bytes, bytes_per_second, count, per_second};
+use super::usage::Usage;
 use crate::cluster_health::PartitionState;
 
 /// A topic with everything that its page shows.
@@ -35,6 +36,8 @@ pub(super) struct PartitionRow {
     pub(super) known: PartitionState,
     /// What its leader has reported. All numbers are unknown if it has not.
     pub(super) reported: PartitionStatus,
+    /// Bytes that clients write to it per second, if that is known.
+    pub(super) rate_in: Option<f64>,
 }
 
 const COLUMNS: &[Column<PartitionRow>] = &[
@@ -43,6 +46,11 @@ const COLUMNS: &[Column<PartitionRow>] = &[
     Column::number("end", "Next offset"),
     Column::number("records", "Records").sorted(|a, b| b.reported.records.cmp(&a.reported.records)),
     Column::number("size", "Size").sorted(|a, b| b.reported.size.cmp(&a.reported.size)),
+    Column::number("in", "Writes").sorted(|a, b| {
+        b.rate_in
+            .unwrap_or(0.0)
+            .total_cmp(&a.rate_in.unwrap_or(0.0))
+    }),
     Column::text("replicas", "Replicas"),
 ];
 
@@ -52,7 +60,13 @@ pub(super) fn is_offline(known: &PartitionState, reported: Option<&PartitionStat
 }
 
 /// Write the page. On a single node every partition has the same replica, so only `is_cluster` shows them.
-pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, html: &mut Html) {
+pub(super) fn page(
+    topic: TopicDetails,
+    usage: &Usage,
+    listing: &Listing,
+    is_cluster: bool,
+    html: &mut Html,
+) {
     let row = &topic.row;
     html.markup("<div class=\"title\"><h1>")
         .name(&row.name)
@@ -85,7 +99,15 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
     if let Some(text) = &topic.expired_records {
         html.markup("<p class=\"note\">").text(text).markup("</p>");
     }
-    html.markup("</section><section id=\"groups\" data-live><h2>Consumer groups</h2>");
+    let (rates, partitions) = (usage.rates.as_ref(), topic.partitions.len());
+    if let Some(text) = rates.and_then(|rates| rates.explain_hot(partitions)) {
+        html.markup("<p><span class=\"tag warning\">hot</span> ")
+            .text(text)
+            .markup("</p>");
+    }
+    let hot = rates.map(|rates| rates.hot(partitions)).unwrap_or_default();
+    usage.of_topic(&row.name, html.markup("</section>"));
+    html.markup("<section id=\"groups\" data-live><h2>Consumer groups</h2>");
     match topic.groups.is_empty() {
         false => groups::table(groups::OF_TOPIC, &topic.groups, None, html),
         true if topic.has_all_groups => {
@@ -102,7 +124,12 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
     let columns = &COLUMNS[..COLUMNS.len() - usize::from(!is_cluster)];
     let selection = listing.select(topic.partitions, columns);
     table::open(columns, Some(listing), html);
-    for PartitionRow { known, reported } in &selection.rows {
+    for PartitionRow {
+        known,
+        reported,
+        rate_in,
+    } in &selection.rows
+    {
         Row::new(columns, html)
             .cell(|html| {
                 if row.is_internal {
@@ -115,11 +142,15 @@ pub(super) fn page(topic: TopicDetails, listing: &Listing, is_cluster: bool, htm
                 if is_offline(known, Some(reported)) {
                     html.markup(" <span class=\"urgent\">offline</span>");
                 }
+                if hot.contains(&known.index) {
+                    html.markup(" <span class=\"tag warning\">hot</span>");
+                }
             })
             .value(&number(reported.start))
             .value(&number(reported.end))
             .value(&number(reported.records))
             .value(&Figure::of(reported.size).text(bytes))
+            .value(&rate_in.map_or("unknown".to_owned(), bytes_per_second))
             .cell(|html| replicas(known, html));
     }
     table::close(html);

@@ -39,7 +39,7 @@ const LAYERS: [&[&str]; 20] = [
     &["cluster_health", "quota"],
     &["partition", "security"],
     &["client", "request"],
-    &["replica"],
+    &["client_usage", "replica"],
     &["cluster", "coordinator"],
     &["share"],
     &["mirror"],

@@ -12,8 +12,10 @@ use super::API;
 use super::fetch_context::SessionUpdate;
 use super::read::{AskedTopic, PartitionRead, Read, RequestedPartitions};
 use crate::broker::Broker;
+use crate::client_usage::handles::Direction;
 use crate::handlers::current_leader::CurrentLeaders;
 use crate::partition::delayed_fetch::FetchedRecords;
+use crate::request::RequestContext;
 use crate::request::response::Part;
 use crate::telemetry::Telemetry;
 
@@ -136,10 +138,17 @@ impl Fetched {
         }
     }
 
-    pub(super) fn count_traffic(&self) {
+    pub(super) fn count_traffic(&self, broker: &Broker, context: &RequestContext<'_>) {
         for topic in &self.topics {
-            if let Ok(found) = &topic.found {
-                found.counters.fetched(topic.bytes, topic.failures);
+            match &topic.found {
+                Ok(found) => {
+                    found.counters.fetched(topic.bytes, topic.failures);
+                    (broker.usage).count(context, found, Direction::Out, topic.bytes);
+                }
+                Err(ResponseError::UnknownTopicOrPartition) if !topic.wanted.topic.is_empty() => {
+                    broker.note_missing_topic(context, &topic.wanted.topic);
+                }
+                Err(_) => {}
             }
         }
     }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_protocol::api::RequestPrefix;
+use ottla_protocol::api::{self, RequestPrefix};
 use ottla_protocol::messages::ApiKey;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -30,6 +30,23 @@ pub(super) struct OpenSession {
     /// When the latest re-authentication began.
     renewed: Option<Instant>,
     expires: Option<Instant>,
+}
+
+/// The user as whom a client has tried to log in; empty if it has not got that far.
+pub(super) fn claimed_user(error: &AuthenticationError) -> &str {
+    match error {
+        AuthenticationError::NoPassword(user)
+        | AuthenticationError::AuthorizationId(user)
+        | AuthenticationError::UnknownUser { user, .. }
+        | AuthenticationError::WrongPassword { user, .. }
+        | AuthenticationError::PrincipalChanged { from: user, .. } => user,
+        _ => "",
+    }
+}
+
+fn is_handshake(frame: &Frame) -> bool {
+    let prefix = RequestPrefix::read(&frame.bytes);
+    prefix.is_some_and(|prefix| prefix.api_key == ApiKey::SaslHandshake as i16)
 }
 
 impl Connection {
@@ -120,6 +137,10 @@ impl Connection {
                     },
                 },
             };
+            if is_handshake(&frame) {
+                // Not all clients have asked for the versions before.
+                self.handle.name(api::client_id(&frame.bytes), None);
+            }
             let image = self.broker.metadata().image();
             let now = self.broker.clock().now();
             let (response, session) = match authenticator.receive(&frame.bytes, &image, now) {
@@ -154,10 +175,8 @@ impl Connection {
             return Ok(Some(frame));
         };
         let now = Instant::now();
-        let prefix = RequestPrefix::read(&frame.bytes);
-        let is_handshake =
-            prefix.is_some_and(|prefix| prefix.api_key == ApiKey::SaslHandshake as i16);
-        if is_handshake && renewed.is_none_or(|renewed| now >= renewed + REAUTHENTICATION_INTERVAL)
+        if is_handshake(&frame)
+            && renewed.is_none_or(|renewed| now >= renewed + REAUTHENTICATION_INTERVAL)
         {
             self.answer_all_parked().await?;
             Box::pin(self.authenticate(Some(frame))).await?;

@@ -21,6 +21,7 @@ use tokio::task::coop::unconstrained;
 
 use super::sole_producer::{MAX_WINDOW, Window};
 use super::{Closed, Connection};
+use crate::client_usage::handles;
 use crate::computation::{self, relay, spawn};
 use crate::network::frame_reader::direct_read;
 use crate::partition::flusher::own_rounds::OwnRounds;
@@ -101,7 +102,8 @@ impl Connection {
     /// Serves requests, and runs a round whenever that cannot go on.
     async fn serve_with_rounds(&mut self, main: &Handle, socket: &OwnedFd) -> Result<(), Closed> {
         let mut rounds = OwnRounds::new(Arc::clone(self.broker.partitions().flusher()));
-        let (mut work, mut window, mut waits) = (pin!(self.serve_requests()), Window::default(), 0);
+        let mut work = pin!(handles::keep(self.serve_requests()));
+        let (mut window, mut waits) = (Window::default(), 0);
         loop {
             let ended = poll_fn(|context| {
                 let _entered = main.enter();

@@ -46,6 +46,12 @@ impl Decision<'_> {
         self.rule.is_allowed()
     }
 
+    /// Whether an ACL denies the operation. Other denials only lack an ACL that allows it.
+    #[doc(hidden)]
+    pub fn is_denied_by_acl(&self) -> bool {
+        matches!(self.rule, Rule::Denies(_))
+    }
+
     /// What kind of access was decided on.
     pub fn kind(&self) -> (Operation, ResourceType) {
         (self.operation, self.resource.resource_type())

@@ -1,0 +1,136 @@
+//! How Produce and Fetch count their bytes. A connection keeps the counters of its rows, so that a request neither
+//! hashes names, nor allocates, nor takes the table's lock.
+//!
+//! The handles belong to the connection's task, because the contexts of requests are public types that cannot grow.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::table::{Counters, MAX_ROWS};
+use super::{Client, ClientUsage, cut};
+use crate::lock::lock;
+use crate::partition::topic::Topic;
+use crate::request::RequestContext;
+
+tokio::task_local! {
+    static HANDLES: RefCell<Handles>;
+}
+
+/// Which way records go, as an index of [`Counters::bytes`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Direction {
+    In,
+    Out,
+}
+
+/// The rows of one connection, whose principal and address never change.
+#[derive(Debug, Default)]
+struct Handles {
+    /// Each request has its own client id, but nearly always the same.
+    client_id: Box<str>,
+    /// Sorted by topic id.
+    rows: Vec<Handle>,
+    /// The index of the row that was used last.
+    last: usize,
+}
+
+#[derive(Debug)]
+struct Handle {
+    topic_id: u128,
+    topic: Arc<str>,
+    counters: Arc<Counters>,
+}
+
+/// Give the requests that `connection` handles a place for their handles.
+pub(crate) fn keep<F: Future>(connection: F) -> impl Future<Output = F::Output> {
+    HANDLES.scope(RefCell::default(), connection)
+}
+
+/// The topic in which the current connection has last counted bytes.
+pub(super) fn last_topic() -> Option<Arc<str>> {
+    let last = |handles: &RefCell<Handles>| {
+        let handles = handles.borrow();
+        Some(Arc::clone(&handles.rows.get(handles.last)?.topic))
+    };
+    HANDLES.try_with(last).ok()?
+}
+
+impl ClientUsage {
+    /// Count bytes of records that the client of a request has written or read.
+    #[inline]
+    pub(crate) fn count(
+        &self,
+        context: &RequestContext<'_>,
+        topic: &Topic,
+        direction: Direction,
+        bytes: u64,
+    ) {
+        if bytes == 0 || context.throttle.is_of_node() {
+            return;
+        }
+        // Only tests run a handler without a connection.
+        let _ = HANDLES.try_with(|handles| {
+            let mut handles = handles.borrow_mut();
+            let counters = handles.find(self, context, topic);
+            counters.bytes[direction as usize].fetch_add(bytes, Ordering::Relaxed);
+        });
+    }
+}
+
+impl Handles {
+    #[inline]
+    fn find(
+        &mut self,
+        usage: &ClientUsage,
+        context: &RequestContext<'_>,
+        topic: &Topic,
+    ) -> &Counters {
+        let client_id = match &context.client_id {
+            Some(id) => cut(id),
+            None => "",
+        };
+        if *self.client_id != *client_id {
+            self.client_id = client_id.into();
+            self.rows.clear();
+        }
+        let id = topic.id.0.as_u128();
+        let is_last = matches!(self.rows.get(self.last), Some(row) if row.is_for(id));
+        if !is_last {
+            self.last = match self.rows.binary_search_by_key(&id, |row| row.topic_id) {
+                Ok(at) if self.rows[at].is_for(id) => at,
+                _ => self.open(usage, context, topic),
+            };
+        }
+        &self.rows[self.last].counters
+    }
+
+    /// Get the topic's row from the table, and return its index.
+    #[cold]
+    fn open(&mut self, usage: &ClientUsage, context: &RequestContext<'_>, topic: &Topic) -> usize {
+        let (client, now) = (Client::of(context), usage.clock.monotonic());
+        let handle = Handle {
+            topic_id: topic.id.0.as_u128(),
+            topic: Arc::clone(&topic.name),
+            counters: lock(&usage.table).counters(client, &topic.name, now),
+        };
+        if self.rows.len() >= MAX_ROWS {
+            self.rows.clear();
+        } else if self.rows.len() == self.rows.capacity() {
+            self.rows.retain(|row| !row.counters.is_dropped());
+        }
+        let found = (self.rows).binary_search_by_key(&handle.topic_id, |row| row.topic_id);
+        match found {
+            Ok(at) => self.rows[at] = handle,
+            Err(at) => self.rows.insert(at, handle),
+        }
+        found.unwrap_or_else(|at| at)
+    }
+}
+
+impl Handle {
+    #[inline]
+    fn is_for(&self, topic_id: u128) -> bool {
+        self.topic_id == topic_id && !self.counters.is_dropped()
+    }
+}
