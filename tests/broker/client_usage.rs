@@ -97,6 +97,7 @@ fn secured_cluster() -> (Vec<Node>, [Port; 3]) {
         );
         for setting in [
             &listeners,
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
             "sasl.enabled.mechanisms=PLAIN",
             "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
              org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"secret\";",
