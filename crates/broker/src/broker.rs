@@ -32,6 +32,7 @@ use crate::telemetry::Telemetry;
 use crate::telemetry::events::{self, NewEvent};
 
 pub(crate) mod first_batches;
+pub(crate) mod open_transactions;
 pub(crate) mod producer_limit;
 pub(crate) mod recent_connections;
 
@@ -46,6 +47,7 @@ pub struct Broker {
     pub(crate) config: Arc<BrokerConfig>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) transactional_clients: open_transactions::TransactionalClients,
     pub(crate) shutdown: Shutdown,
     pub(crate) metadata: MetadataService,
     pub(crate) quotas: Arc<ClientQuotas>,

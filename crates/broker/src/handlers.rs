@@ -266,7 +266,7 @@ pub static APIS: &[Api] = &[
 /// The APIs that only Ottla's brokers and commands send, on the same listeners. ApiVersions tells no other client of them.
 static OWN_APIS: &[Api] = &[
     api::<ottla_events::OttlaEvents>(),
-    api::<ottla_health::OttlaHealth>(),
+    ottla_health::API,
     api::<ottla_lag::OttlaLag>(),
     api::<ottla_mirror::OttlaMirror>(),
     api::<ottla_status::OttlaStatus>(),

@@ -29,9 +29,9 @@ use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::network::connection_slots::ConnectionSlots;
-use crate::security::tls::SslContexts;
 use crate::telemetry::events::is_of_group;
 use crate::telemetry::http::{StatusPage, StatusPages, topic_of_records};
+use crate::telemetry::problem::{Problems, Purpose};
 use cluster::Cluster;
 use event_exchange::EventExchange;
 use events::Events;
@@ -40,6 +40,7 @@ use html::Html;
 use layout::{Identity, document, not_found};
 use overview::Overview;
 use peers::Peers;
+use problems::LastScrape;
 use reader::Reader;
 use reports::Reports;
 use table::{Listing, ROWS};
@@ -55,6 +56,7 @@ mod figure;
 mod group;
 mod group_troubles;
 mod groups;
+mod held_offsets;
 mod history;
 mod html;
 mod indent;
@@ -91,7 +93,6 @@ pub(crate) struct Pages {
     broker: Weak<Broker>,
     runtime: Handle,
     connections: Arc<ConnectionSlots>,
-    certificates: Arc<SslContexts>,
     /// The address of a listener that needs neither encryption nor a password.
     address: Option<SocketAddr>,
     schemas: Option<Arc<dyn SchemaSource>>,
@@ -99,6 +100,7 @@ pub(crate) struct Pages {
     exchange: EventExchange,
     history: History,
     lags: Mutex<LastLags>,
+    last_scrape: LastScrape,
 }
 
 /// When lags were sampled last.
@@ -118,7 +120,6 @@ impl Pages {
         broker: &Arc<Broker>,
         others: Option<Arc<Brokers>>,
         connections: Arc<ConnectionSlots>,
-        certificates: Arc<SslContexts>,
         address: Option<SocketAddr>,
         own_schemas: Option<Arc<dyn SchemaSource>>,
     ) {
@@ -126,14 +127,15 @@ impl Pages {
             broker: Arc::downgrade(broker),
             runtime: Handle::current(),
             connections,
-            certificates,
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
             peers: Peers::new(Handle::current(), others.clone()),
             exchange: EventExchange::new(Handle::current(), others),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
+            last_scrape: LastScrape::default(),
         });
+        broker.telemetry().add(Arc::clone(&pages) as _);
         let sampled = Arc::clone(&pages);
         let sample = move || sampled.sample();
         scheduler::every("history", history::PERIOD, broker.shutdown(), sample);
@@ -158,7 +160,6 @@ impl Pages {
             broker,
             runtime: &self.runtime,
             connections: &self.connections,
-            certificates: &self.certificates,
             history: &self.history,
             schemas: self.schemas.as_deref(),
         }
@@ -197,6 +198,10 @@ impl Pages {
             let mut samples = self.history.lock();
             samples.add_traffic(now, traffic);
             samples.add_refusals(refusals);
+        }
+        if self.history.lock().held.is_due(now) {
+            let offsets = self.reader(&broker).held_offsets();
+            self.history.lock().held.sample(now, offsets);
         }
         let mut last = lock(&self.lags);
         // In a cluster, lags also grow by what other brokers append.
@@ -322,12 +327,19 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     let (mut groups, reports) = ask(true);
     let events = cluster.events(asked, &|it| is_of_group(it, id));
     // Without its members, the report of a group has the partitions in which it is stalled.
-    let troubled = ask(false).0.known.pop();
-    let trouble = troubled.and_then(|group| group_troubles::of_group(&group, &events));
+    let troubled = ask(false).0.known;
+    let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
+    group_troubles::find(
+        &troubled,
+        &events.all,
+        &cluster.obstacles(&troubled),
+        &mut found,
+    );
+    let troubles = found.into_list().into_iter().map(Line::of_problem);
     caveats(
         cluster,
         &reports,
-        Line::of_group(&reports).into_iter().chain(trouble),
+        Line::of_group(&reports).into_iter().chain(troubles),
         html,
     );
     match groups.known.pop() {

@@ -1,10 +1,9 @@
-//! What is wrong with a cluster. `ottla cluster status` and the status page each find out a [`ClusterState`] in their own
-//! way. [`assess`] lists what is wrong with it, `causes` sorts that by cause, and `impact` says what it means for clients.
-//! No I/O.
+//! What is wrong with a cluster. `ottla cluster status`, the status page and the metric each find out a [`ClusterState`] in
+//! their own way. [`assess`] merges the problems that the brokers list, and adds what is wrong between them. `causes` sorts
+//! that by cause, and `impact` says what it means for clients. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_storage::TailKind;
 use ottla_tiering::record::TOPIC as TIER_MAP;
 
 pub use self::causes::{Cause, explain};
@@ -14,48 +13,28 @@ pub use self::expired_records::ExpiredRecords;
 pub use self::impact::Impact;
 pub use self::state::{
     BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
-    replica_counts,
+    offline_directory, replica_counts,
 };
+pub use crate::telemetry::problem::Severity;
+use crate::telemetry::problem::{Kind, Problem, Subject};
 
 mod causes;
 mod controllers;
 mod expired_records;
 mod impact;
+pub mod older_nodes;
 mod state;
 
 /// Number of partitions or topics that a finding names.
 const NAMED: usize = 10;
 
-/// How the problem of a node begins that has no active controller.
-pub const NO_CONTROLLER: &str = "It does not hear from the controllers";
-/// How the problem of a node begins whose schema registry cannot use its topic.
-pub const NO_REGISTRY: &str = "Schemas cannot be registered";
-/// The advice of a node whose disk is full. Do not reword it: this text is how nodes of all releases report that.
-pub const NO_SPACE: &str = "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.";
-
-/// How bad a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// The cluster is unhealthy.
-    Problem,
-    /// The cluster is healthy, but somebody should act.
-    Warning,
-    /// Something could not be checked.
-    Unknown,
-    /// Good to know.
-    Note,
-}
-
 /// One line of the verdict.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
-    pub severity: Severity,
-    /// Begins in lower case, and has no full stop.
-    pub text: String,
-    /// What follows from it and what to do, in sentences. Empty if the text says all.
-    advice: String,
-    /// Whether clients are affected or data is in danger.
-    is_urgent: bool,
+    /// Its text is the whole line.
+    pub problem: Problem,
+    /// The brokers that have reported it. Empty if it was seen from outside.
+    pub brokers: Vec<i32>,
     about: About,
 }
 
@@ -64,8 +43,8 @@ pub struct Finding {
 enum About {
     /// This broker has replicas, and is down or does not answer.
     Absence(i32),
-    /// This broker runs, and has a fault.
-    Fault(i32),
+    /// The brokers of the finding have a fault that can keep their replicas out of sync.
+    Fault,
     /// This voter is behind.
     Voter(i32),
     /// No controller is active.
@@ -103,6 +82,14 @@ impl Harm {
         }
     }
 
+    const fn kind(self) -> Kind {
+        match self {
+            Self::NoLeader => Kind::NoLeader,
+            Self::TooFewInSync => Kind::UnderMinIsr,
+            Self::OutOfSync => Kind::UnderReplicated,
+        }
+    }
+
     fn of(partition: &PartitionState, topic: &TopicState) -> Option<Self> {
         partition.is_ill().then_some(match partition.leader {
             ..0 => Self::NoLeader,
@@ -113,114 +100,155 @@ impl Harm {
 }
 
 impl Finding {
-    fn new(severity: Severity, text: String, advice: &str) -> Self {
+    fn new(kind: Kind, subject: Subject, text: String) -> Self {
         Self {
-            severity,
-            text,
-            advice: advice.to_owned(),
-            is_urgent: false,
+            problem: Problem::new(kind, subject, text),
+            brokers: Vec::new(),
             about: About::Other,
         }
-    }
-
-    fn problem(text: String, advice: &str) -> Self {
-        Self::new(Severity::Problem, text, advice)
     }
 
     fn about(self, about: About) -> Self {
         Self { about, ..self }
     }
 
-    fn urgent(self, is_urgent: bool) -> Self {
-        Self { is_urgent, ..self }
+    fn urgent(mut self, is_urgent: bool) -> Self {
+        self.problem.is_urgent = is_urgent;
+        self
     }
 }
 
 /// The findings: about brokers, about controllers, and about topics, of which the worst come first.
 pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
-    let mut findings = Vec::new();
     let counts = replica_counts(&cluster.topics);
-    for broker in &cluster.brokers {
-        of_broker(
-            broker,
-            counts.get(&broker.id).copied().unwrap_or_default(),
-            &mut findings,
-        );
-    }
-    findings.extend(causes::reported(cluster, Severity::Problem));
+    let absences = cluster.brokers.iter().filter_map(|broker| {
+        of_standing(broker, counts.get(&broker.id).copied().unwrap_or_default())
+    });
+    let mut findings: Vec<_> = absences.collect();
+    findings.extend(reported(&cluster.brokers));
     findings.extend(of_shared_addresses(&cluster.brokers));
     of_controllers(&cluster.controllers, &mut findings);
     of_partitions(&cluster.topics, &mut findings);
     findings.extend(of_tier_map(cluster));
     findings.extend(of_default_replicas(cluster));
+    let mut add = |kind, text| findings.push(Finding::new(kind, Subject::Cluster, text));
     for what in &cluster.unchecked {
-        let text = format!("not checked: {what}");
-        findings.push(Finding::new(Severity::Unknown, text, ""));
+        add(Kind::Unchecked, format!("not checked: {what}"));
     }
-    if cluster.moving > 0 {
-        let text = match cluster.moving {
-            1 => "1 partition is moving".to_owned(),
-            count => format!("{count} partitions are moving"),
-        };
-        findings.push(Finding::new(Severity::Note, text, ""));
+    match cluster.moving {
+        0 => {}
+        1 => add(Kind::Moving, "1 partition is moving".to_owned()),
+        count => add(Kind::Moving, format!("{count} partitions are moving")),
+    }
+    if cluster.has_stale_throttles {
+        let text = "throttles of finished moves are left: run the interrupted command again to complete it; \
+            `ottla cluster rebalance --cancel` only removes them";
+        add(Kind::ThrottlesLeft, text.to_owned());
     }
     findings
 }
 
-fn of_broker(broker: &BrokerState, [replicas, leaders]: [usize; 2], findings: &mut Vec<Finding>) {
+fn of_standing(broker: &BrokerState, [replicas, leaders]: [usize; 2]) -> Option<Finding> {
     let id = broker.id;
-    match &broker.standing {
-        Standing::Running | Standing::Cordoned => {}
+    let finding = |kind, text| Finding::new(kind, Subject::Broker(id), text);
+    Some(match &broker.standing {
+        Standing::Running | Standing::Cordoned => return None,
         // It has told the others why it has left.
-        Standing::Down if !broker.problems.is_empty() => {}
+        Standing::Down if !broker.problems.is_empty() => return None,
         Standing::Down if replicas > 0 => {
-            let advice = "Start it. If its process runs, look at its log: it hangs, or cannot reach the controllers.";
-            let finding = Finding::problem(format!("broker {id} is not running"), advice);
-            findings.push(finding.about(About::Absence(id)));
+            finding(Kind::BrokerDown, format!("broker {id} is not running"))
+                .about(About::Absence(id))
         }
-        Standing::Down => findings.push(Finding::problem(
-            format!(
+        Standing::Down => {
+            let text = format!(
                 "broker {id} is not running; if it has left for good: `ottla cluster unregister {id}`"
-            ),
-            "",
-        )),
+            );
+            let mut finding = finding(Kind::BrokerDown, text);
+            finding.problem.advice.clear();
+            finding
+        }
         Standing::Unreachable(reason) => {
-            let advice = "Look at its process, its disks, and the network between the brokers.";
-            let finding = Finding::problem(format!("broker {id} does not answer: {reason}"), advice);
-            findings.push(finding.about(About::Absence(id)).urgent(leaders > 0));
+            let finding = finding(
+                Kind::BrokerSilent,
+                format!("broker {id} does not answer: {reason}"),
+            );
+            finding.about(About::Absence(id)).urgent(leaders > 0)
+        }
+        Standing::Misdirected(reason) => {
+            let text = format!(
+                "broker {id} runs, but the address in its advertised.listeners does not lead to it from here: {reason}"
+            );
+            Finding {
+                brokers: vec![id],
+                ..finding(Kind::AddressUnreachable, text).about(About::Fault)
+            }
+        }
+    })
+}
+
+/// The problems that the brokers list. Those with the same kind, subject and text are one finding.
+fn reported(brokers: &[BrokerState]) -> Vec<Finding> {
+    let mut equal = BTreeMap::<_, Vec<(i32, &Problem)>>::new();
+    for broker in brokers {
+        for problem in &broker.problems {
+            let key = (
+                problem.kind,
+                &problem.subject,
+                &problem.text,
+                &problem.principal,
+            );
+            equal.entry(key).or_default().push((broker.id, problem));
         }
     }
-    let mut fault = |text, advice| {
-        findings.push(
-            Finding::problem(text, advice)
-                .about(About::Fault(id))
-                .urgent(true),
-        );
+    let findings = equal
+        .into_values()
+        .map(|all| merged(&all, brokers.len() > 1));
+    findings.collect()
+}
+
+/// The finding for equal problems, of which there is at least one. Details that differ become its evidence.
+fn merged(all: &[(i32, &Problem)], is_cluster: bool) -> Finding {
+    let mut problem = all[0].1.clone();
+    let mut brokers = Vec::from_iter(all.iter().map(|(id, _)| *id));
+    brokers.dedup();
+    for (_, other) in &all[1..] {
+        problem.severity = problem.severity.min(other.severity);
+        problem.is_urgent |= other.is_urgent;
+    }
+    if all.iter().any(|(_, other)| other.detail != problem.detail) {
+        problem.detail.clear();
+        let details = all
+            .iter()
+            .map(|(id, it)| format!("broker {id}: {}", it.detail));
+        problem.evidence.extend(details);
+    }
+    // Which broker coordinates a group is of no interest.
+    let reporters = match brokers.len() {
+        _ if !is_cluster || matches!(problem.subject, Subject::Group(_)) => String::new(),
+        1 => format!("broker {}: ", brokers[0]),
+        _ => format!("brokers {}: ", listed(&brokers)),
     };
-    for path in &broker.offline_dirs {
-        fault(
-            format!("directory {path} of broker {id} is offline"),
-            "So are its replicas. Repair the disk, then restart the broker.",
-        );
-    }
-    for text in &broker.problems {
-        fault(format!("broker {id}: {text}"), "");
-    }
-    for text in &broker.warnings {
-        let text = format!("broker {id}: {text}");
-        findings.push(Finding::new(Severity::Warning, text, ""));
-    }
-    for KeptTails { kind, named, count } in &broker.kept_tails {
-        let (severity, what) = match kind {
-            TailKind::Committed => (Severity::Problem, "committed records"),
-            TailKind::Doubtful => (Severity::Note, "records that may have been committed"),
-        };
-        let (partitions, suffix) = (with_rest(named.join(", "), *count), kind.suffix());
-        let text = format!(
-            "broker {id} has removed {what} from {partitions}, because the leader did not have them. They are in the \
-             files *{suffix} of these replicas; delete the files when you no longer need them"
-        );
-        findings.push(Finding::new(severity, text, "").urgent(severity == Severity::Problem));
+    problem.text = reporters + &problem.line();
+    (problem.detail, problem.principal) = (String::new(), None);
+    let about = match problem.kind {
+        Kind::CutOff => About::CutOff,
+        Kind::RegistryFailing => About::Registry,
+        Kind::NotReady
+        | Kind::DirectoryOffline
+        | Kind::DiskFull
+        | Kind::DiskHung
+        | Kind::DiskSlow
+        | Kind::PartitionsOffline
+        | Kind::ReplicaUnwritable
+        | Kind::ReplicaDamaged
+        | Kind::CertificateInvalid => About::Fault,
+        Kind::Other if problem.is_urgent => About::Fault,
+        _ => About::Other,
+    };
+    Finding {
+        problem,
+        brokers,
+        about,
     }
 }
 
@@ -241,7 +269,7 @@ fn of_shared_addresses(brokers: &[BrokerState]) -> impl Iterator<Item = Finding>
             "brokers {} advertise the same address {address}; give each its own advertised.listeners",
             ids.join(", ")
         );
-        Finding::problem(text, "Clients and followers can reach only one of them.").urgent(true)
+        Finding::new(Kind::AddressShared, Subject::Cluster, text)
     })
 }
 
@@ -253,20 +281,14 @@ fn of_controllers(controllers: &Controllers, findings: &mut Vec<Finding>) {
                 Some(reason) => format!("no controller is active: {reason}"),
                 None => "no controller is active".to_owned(),
             };
-            let advice = "A majority of the voters must run and reach each other, so start those that are down. Only if \
-                they are lost for good, use `ottla quorum recover`.";
             findings.push(
-                Finding::problem(text, advice)
-                    .about(About::Quorum)
-                    .urgent(true),
+                Finding::new(Kind::NoController, Subject::Cluster, text).about(About::Quorum),
             );
         }
         Controllers::Active(voters) => {
             for Voter { id, .. } in voters.iter().filter(|voter| voter.is_behind) {
-                let advice =
-                    "Start it, or look at its log. The cluster needs a majority of its voters.";
-                let finding =
-                    Finding::problem(format!("controller {id} is down or behind"), advice);
+                let text = format!("controller {id} is down or behind");
+                let finding = Finding::new(Kind::VoterBehind, Subject::Broker(*id), text);
                 findings.push(finding.about(About::Voter(*id)));
             }
         }
@@ -295,8 +317,8 @@ fn of_partitions(topics: &[TopicState], findings: &mut Vec<Finding>) {
             });
             let (count, lacking) = (harmed.len(), lacking.collect());
             let has_last_copy = harmed.iter().any(|it| it.in_sync.len() == 1);
-            let finding =
-                Finding::problem(text, "").urgent(harm != Harm::OutOfSync || has_last_copy);
+            let finding = Finding::new(harm.kind(), Subject::Topic(topic.name.clone()), text)
+                .urgent(harm != Harm::OutOfSync || has_last_copy);
             findings.push(finding.about(About::Partitions {
                 harm,
                 count,
@@ -314,7 +336,11 @@ fn of_tier_map(cluster: &ClusterState) -> Option<Finding> {
         "topic {TIER_MAP} has fewer replicas ({fewest}) than the tiered topic {tiered}, whose remote records cannot be read \
          without it; if the brokers do not add replicas: `ottla topic alter {TIER_MAP} --replication-factor N`"
     );
-    Some(Finding::problem(text, "").urgent(true))
+    Some(Finding::new(
+        Kind::TierMetadataAtRisk,
+        Subject::Topic(TIER_MAP.to_owned()),
+        text,
+    ))
 }
 
 /// Topics from the time when the cluster was smaller keep their replicas. No topic can have more than there are brokers.
@@ -341,7 +367,7 @@ fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
     let text = format!(
         "{subject} fewer replicas than the cluster's default: {topics}; `ottla cluster replicate` adds them"
     );
-    Some(Finding::new(Severity::Warning, text, ""))
+    Some(Finding::new(Kind::FewReplicas, Subject::Cluster, text))
 }
 
 /// Numbers separated by commas; of many, the first ones.

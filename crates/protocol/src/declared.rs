@@ -22,6 +22,7 @@ pub mod ottla_health;
 pub mod ottla_lag;
 pub mod ottla_mirror;
 pub mod ottla_presence;
+pub mod ottla_problems;
 pub mod ottla_raft;
 pub mod ottla_status;
 pub mod read_share_group_state;
@@ -84,12 +85,14 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
-static OWN: [DeclaredApi; 7] = [
+/// OttlaHealth has a table for each of its two versions.
+static OWN: &[DeclaredApi] = &[
     api::<ottla_events::OttlaEventsRequest>(),
     api::<ottla_mirror::OttlaMirrorRequest>().large(),
     api::<ottla_status::OttlaStatusRequest>().large(),
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_health::OttlaHealthRequest>(),
+    api::<ottla_problems::OttlaProblemsRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
     api::<ottla_presence::OttlaPresenceRequest>().large(),
 ];
@@ -108,12 +111,12 @@ impl DeclaredApi {
 
 /// The table of an API.
 pub(crate) fn of(api_key: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().chain(&OWN).find(|api| api.key() == api_key)
+    ALL.iter().chain(OWN).find(|api| api.key() == api_key)
 }
 
 /// The API whose requests of this version have a table.
 pub(crate) fn find(api_key: i16, version: i16) -> Option<&'static DeclaredApi> {
-    ALL.iter().chain(&OWN).find(|api| {
+    ALL.iter().chain(OWN).find(|api| {
         let request = &api.request;
         api.key() == api_key && request.low <= version && version <= request.high
     })

@@ -5,16 +5,20 @@
 //! those that exist, so that a flood of new ones does not stop them. On a node with a limit on its memory, all kinds also
 //! share one budget (`config/state_budget.rs`).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use crate::clock::{Clock, SystemClock};
 use crate::config::state_budget::{BudgetShare, Urgency};
-use crate::telemetry::LimitUsage;
+use crate::lock::lock;
 use crate::telemetry::log::Repeats;
+use crate::telemetry::{LimitUsage, Page};
 
 /// Time between two log lines about the same limit, ms.
 const WARN_EVERY_MS: i64 = 10_000;
+/// How long a refusal stays in the list of problems.
+const REFUSAL_LASTS: Duration = Duration::from_secs(120);
 /// Longest name in a log line, characters. Clients may send thousands.
 const MAX_LOGGED: usize = 200;
 
@@ -38,6 +42,8 @@ pub struct MemoryLimit {
     /// False if the budget learns of this kind by measurements, and not from reservations.
     reports_reservations: bool,
     warnings: Repeats,
+    /// The last refusal that was logged, and its time.
+    refusal: Mutex<Option<(LimitReached, Duration)>>,
 }
 
 /// There is no room. The text is for the client and for the log.
@@ -92,6 +98,7 @@ impl MemoryLimit {
             share,
             reports_reservations: true,
             warnings: Repeats::new(WARN_EVERY_MS),
+            refusal: Mutex::default(),
         }
     }
 
@@ -119,6 +126,17 @@ impl MemoryLimit {
             used: self.used(),
             capacity: self.ceiling(Claimant::New),
         }
+    }
+
+    /// Adds the series of this limit, which is called `limit` there.
+    pub fn write(&self, limit: &str, page: &mut Page) {
+        (self.usage()).write_with_refusal(limit, self.recent_refusal(), page);
+    }
+
+    /// The error that clients have got lately, if any.
+    pub fn recent_refusal(&self) -> Option<String> {
+        let (reached, at) = (*lock(&self.refusal))?;
+        (SystemClock.monotonic() < at + REFUSAL_LASTS).then(|| reached.to_string())
     }
 
     /// Whether `more` bytes could be reserved now.
@@ -164,6 +182,7 @@ impl MemoryLimit {
             is_new: claimant == Claimant::New,
         };
         if let Some(suppressed) = self.warnings.pass(SystemClock.now()) {
+            *lock(&self.refusal) = Some((reached, SystemClock.monotonic()));
             let (refused, used) = (shortened(name), self.used());
             ottla_runtime::warn!(refused, used, suppressed, "{reached}");
         }
@@ -253,6 +272,7 @@ mod tests {
         let refused = b.grow(1, Claimant::New, "b").unwrap_err();
         let text = "The broker has no memory left for new things: things.bytes is 100.";
         assert_eq!(refused.to_string(), text);
+        assert_eq!(limit.recent_refusal().as_deref(), Some(text));
         assert_eq!(a.grow(25, Claimant::Existing, "a"), Ok(()));
         assert!(a.grow(1, Claimant::Existing, "a").is_err());
         assert!(a.grow(usize::MAX, Claimant::Existing, "a").is_err());

@@ -12,7 +12,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use crate::clock::Clock;
+use self::problem::{Problem, Problems, Purpose, RecentProblems};
+use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;
 use crate::lock::lock;
 
@@ -29,6 +30,8 @@ pub mod http;
 pub(crate) mod limit;
 pub mod log;
 pub mod page;
+#[doc(hidden)]
+pub mod problem;
 pub mod process;
 pub mod rate;
 pub mod refused_clients;
@@ -48,10 +51,14 @@ pub use request::{ErrorTally, RequestMetrics, RequestTimes};
 pub use topic::{TopicCounters, TopicMetrics};
 pub use waiting::WaitingMetrics;
 
-/// A source of metrics. Called at each scrape, and never in between.
+/// A source of metrics and of problems. It is called when somebody asks for them, and never in between.
 pub trait Collect: Send + Sync {
     /// Writes the samples.
     fn collect(&self, page: &mut Page);
+
+    /// Adds what is wrong with the part of the node that it knows.
+    #[doc(hidden)]
+    fn find_problems(&self, _found: &mut Problems) {}
 }
 
 /// For a source that holds the telemetry itself, and so must not be kept alive by it.
@@ -59,6 +66,12 @@ impl<T: Collect> Collect for Weak<T> {
     fn collect(&self, page: &mut Page) {
         if let Some(source) = self.upgrade() {
             source.collect(page);
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        if let Some(source) = self.upgrade() {
+            source.find_problems(found);
         }
     }
 }
@@ -98,6 +111,9 @@ pub struct Telemetry {
     /// The recent events of the cluster.
     #[doc(hidden)]
     pub events: Arc<events::EventLog>,
+    /// Failures that stay in the list of problems for a while.
+    #[doc(hidden)]
+    pub recent_problems: RecentProblems,
     /// The pages for people; set once the broker has started.
     pub status_pages: OnceLock<Arc<dyn http::StatusPages>>,
     /// Makes this broker's part of the pages of other brokers.
@@ -117,7 +133,7 @@ impl Telemetry {
         let max_topics = usize::try_from(config.ottla.metrics_topic_series_max).unwrap_or(0);
         let collectors: Vec<Arc<dyn Collect>> = vec![
             Arc::new(process::ProcessMetrics::default()),
-            Arc::new(disk::DiskMetrics::new(config.log_dirs())),
+            Arc::new(disk::DiskMetrics::of(config)),
         ];
         Self {
             requests: RequestMetrics::default(),
@@ -127,6 +143,7 @@ impl Telemetry {
             clients: client_metrics::ClientMetrics::default(),
             health: Health::default(),
             events: Arc::new(events::EventLog::new(config.node_id(), Arc::clone(&clock))),
+            recent_problems: RecentProblems::default(),
             status_pages: OnceLock::new(),
             status_reporter: status_reporter::StatusReporter::default(),
             http_port: OnceLock::new(),
@@ -180,9 +197,28 @@ impl Telemetry {
         for collector in collectors {
             collector.collect(&mut page);
         }
+        self.find_problems(Purpose::Metric).write(&mut page);
         // Last, because the collectors for partitions add the broker's own writes to these counters.
         self.topics.collect(&mut page);
         page
+    }
+
+    /// The problems of this node, the worst first. May block.
+    #[doc(hidden)]
+    pub fn problems(&self, purpose: Purpose) -> Vec<Problem> {
+        self.find_problems(purpose).into_list()
+    }
+
+    fn find_problems(&self, purpose: Purpose) -> Problems {
+        let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
+        self.health.find_problems(&mut found);
+        found.extend(self.recent_problems.at(SystemClock.monotonic()));
+        let collectors = lock(&self.collectors).clone();
+        for collector in collectors {
+            collector.find_problems(&mut found);
+        }
+        found.drop_superseded();
+        found
     }
 
     /// The time since `since`, which is a reading of the monotonic clock.

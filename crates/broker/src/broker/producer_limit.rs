@@ -137,6 +137,11 @@ impl ProducerLimit {
         }
     }
 
+    /// The error that producers have got lately, if any.
+    pub(crate) fn recent_refusal(&self) -> Option<String> {
+        self.memory.recent_refusal()
+    }
+
     /// Count a new producer, if there is room for it.
     fn take(&self) -> bool {
         self.take_below(self.max())

@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::StreamExt;
 use ottla_protocol::ids::{Offset, Timestamp, TopicPartition};
 use uuid::Uuid;
 
@@ -25,9 +26,11 @@ use crate::client::schema_decoder::{Decoded, Decoder, Side, is_of_record};
 use crate::clock::{Clock, SystemClock};
 use crate::shutdown::Shutdown;
 use format::{Format, Part, Printer};
+use held_back::HeldBack;
 use subscription::{Subscription, Topics};
 
 mod format;
+mod held_back;
 mod subscription;
 
 /// Bytes that are collected before they are written.
@@ -379,13 +382,19 @@ impl Reading<'_> {
             }
             self.positions(membership.as_ref()).await
         });
-        let positions = tokio::select! {
+        let (positions, held) = tokio::select! {
             positions = prepared => positions?,
             () = self.shutdown.requested() => return Ok(Turn::End(self.interrupted())),
         };
         for (partition, position) in &positions {
             self.reach(partition, position.next);
         }
+        let partitions = positions.keys().cloned().collect();
+        let mut waits = Box::pin(held_back::watch(
+            self.client,
+            self.topics.names(),
+            partitions,
+        ));
         let mut consumer = Consumer::new(self.client, positions, self.committed);
         let all = consumer.positions().values().map(left).sum();
         let (subscription, known) = (self.subscription, self.topics.clone());
@@ -412,6 +421,10 @@ impl Reading<'_> {
                     }
                 }
                 topics = &mut changed, if self.follows => return Ok(Turn::Changed(topics?)),
+                Some(notice) = waits.next(), if self.follows && self.committed => {
+                    self.progress.clear();
+                    connect::notice(&notice);
+                }
                 fetched = consumer.next(), if !is_idle => {
                     let Some(fetched) = fetched? else {
                         // Unless `--until` has ended all partitions, there are some to come.
@@ -419,6 +432,7 @@ impl Reading<'_> {
                         if is_idle {
                             continue;
                         }
+                        self.report_held_back(&held).await;
                         return Ok(Turn::End(Ok(Exit::Success)));
                     };
                     let printed = self.records;
@@ -435,6 +449,14 @@ impl Reading<'_> {
                     self.show_progress(&consumer, all);
                 }
             }
+        }
+    }
+
+    async fn report_held_back(&mut self, held: &HeldBack) {
+        if !held.is_empty() {
+            let notice = held_back::notice(self.client, held).await;
+            self.progress.clear();
+            connect::notice(&format!("not all records were read: {notice}"));
         }
     }
 
@@ -463,11 +485,12 @@ impl Reading<'_> {
         }
     }
 
-    /// Where each partition begins, and where it ends unless the command follows it.
+    /// Where each partition begins, and where it ends unless the command follows it. Also those that end early,
+    /// at an open transaction.
     async fn positions(
         &self,
         membership: Option<&Membership<'_>>,
-    ) -> Result<BTreeMap<TopicPartition, Position>, CommandError> {
+    ) -> Result<(BTreeMap<TopicPartition, Position>, HeldBack), CommandError> {
         let committed = match membership {
             Some(member) => self.client.committed_offsets(member.group()).await?,
             None => BTreeMap::new(),
@@ -493,6 +516,11 @@ impl Reading<'_> {
             is_wanted(partition) && continued(partition).is_none() && !is_new(partition)
         };
         let (topics, readers) = (self.topics.names(), Readers::of_isolation(self.committed));
+        let high = if self.committed && !self.follows {
+            held_back::high_watermarks(self.client, &topics).await?
+        } else {
+            BTreeMap::new()
+        };
         let located =
             place::locate_for(self.from, self.client, &topics, readers, &needs_start).await?;
         let ends = match self.until {
@@ -501,6 +529,14 @@ impl Reading<'_> {
             }
             None => BTreeMap::new(),
         };
+        let is_cut = |partition: &TopicPartition, stable| match (self.until, ends.get(partition)) {
+            (Some(Place::Offset(until)), _) => until > stable,
+            (_, until) => until.is_none_or(|it| it.offset >= it.end),
+        };
+        let cut = located
+            .iter()
+            .filter(|(id, it)| is_wanted(id) && is_cut(id, it.end));
+        let held = held_back::compare(cut.map(|(id, it)| (id.clone(), it.end)), &high);
         let located = located
             .into_iter()
             .filter(|(partition, _)| is_wanted(partition));
@@ -518,7 +554,7 @@ impl Reading<'_> {
             });
             (partition, Position { next, end })
         });
-        Ok(positions.collect::<BTreeMap<_, _>>())
+        Ok((positions.collect(), held))
     }
 
     /// Print the records that the filter finds, up to the maximum. Returns the next offset of each partition.

@@ -78,7 +78,7 @@ pub(super) fn run(command: &TransactionCommand) -> Exit {
 }
 
 /// The open transactions, or the last one of `all` ids, with their coordinators, by transactional id.
-async fn transactions(
+pub(super) async fn transactions(
     client: &Client,
     all: bool,
 ) -> Result<BTreeMap<String, (BrokerId, TransactionState)>, ClientError> {

@@ -60,6 +60,9 @@ impl Handler for InitProducerId {
             Ok(expected) => initialize(broker, id, request.transaction_timeout_ms, expected).await,
             Err(error) => Err(error),
         };
+        if initialized.is_ok() {
+            broker.transactional_clients.note(id, context);
+        }
         respond(initialized.map_err(|error| fenced_before(error, version, FENCED_FROM)))
     }
 }

@@ -1,20 +1,33 @@
 //! OttlaHealth, version 0: asks for this broker's clock and the state of its replicas, which needs Describe or ClusterAction
 //! on the cluster. Starting a scrub needs Alter, and naming suspect offsets or a slow disk needs ClusterAction.
+//! Version 1 is in `ottla_health/problems.rs`.
 
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_health::{DiskReport, OttlaHealthRequest, OttlaHealthResponse};
 
-use super::{Errors, Handler, ThrottleTime};
+use super::{Api, Errors, Handler, ThrottleTime, api, run};
 use crate::broker::Broker;
 use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
-/// The OttlaHealth API.
+mod problems;
+
+/// The OttlaHealth API, whose versions have different messages.
+pub(super) const API: Api = Api {
+    max: 1,
+    run: |broker, context, version, body| match version {
+        0 => run::<OttlaHealth>(broker, context, version, body),
+        _ => run::<problems::OttlaProblems>(broker, context, version, body),
+    },
+    ..api::<OttlaHealth>()
+};
+
+/// Version 0 of the OttlaHealth API.
 #[derive(Debug)]
-pub(super) struct OttlaHealth;
+struct OttlaHealth;
 
 impl Handler for OttlaHealth {
     type Request = OttlaHealthRequest;

@@ -1,5 +1,5 @@
 //! OttlaStatus, version 0: another broker asks for this one's part of a status page. It needs ClusterAction.
-//! With Describe on the cluster, `ottla cluster status` gets the urgent problems of the node, and nothing else.
+//! With Describe on the cluster, `ottla cluster status` of the last release gets the urgent problems of the node, and nothing else.
 
 use std::ops::RangeInclusive;
 

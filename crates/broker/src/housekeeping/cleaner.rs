@@ -5,7 +5,9 @@
 //! memory for deduplication and the I/O rate. All settings except `log.cleaner.enable` are read again for each pass; the
 //! log itself reads those of its topic.
 
+use std::collections::HashMap;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -24,6 +26,8 @@ use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::manager::PartitionManager;
+use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Collect, Name, Page};
 
 /// Minimum sleep for throttling, so that threads do not sleep after every few kilobytes.
@@ -41,20 +45,31 @@ const MAX_THREADS: usize = 64;
 /// Minimum size of an I/O buffer, bytes.
 const MIN_IO_BUFFER: usize = 4096;
 
+/// How long a failure that may pass stays in the list of problems after the next pass was due.
+const FAILURE_LASTS: Duration = Duration::from_secs(60);
+
+/// The last failure in each data directory that has excluded a partition from compaction, in words.
+type Exclusions = Arc<Mutex<HashMap<PathBuf, String>>>;
+
 /// Starts the cleaner unless `log.cleaner.enable` is false. It ends when the shutdown of the broker is requested.
 pub fn start(broker: &Arc<Broker>) {
+    broker
+        .telemetry()
+        .add(Arc::new(SwitchedOff(Arc::downgrade(broker))));
     if !broker.config().log.log_cleaner_enable {
         return;
     }
     let cleaner = Arc::new(LogCleaner::new(broker.partitions().logs()));
+    let exclusions = Exclusions::default();
     broker.telemetry().add(Arc::new(CleanerMetrics {
+        exclusions: Arc::clone(&exclusions),
         cleaner: Arc::clone(&cleaner),
         partitions: Arc::downgrade(broker.partitions()),
     }));
     let (broker, busy) = (Arc::clone(broker), broker.shutdown().busy());
     spawn::task(async move {
         while backoff(&broker).await {
-            pass(&broker, &cleaner).await;
+            pass(&broker, &cleaner, &exclusions).await;
             let partitions = Arc::clone(broker.partitions());
             let expire = move || partitions.apply_retention_to_compacted();
             if let Err(error) = spawn::blocking(expire).await {
@@ -84,7 +99,7 @@ async fn backoff(broker: &Broker) -> bool {
 }
 
 /// Cleans until no log is due.
-async fn pass(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>) {
+async fn pass(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>, exclusions: &Exclusions) {
     follow_moves(broker, cleaner).await;
     let config = current_config(broker);
     let threads = threads(&config);
@@ -96,6 +111,7 @@ async fn pass(broker: &Arc<Broker>, cleaner: &Arc<LogCleaner>) {
         let worker = Worker {
             broker: Arc::clone(broker),
             cleaner: Arc::clone(cleaner),
+            exclusions: Arc::clone(exclusions),
             limits: limits(&config, threads),
             throttle: Arc::clone(&throttle),
             runtime: Handle::current(),
@@ -152,6 +168,7 @@ fn limits(config: &BrokerConfig, threads: usize) -> CleanerLimits {
 struct Worker {
     broker: Arc<Broker>,
     cleaner: Arc<LogCleaner>,
+    exclusions: Exclusions,
     limits: CleanerLimits,
     throttle: Arc<Throttle>,
     runtime: Handle,
@@ -231,12 +248,16 @@ impl Worker {
             Err(error) if error.is_transient() => {
                 if !matches!(error, CleanError::GivenUp | CleanError::Offline(_)) {
                     tracing::warn!(partition = %target.log.topic_partition(), %error, "cannot compact the partition now, will retry");
+                    self.note_failure(target, &error);
                 }
                 false
             }
             Err(error) => {
                 tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is mended, or the broker is restarted");
                 let (partitions, id) = (self.broker.partitions(), target.log.topic_partition());
+                if let Some(dir) = partitions.logs().dirs().nth(target.log.dir_index()) {
+                    lock(&self.exclusions).insert(dir.path().to_owned(), format!("{id}: {error}"));
+                }
                 if let Some((partition, base)) = partitions.replica(id).zip(error.segment()) {
                     partition.suspect(base);
                 }
@@ -244,6 +265,20 @@ impl Worker {
                 true
             }
         }
+    }
+
+    /// Add a failure that may pass to the list of problems. It ends the pass, so other partitions wait too.
+    fn note_failure(&self, target: &LogToClean, error: &CleanError) {
+        let id = target.log.topic_partition();
+        let problem = Problem::new(Kind::CompactionStopped, Subject::Node, "compaction fails")
+            .with_detail(format!("{id}: {error}"))
+            .with_advice("It needs free space for a copy of a segment, and file descriptors. The broker keeps trying.");
+        let backoff = current_config(&self.broker)
+            .log
+            .log_cleaner_backoff_ms
+            .unsigned_abs();
+        let lasts = Duration::from_millis(backoff).saturating_add(FAILURE_LASTS);
+        self.broker.telemetry().recent_problems.note(problem, lasts);
     }
 
     fn now(&self) -> Timestamp {
@@ -313,8 +348,39 @@ impl Throttle {
     }
 }
 
-/// Metrics of the log cleaner.
+/// Finds compacted topics on a broker whose cleaner does not run. Weak, because the broker owns the telemetry that owns this.
+struct SwitchedOff(Weak<Broker>);
+
+impl Collect for SwitchedOff {
+    fn collect(&self, _: &mut Page) {}
+
+    fn find_problems(&self, found: &mut Problems) {
+        let Some(broker) = self.0.upgrade() else {
+            return;
+        };
+        let setting = if !broker.config().log.log_cleaner_enable {
+            "log.cleaner.enable is false"
+        } else if threads(&current_config(&broker)) == 0 {
+            "log.cleaner.threads is 0"
+        } else {
+            return;
+        };
+        let topics = broker.partitions().compacted_topics();
+        let mut names = Vec::from_iter(topics.iter().map(|topic| &*topic.name));
+        names.sort_unstable();
+        if !names.is_empty() {
+            let text = format!("no topic is compacted, because {setting}");
+            let problem = Problem::new(Kind::CompactionStopped, Subject::Node, text)
+                .with_detail(format!("this concerns {}", first_of(&names, 5)))
+                .with_advice("Compacted topics grow without a limit. Change the setting.");
+            found.add(problem);
+        }
+    }
+}
+
+/// Metrics and problems of the log cleaner.
 struct CleanerMetrics {
+    exclusions: Exclusions,
     cleaner: Arc<LogCleaner>,
     /// Weak, because the partitions own the telemetry that owns this.
     partitions: Weak<PartitionManager>,
@@ -332,6 +398,25 @@ impl Collect for CleanerMetrics {
         for (dir, count) in self.cleaner.uncleanable(partitions.logs()) {
             let labels = [&*dir.to_string_lossy()];
             page.integer(Name::CleanerUncleanablePartitions, &labels, count as u64);
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        let Some(partitions) = self.partitions.upgrade() else {
+            return;
+        };
+        let uncleanable = self.cleaner.uncleanable(partitions.logs()).into_iter();
+        for (dir, count) in uncleanable.filter(|(_, count)| *count > 0) {
+            let last = lock(&self.exclusions).get(&dir).cloned();
+            let path = dir.display().to_string();
+            let text = format!(
+                "compaction has given up {} in {path}",
+                counted(count, "partition")
+            );
+            let problem = Problem::new(Kind::CompactionStopped, Subject::Directory(path), text)
+                .with_detail(last.map(|it| format!("the last was {it}")).unwrap_or_default())
+                .with_advice("They grow until they are mended, or the broker is restarted. Remove the cause first.");
+            found.add(problem);
         }
     }
 }

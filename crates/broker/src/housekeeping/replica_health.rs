@@ -13,6 +13,7 @@ use crate::partition::manager::PartitionManager;
 use crate::replica::health_exchange::HealthExchange;
 use crate::replica::repair::{Repair, fetch_from};
 use crate::telemetry::catalogue::PrivateName;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Page};
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -87,6 +88,12 @@ impl Collect for HealthMetrics {
             let is_slow = ailment.is_some() && !is_hung;
             page.labelled(PrivateName::LogDirHung, &[&path], is_hung.into());
             page.labelled(PrivateName::LogDirSlow, &[&path], is_slow.into());
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        if let Some(partitions) = self.0.upgrade() {
+            partitions.find_problems(found);
         }
     }
 }

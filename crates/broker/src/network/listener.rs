@@ -22,6 +22,7 @@ use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::security::tls::SslContext;
 use crate::telemetry::ListenerMetrics;
 use crate::telemetry::log::Repeats;
+use crate::telemetry::problem::{Kind, Problem, Subject};
 
 mod waiting;
 
@@ -108,6 +109,9 @@ impl Listener {
     }
 }
 
+/// How long a shortage stays in the list of problems.
+const SHORTAGE_LASTS: Duration = Duration::from_secs(120);
+
 /// The accept loop of a listener.
 struct Acceptor {
     listener: Listener,
@@ -157,7 +161,23 @@ impl Acceptor {
         if let Some(suppressed) = self.shortages.pass(self.broker.now()) {
             tracing::warn!(listener = %self.listener.name, suppressed,
                 "connection refused: too few file descriptors are left; raise the limit of open files (ulimit -n, LimitNOFILE)");
+            self.note_shortage(
+                "too few file descriptors are left",
+                "Raise the limit of open files (ulimit -n, LimitNOFILE).",
+            );
         }
+    }
+
+    /// Add to the list of problems that new connections are closed or have to wait.
+    fn note_shortage(&self, reason: &str, remedy: &str) {
+        let name = self.listener.name.to_string();
+        let text = format!("listener {name} keeps new connections out");
+        let problem = Problem::new(Kind::ConnectionsRefused, Subject::Listener(name), text)
+            .with_detail(reason)
+            .with_advice(format!(
+                "{remedy} Or stop the client that opens so many connections."
+            ));
+        (self.broker.telemetry().recent_problems).note(problem, SHORTAGE_LASTS);
     }
 
     async fn admit(&self, stream: TcpStream, peer: SocketAddr) {
@@ -166,6 +186,10 @@ impl Acceptor {
         if !pause.is_zero() {
             if let Some(suppressed) = self.shortages.pass(self.broker.now()) {
                 tracing::warn!(listener = %name, suppressed, "max.connection.creation.rate is reached: new connections wait");
+                self.note_shortage(
+                    "max.connection.creation.rate is reached",
+                    "Raise that limit.",
+                );
             }
             tokio::time::sleep(pause).await;
         }
@@ -175,6 +199,7 @@ impl Acceptor {
             handshakes.make_room(limit, name, Instant::now());
             if let Some(suppressed) = self.shortages.pass(self.broker.now()) {
                 tracing::warn!(listener = %name, suppressed, "max.connections is reached: new connections wait until others close");
+                self.note_shortage("max.connections is reached", "Raise that limit.");
             }
         };
         let slot = match (self.network.slots.take(name, peer.ip(), &handle, when_full)).await {
@@ -183,6 +208,7 @@ impl Acceptor {
                 self.metrics.connection_refused();
                 if let Some(suppressed) = TOO_MANY.of(peer.ip()).pass(self.broker.now()) {
                     tracing::info!(listener = %name, suppressed, "connection refused: {error}");
+                    self.note_shortage(&error.to_string(), "Raise max.connections.per.ip.");
                 }
                 return;
             }

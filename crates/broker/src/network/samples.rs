@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use super::NetworkResources;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Page};
 
 /// Collects the use of the limits that a group of listeners shares.
@@ -41,6 +42,13 @@ impl Collect for NetworkSamples {
             ("requests_bytes", network.limits.request_memory.usage()),
         ] {
             usage.write(&format!("{}{limit}", self.prefix), page);
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        found.add_limits(|page| self.collect(page));
+        if let Some(network) = self.network.upgrade() {
+            network.signing_keys.find_problems(found);
         }
     }
 }

@@ -26,6 +26,7 @@ use crate::coordinator::topic_client::{TopicClient, read_own};
 use crate::metadata::image::PartitionRegistration;
 use crate::metadata::schema_topic;
 use crate::telemetry::log::Repeats;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, LimitUsage, Name, Page};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -200,6 +201,10 @@ impl Collect for SchemaLog {
             }
             .write("schemas_bytes", page);
         }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        found.add_limits(|page| self.collect(page));
     }
 }
 

@@ -12,12 +12,15 @@ use crate::broker::producer_limit::count_producers;
 use crate::broker::{Broker, Role};
 use crate::lock::lock;
 use crate::metadata::size_limit;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, LimitUsage, Page};
 
 /// How long a scrape waits for a measurement.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// After a measurement, the next one waits this many times as long as it took.
 const PAUSE_FACTOR: u32 = 20;
+
+const PRODUCERS: &str = "producer_ids_bytes";
 
 /// Collects the use of these limits.
 pub(super) struct LimitSamples {
@@ -67,7 +70,7 @@ impl LimitSamples {
                 limits.extend(size_limit::usage(&image, &config));
             }
             if let Some((partitions, usage_of)) = producers {
-                limits.push(("producer_ids_bytes", usage_of(count_producers(&partitions))));
+                limits.push((PRODUCERS, usage_of(count_producers(&partitions))));
             }
             let next = now + clock.monotonic().saturating_sub(now) * PAUSE_FACTOR;
             *lock(&latest) = Measurement { limits, next };
@@ -94,7 +97,15 @@ impl Collect for LimitSamples {
         }
         self.refresh(&broker, page.monotonic);
         for (limit, usage) in &lock(&self.latest).limits {
-            usage.write(limit, page);
+            let refusal = match &broker.role {
+                Role::Broker(parts) if *limit == PRODUCERS => parts.producer_limit.recent_refusal(),
+                _ => None,
+            };
+            usage.write_with_refusal(limit, refusal, page);
         }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        found.add_limits(|page| self.collect(page));
     }
 }

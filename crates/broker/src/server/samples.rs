@@ -13,6 +13,8 @@ use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
+use crate::security::tls::SslContexts;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::rate::Rates;
 use crate::telemetry::sample::{
     ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample,
@@ -23,6 +25,17 @@ use crate::telemetry::{Collect, Name, Page};
 /// The state of a voter that has not found a leader since its start, for as long as the value in it exists. Its other
 /// metrics begin afterwards, so without this no alert would show a quorum that does not come up.
 pub(super) struct Unattached(pub(super) Weak<()>);
+
+/// The certificates of the controller listeners, which have no metrics.
+pub(super) struct CertificateProblems(pub(super) Arc<SslContexts>);
+
+impl Collect for CertificateProblems {
+    fn collect(&self, _: &mut Page) {}
+
+    fn find_problems(&self, found: &mut Problems) {
+        self.0.find_problems(found);
+    }
+}
 
 impl Collect for Unattached {
     fn collect(&self, page: &mut Page) {

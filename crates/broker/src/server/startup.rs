@@ -177,6 +177,7 @@ pub(super) fn assemble(
     let first_batches = Arc::new(FirstBatches::new(&metadata, source.image()));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     let broker = Broker {
+        transactional_clients: Default::default(),
         config: Arc::clone(config),
         clock: Arc::clone(clock),
         telemetry: Arc::clone(opening.telemetry),
@@ -323,7 +324,6 @@ pub(super) fn start_monitoring(
         broker,
         others,
         Arc::clone(&network.slots),
-        Arc::clone(certificates),
         local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
         schemas,
     );

@@ -20,7 +20,7 @@ use super::formation::{self, Formation, SharedDirs};
 use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::metadata_source::Opening;
-use super::samples::{BrokerSamples, Unattached};
+use super::samples::{BrokerSamples, CertificateProblems, Unattached};
 use super::{StartError, listeners};
 use crate::broker::{Broker, Role};
 use crate::client::ClientConfig;
@@ -117,6 +117,7 @@ impl RunningVoter {
         client.renew_with(&certificates);
         let network = listeners::network_resources(config, opening.telemetry, signing_keys)?;
         (opening.telemetry).add(Arc::new(NetworkSamples::of_controller(&network)));
+        (opening.telemetry).add(Arc::new(CertificateProblems(Arc::clone(&certificates))));
         let quotas = Arc::new(ClientQuotas::new(&config.quotas, Arc::clone(clock)));
         let elections = Arc::new(UncleanElections::default());
         let publishers: Vec<Arc<dyn MetadataPublisher>> = vec![
@@ -170,6 +171,7 @@ impl RunningVoter {
         // The server has the cluster id, once there is one.
         let (no_id, no_epoch) = (Arc::default(), BrokerEpoch::default());
         let handlers = Arc::new(Broker {
+            transactional_clients: Default::default(),
             config: Arc::clone(config),
             clock: Arc::clone(clock),
             telemetry: Arc::clone(opening.telemetry),

@@ -6,21 +6,29 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ottla_protocol::declared::ottla_problems::{OttlaProblemsRequest, OttlaProblemsResponse};
 use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::event_exchange::{Asked, EventExchange};
 use super::events::Events;
 use super::figure::Traffic;
-use super::peers::{Absence, Peers};
+use super::group_troubles::Obstacles;
+use super::peers::{Absence, Peers, Pending};
 use super::reader::Reader;
 use super::reports::{Groups, Reports, TopicFigures};
 use super::topics::{Retention, TopicRow};
-use crate::cluster_health::{Controllers, ExpiredRecords, PartitionState, TopicState};
+use crate::broker::open_transactions::MAX_STALLS;
+use crate::cluster_health::{
+    BrokerState, ClusterState, Controllers, ExpiredRecords, PartitionState, Standing, TopicState,
+    replica_counts,
+};
 use crate::computation::in_order::InOrder;
+use crate::computation::spawn;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
 use crate::telemetry::events::Event;
+use crate::telemetry::problem::{Problem, Purpose};
 
 /// The cluster as this node can see it. All methods may block.
 pub(super) struct Cluster<'a> {
@@ -39,7 +47,7 @@ impl Cluster<'_> {
     }
 
     /// The address at which other brokers reach a broker.
-    pub(super) fn inter_broker_address(&self, id: i32) -> Option<String> {
+    fn inter_broker_address(&self, id: i32) -> Option<String> {
         let listener = self.reader.broker.config().inter_broker_listener().ok()?;
         let broker = self
             .image
@@ -91,16 +99,121 @@ impl Cluster<'_> {
         &self,
         request: &OttlaStatusRequest,
     ) -> (Reports, Result<Controllers, Absence>) {
-        let metadata = self.reader.broker.metadata();
-        if self.is_single_node() {
-            return (self.ask(request), Ok(Controllers::Unchecked));
+        if let Some(controllers) = self.known_controllers() {
+            return (self.ask(request), Ok(controllers));
         }
-        if self.lacks_controller() {
-            let reason = format!("node {} reaches none", self.own_id());
-            return (self.ask(request), Ok(Controllers::Inactive(Some(reason))));
-        }
-        let quorum = self.peers.ask_quorum(metadata.controller.clone());
+        let quorum = self
+            .peers
+            .ask_quorum(self.reader.broker.metadata().controller.clone());
         (self.ask(request), quorum.wait())
+    }
+
+    /// The controllers, unless the active one has to be asked.
+    pub(super) fn known_controllers(&self) -> Option<Controllers> {
+        if self.is_single_node() {
+            return Some(Controllers::Unchecked);
+        }
+        let reason = || format!("node {} reaches none", self.own_id());
+        self.lacks_controller()
+            .then(|| Controllers::Inactive(Some(reason())))
+    }
+
+    /// Send version 1 of OttlaHealth to the other brokers that run.
+    fn ask_others(
+        &self,
+        request: &OttlaProblemsRequest,
+    ) -> Vec<(i32, Pending<OttlaProblemsResponse>)> {
+        let running = self
+            .image
+            .cluster
+            .brokers()
+            .filter(|it| !it.record().fenced);
+        let others = running
+            .map(|it| it.id().0)
+            .filter(|id| *id != self.own_id());
+        others
+            .map(|id| (id, self.peers.ask(id, request.clone(), 1)))
+            .collect()
+    }
+
+    /// Ask all brokers for their problems. The function waits for the lists, which a broker of an older release lacks.
+    pub(super) fn ask_problems(
+        &self,
+    ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Problem>, Absence>> {
+        let asked = self.ask_others(&OttlaProblemsRequest {
+            lists_problems: true,
+            ..OttlaProblemsRequest::default()
+        });
+        move || {
+            let own = self.reader.broker.telemetry().problems(Purpose::Report);
+            let mut lists = HashMap::from([(self.own_id(), Ok(own))]);
+            for (id, pending) in asked {
+                let answer = pending
+                    .wait()
+                    .and_then(|it| Absence::check(it.error_code).map(|()| it));
+                lists.insert(
+                    id,
+                    answer.map(|it| it.problems.into_iter().map(Problem::from).collect()),
+                );
+            }
+            for problem in lists.values_mut().flatten().flatten() {
+                problem.principal.take_if(|_| !self.may_see_records);
+            }
+            lists
+        }
+    }
+
+    /// What may keep these groups at their `offsets`. Nobody is asked if they have none.
+    pub(super) fn obstacles(&self, groups: &[GroupStatus]) -> Obstacles {
+        // One offset of each group comes first, so that a group with many does not use up the request.
+        let first = groups.iter().filter_map(|group| group.offsets.first());
+        let further = groups.iter().flat_map(|group| group.offsets.iter().skip(1));
+        let request = OttlaProblemsRequest {
+            stalls: first.chain(further).take(MAX_STALLS).cloned().collect(),
+            ..OttlaProblemsRequest::default()
+        };
+        if request.stalls.is_empty() {
+            return Obstacles::default();
+        }
+        let (asked, broker) = (self.ask_others(&request), self.reader.broker);
+        let mut obstacles = Obstacles {
+            partitions: broker.stalled_partitions(&request.stalls),
+            transactions: spawn::block_on(
+                self.reader.runtime,
+                broker.open_transactions(&request.stalls),
+            ),
+        };
+        for answer in asked.into_iter().filter_map(|(_, it)| it.wait().ok()) {
+            obstacles.partitions.extend(answer.partitions);
+            obstacles.transactions.extend(answer.transactions);
+        }
+        obstacles
+    }
+
+    /// The brokers and the topics, as far as the metadata tells.
+    pub(super) fn state(&self) -> ClusterState {
+        let topics = self.topics();
+        let ids = self.broker_ids(replica_counts(&topics).into_keys());
+        let brokers = ids.into_iter().map(|id| {
+            let registered = self.image.cluster.broker(BrokerId(id));
+            BrokerState {
+                id,
+                standing: match registered.filter(|known| !known.record().fenced) {
+                    Some(known) if known.has_uncordoned_dirs() => Standing::Running,
+                    Some(_) => Standing::Cordoned,
+                    None => Standing::Down,
+                },
+                address: self.inter_broker_address(id),
+                problems: Vec::new(),
+            }
+        });
+        let partitions = self.image.topics.iter().flat_map(|it| it.partitions());
+        ClusterState {
+            brokers: brokers.collect(),
+            topics,
+            moving: partitions.filter(|(_, it)| it.is_reassigning()).count(),
+            ..ClusterState::default()
+        }
     }
 
     /// Ask the other nodes for their events, which they send while the page waits for their reports.
@@ -254,7 +367,7 @@ impl Cluster<'_> {
     }
 
     /// The ids of the brokers that are registered, and of those `with_replicas`.
-    pub(super) fn broker_ids(&self, with_replicas: impl Iterator<Item = i32>) -> Vec<i32> {
+    fn broker_ids(&self, with_replicas: impl Iterator<Item = i32>) -> Vec<i32> {
         let registered = self.image.cluster.brokers().map(|broker| broker.id().0);
         registered.chain(with_replicas).distinct()
     }

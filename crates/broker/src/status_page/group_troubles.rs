@@ -1,148 +1,283 @@
-//! The lines about consumer groups that need attention. Each group is in one line at most. No I/O.
+//! The problems of consumer groups. No I/O.
 
-use ottla_protocol::declared::ottla_status::GroupStatus;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
-use super::events::Events;
-use super::units::{counted, duration, signed};
-use super::verdict::Line;
-use crate::cluster_health::Severity;
-use crate::coordinator::group::group_type::GroupType;
-use crate::telemetry::events::{Action, Event, is_of_group};
+use ottla_protocol::declared::ottla_problems::{OpenTransaction, StalledPartition};
+use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
+
+use super::table::ROWS;
+use crate::telemetry::events::words::{counted, rough_span, shortened};
+use crate::telemetry::events::{Action, Event};
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject, argument, named};
 
 /// A group is behind if it has not read a record for this long, ms.
 const BEHIND_MS: i64 = 60_000;
+/// Samples over which the lag of a group must not shrink before it counts as behind: five minutes.
+const BEHIND_SAMPLES: usize = 60;
 /// Older events do not show that something keeps happening, ms.
 const RECENT_MS: i64 = 30 * 60_000;
 /// Something counts as going on for at least this long after it has last happened, ms.
 const QUIET_MS: i64 = 60_000;
-/// Number of groups that get a line of their own.
-const OWN_LINES: usize = 5;
+/// A younger transaction is not why a group has stood still for a minute, unless the group stands at its first record.
+const LONG_TRANSACTION_MS: i64 = 30_000;
+/// Maximum number of events and of offsets in a problem.
+const EVIDENCE: usize = 20;
 
-/// The lines for these groups. `offsets` of a group must have only the partitions in which it is stalled.
-pub(super) fn lines(groups: &[GroupStatus], events: &Events) -> Vec<Line> {
-    let (mut lines, mut others, mut more) = (Vec::new(), Vec::new(), Vec::new());
-    for group in groups {
-        match of_group(group, events) {
-            Some(line) if lines.len() < OWN_LINES => lines.push(line),
-            Some(_) => more.push(group),
-            None => others.push(group),
+/// What the leaders and the transaction coordinators say about the partitions in which groups are stalled.
+#[derive(Debug, Default)]
+pub(super) struct Obstacles {
+    pub(super) partitions: Vec<StalledPartition>,
+    pub(super) transactions: Vec<OpenTransaction>,
+}
+
+/// Why a group does not get past an offset.
+enum Obstacle<'a> {
+    /// An open transaction, with what its coordinator knows.
+    Transaction(&'a StalledPartition, Option<&'a OpenTransaction>),
+    /// The broker may be unable to read the record, for this reason.
+    Broker(&'static str),
+    /// The leader has not told.
+    Unknown,
+    /// The leader can serve the record, so the cause is in the consumer.
+    None,
+}
+
+impl Obstacles {
+    fn at(&self, stall: &OffsetStatus) -> Obstacle<'_> {
+        let mut partitions = self.partitions.iter();
+        let Some(led) =
+            partitions.find(|it| it.topic == stall.topic && it.partition == stall.partition)
+        else {
+            return Obstacle::Unknown;
+        };
+        let transaction = self
+            .transactions
+            .iter()
+            .find(|it| it.producer_id == led.producer_id);
+        let is_long = transaction.is_none_or(|it| it.open_ms >= LONG_TRANSACTION_MS);
+        // Markers and aborted records can lie between the committed offset and the transaction.
+        if led.first_open_offset == stall.committed
+            || led.first_open_offset > stall.committed && is_long
+        {
+            Obstacle::Transaction(led, transaction)
+        } else if led.is_damaged {
+            Obstacle::Broker(
+                "The replica of the leader is damaged, so the consumer may be unable to fetch the record.",
+            )
+        } else if stall.committed < led.local_start_offset {
+            Obstacle::Broker(
+                "The record is no longer on the disk of the leader. Check that the remote tier works.",
+            )
+        } else {
+            Obstacle::None
         }
     }
-    let mut add = |groups: &[&GroupStatus],
-                   is_wanted: fn(&GroupStatus) -> bool,
-                   [one, many, rest, advice]: [&str; 4]| {
-        let wanted = groups.iter().filter(|group| is_wanted(group));
-        let ids: Vec<_> = wanted.map(|group| group.id.clone()).collect();
-        if !ids.is_empty() {
-            let what = format!("{} {rest}:", counted(ids.len() as u64, one, many));
-            lines.push(Line::new(Severity::Warning, what, advice).naming(ids));
+}
+
+/// Whether the lag of a group has not shrunk for five minutes. `lags` are its samples, the latest last.
+pub(super) fn is_stuck(lags: &[f32]) -> bool {
+    let start = lags.len().saturating_sub(BEHIND_SAMPLES);
+    match &lags[start..] {
+        lags @ [first, .., last] if lags.len() == BEHIND_SAMPLES => {
+            last >= first && lags.iter().all(|lag| *lag > 0.0)
         }
-    };
-    add(
-        &more,
-        |_| true,
-        [
-            "more group is",
-            "more groups are",
-            "stuck or rebalancing",
-            "Their pages say why.",
-        ],
-    );
-    add(
-        &others,
-        |group| group.is_stuck && group.behind_ms >= BEHIND_MS,
-        [
-            "group does",
-            "groups do",
-            "not catch up",
-            "Its consumers read more slowly than producers write, or not at all. Add consumers, or look for one that is stuck.",
-        ],
-    );
-    add(
-        &others,
-        |group| group.member_count == 0 && group.lag > 0,
-        [
-            "group has",
-            "groups have",
-            "no consumers, but records to read",
-            "Start its consumers, or delete the group if it is no longer needed.",
-        ],
-    );
-    lines
+        _ => false,
+    }
 }
 
-/// The line for the groups whose lag is unknown, if there are any.
-pub(super) fn unknown_lags(groups: &[GroupStatus]) -> Option<Line> {
-    // The coordinator never knows the lag of a share group.
-    let unknown = groups
+/// Whether [`find`] needs this event.
+pub(super) fn is_evidence(event: &Event) -> bool {
+    [Action::ConsumerReturned, Action::Rebalanced]
         .iter()
-        .filter(|it| !it.is_lag_complete && GroupType::parse(&it.protocol) != GroupType::Share);
-    let ids: Vec<_> = unknown.map(|group| group.id.clone()).collect();
-    let what = counted(ids.len() as u64, "group has", "groups have") + " a lag that is unknown:";
-    let advice = "The leader of a partition has not told it yet.";
-    (!ids.is_empty()).then(|| Line::new(Severity::Unknown, what, advice).naming(ids))
+        .any(|it| it.name() == event.action)
 }
 
-/// The line of a group that polls too slowly, is stalled, or keeps rebalancing. Each of these can cause the later ones.
-pub(super) fn of_group(group: &GroupStatus, events: &Events) -> Option<Line> {
-    let repeated = |action: Action, least| {
-        let own = (events.all.iter())
-            .filter(|it| it.action == action.name() && is_of_group(it, &group.id));
-        going_on(own.collect(), least, events.now.0)
-    };
-    let line = |what: String, advice: &str| {
-        Line::new(Severity::Warning, what, advice).naming(vec![group.id.clone()])
-    };
-    let times = |events: &[&Event]| {
-        let since = events.last().map_or(0, |first| first.time_ms);
-        format!(
-            "{} times in {}",
-            events.len(),
-            duration(age(since, events[0].time_ms))
-        )
-    };
-    let mut found = if let Some(returns) = repeated(Action::ConsumerReturned, 2) {
-        let advice =
-            "Raise max.poll.interval.ms, lower max.poll.records, or make the processing faster.";
-        let what = format!(
-            "A consumer seems to poll too slowly, and has dropped out of its group {}:",
-            times(&returns)
-        );
-        line(what, advice).with_details(
-            "Each time, the group rebalances",
-            returns.iter().map(|it| it.text.clone()),
-        )
-    } else if let Some(first) = group.offsets.first() {
-        let (topic, partition) = (&first.topic, first.partition);
-        let (what, place) = match group.offsets.len() {
-            1 => (
-                format!(
-                    "A consumer has been stuck at offset {} of {topic}-{partition}",
-                    signed(first.committed)
-                ),
-                format!("{topic}:{partition}"),
-            ),
-            count => (
-                format!("Consumers have been stuck in {count} partitions"),
-                "TOPIC:PARTITION".to_owned(),
-            ),
+/// Add at most one problem for each group. Its `offsets` must have only the partitions in which it is stalled. The newest of
+/// `events` comes first.
+pub(super) fn find(
+    groups: &[GroupStatus],
+    events: &[Event],
+    obstacles: &Obstacles,
+    found: &mut Problems,
+) {
+    let mut by_group = HashMap::<&str, Vec<&Event>>::new();
+    for event in events {
+        if let Some(group) = &event.group {
+            by_group.entry(group.as_str()).or_default().push(event);
+        }
+    }
+    for group in groups {
+        let events = by_group
+            .get(&*shortened(&group.id))
+            .map_or(&[][..], Vec::as_slice);
+        let lagging = |kind, state| {
+            let lag = counted(usize::try_from(group.lag).unwrap_or(0), "record");
+            problem(kind, &group.id, state).with_detail(format!("its lag is {lag}"))
         };
-        let what = format!("{what} for over a minute, in the group");
-        let advice = format!(
-            "The application fails or hangs at a record near the committed offset, or waits for an open transaction. With \
-             automatic commits it may be the record before, which a restart skips. So restart the consumer first. If it gets \
-             stuck at the same offset again, stop it and skip one record: \
-             `ottla group reset-offsets GROUP --topic {place} --shift-by 1 --execute`."
-        );
-        line(what, &advice)
-    } else {
-        let rebalances = repeated(Action::Rebalanced, 6)?;
-        let advice = "Its consumers pause each time. Look at the members that the causes name.";
-        let what = format!("A group keeps rebalancing, {}:", times(&rebalances));
-        line(what, advice).with_details("The causes", rebalances.iter().map(|it| it.text.clone()))
+        if let Some(problem) = trouble(group, events, obstacles, found.now.0) {
+            found.add(problem);
+        } else if group.is_stuck && group.behind_ms >= BEHIND_MS {
+            found.add(lagging(Kind::GroupBehind, "does not catch up"));
+        } else if group.member_count == 0 && group.lag > 0 {
+            let kind = Kind::GroupDeserted;
+            found.add_with(kind, || {
+                lagging(kind, "has no consumers, but records to read")
+            });
+        }
+    }
+}
+
+/// The problem of a group that has missed this many offsets in each topic.
+pub(super) fn missed(group: &str, missed: &BTreeMap<Arc<str>, i64>) -> Option<Problem> {
+    let topics = missed.iter().take(ROWS).map(|(topic, offsets)| {
+        format!(
+            "{} of {topic}",
+            counted(usize::try_from(*offsets).unwrap_or(0), "offset")
+        )
+    });
+    let topics = topics.collect::<Vec<_>>().join(", ");
+    (!missed.is_empty()).then(|| {
+        problem(
+            Kind::GroupMissedRecords,
+            group,
+            &format!("has missed {topics}"),
+        )
+        .with_detail("retention or DeleteRecords has overtaken its committed offset")
+    })
+}
+
+fn problem(kind: Kind, group: &str, state: &str) -> Problem {
+    let text = format!("group {} {state}", named(group));
+    Problem::new(kind, Subject::Group(group.to_owned()), text)
+}
+
+/// The problem of a group that polls too slowly, is stalled, or keeps rebalancing. Each of these can cause the later ones.
+fn trouble(
+    group: &GroupStatus,
+    events: &[&Event],
+    obstacles: &Obstacles,
+    now_ms: i64,
+) -> Option<Problem> {
+    let repeated = |action: Action, least, kind, state: &str| {
+        let own = events
+            .iter()
+            .copied()
+            .filter(|it| it.action == action.name());
+        let own = going_on(own.collect(), least, now_ms)?;
+        let time = rough_span(age(own.last()?.time_ms, own[0].time_ms));
+        Some(Problem {
+            evidence: own
+                .iter()
+                .take(EVIDENCE)
+                .map(|it| it.text.clone())
+                .collect(),
+            ..problem(kind, &group.id, state).with_detail(format!("{} times in {time}", own.len()))
+        })
     };
-    found.records = group.offsets.clone();
+    let slow = "has a consumer that seems to poll too slowly, and drops out";
+    let mut found = repeated(Action::ConsumerReturned, 2, Kind::GroupPollsSlowly, slow)
+        .or_else(|| stalled(group, obstacles))
+        .or_else(|| {
+            repeated(
+                Action::Rebalanced,
+                6,
+                Kind::GroupRebalancing,
+                "keeps rebalancing",
+            )
+        })?;
+    found.offsets = group.offsets.iter().take(EVIDENCE).cloned().collect();
     Some(found)
+}
+
+/// Skipping a record loses it. So that is only mentioned if the leaders have shown that nothing else holds the group back.
+fn stalled(group: &GroupStatus, obstacles: &Obstacles) -> Option<Problem> {
+    let stalls = group
+        .offsets
+        .iter()
+        .map(|stall| (stall, obstacles.at(stall)));
+    let (stall, obstacle) = stalls.min_by_key(|(_, obstacle)| match obstacle {
+        Obstacle::Transaction(..) => 0,
+        Obstacle::Broker(_) => 1,
+        Obstacle::Unknown => 2,
+        Obstacle::None => 3,
+    })?;
+    let (topic, partition) = (&stall.topic, stall.partition);
+    let mut place = format!("offset {} of {topic}-{partition}", stall.committed);
+    if let more @ 1.. = group.offsets.len() - 1 {
+        place += &format!(", and in {}", counted(more, "other partition"));
+    }
+    let stuck = problem(
+        Kind::GroupStuck,
+        &group.id,
+        &format!("has been stuck for over a minute at {place}"),
+    );
+    let stuck = match &stall.client_id {
+        Some(client) => stuck.with_detail(format!("its consumer is {}", named(client))),
+        None => stuck,
+    };
+    Some(match obstacle {
+        Obstacle::Transaction(led, transaction) => {
+            let state = format!("waits for an open transaction at {place}");
+            let (detail, advice) = of_transaction(led, transaction);
+            problem(Kind::GroupStuck, &group.id, &state).with_detail(detail).with_advice(advice)
+        }
+        Obstacle::Broker(reason) => stuck.with_advice(reason),
+        Obstacle::Unknown => stuck.with_advice(
+            "Its consumer fails or hangs, or waits for a transaction. Look at its log, and at `ottla transaction list`.",
+        ),
+        Obstacle::None => stuck.with_advice(format!(
+            "No transaction holds it back, so its consumer fails, hangs or is paused. Look at its log, and restart it. \
+             With automatic commits, that skips the record before this offset. Only if the log shows that it fails on this \
+             record each time, and you can give the record up, stop the consumer and run \
+             `ottla group reset-offsets {} --topic {topic}:{partition} --shift-by 1 --execute`.",
+            argument(&group.id, "GROUP")
+        )),
+    })
+}
+
+/// The detail and the advice for a group that waits for a transaction.
+fn of_transaction(
+    led: &StalledPartition,
+    transaction: Option<&OpenTransaction>,
+) -> (String, String) {
+    let (producer, first) = (led.producer_id, led.first_open_offset);
+    let waits =
+        "Consumers with read_committed cannot read past it, and go on by themselves when it ends.";
+    let Some(OpenTransaction {
+        id,
+        client,
+        open_ms,
+        timeout_ms,
+        ..
+    }) = transaction
+    else {
+        return (
+            format!(
+                "producer id {producer} has begun it at offset {first}, and no coordinator has named it"
+            ),
+            format!(
+                "{waits} Look for it with `ottla transaction list`, and then with `ottla transaction list --hanging`."
+            ),
+        );
+    };
+    let client = if client.is_empty() {
+        String::new()
+    } else {
+        format!("{client}, ")
+    };
+    let detail = format!(
+        "transaction {} ({client}producer id {producer}) has been open for {}, from offset {first} on",
+        named(id),
+        rough_span(*open_ms)
+    );
+    let advice = format!(
+        "{waits} Look at its producer. The transaction times out after {}. `ottla transaction abort {}` ends it at once, \
+         and discards its records.",
+        rough_span((*timeout_ms).into()),
+        argument(id, "ID")
+    );
+    (detail, advice)
 }
 
 fn age(time_ms: i64, now_ms: i64) -> i64 {
@@ -159,47 +294,135 @@ fn going_on(mut events: Vec<&Event>, least: usize, now_ms: i64) -> Option<Vec<&E
 
 #[cfg(test)]
 mod tests {
-    use ottla_protocol::declared::ottla_status::OffsetStatus;
+    use std::time::Duration;
+
     use ottla_protocol::ids::Timestamp;
+    use ottla_protocol::testing::{Random, seeds};
 
     use super::*;
+    use crate::telemetry::problem::Purpose;
+
+    fn group(stalled_at: &[i64]) -> GroupStatus {
+        let stalls = (0..)
+            .zip(stalled_at)
+            .map(|(partition, committed)| OffsetStatus {
+                topic: "t".to_owned(),
+                partition,
+                committed: *committed,
+                ..OffsetStatus::default()
+            });
+        GroupStatus {
+            id: "g".to_owned(),
+            member_count: 1,
+            offsets: stalls.collect(),
+            ..GroupStatus::default()
+        }
+    }
+
+    /// The problem of a group with its advice, or an empty text.
+    fn said(
+        group: GroupStatus,
+        past: &[(Action, i64)],
+        obstacles: &Obstacles,
+        now_s: i64,
+    ) -> String {
+        let events = past.iter().rev().map(|(action, second)| Event {
+            action: action.name().to_owned(),
+            group: Some("g".to_owned()),
+            time_ms: second * 1000,
+            ..Event::default()
+        });
+        let mut found = Problems::new(Purpose::Report, Timestamp(now_s * 1000), Duration::ZERO);
+        find(&[group], &Vec::from_iter(events), obstacles, &mut found);
+        let problem = found.into_list().pop();
+        problem.map_or_else(String::new, |it| format!("{}. {}", it.line(), it.advice))
+    }
 
     #[test]
     fn a_group_is_named_for_its_first_cause_while_that_lasts() {
-        let said = |is_stalled: bool, past: &[(Action, i64)], now_s: i64| {
-            let stall = OffsetStatus {
-                topic: "t".to_owned(),
-                committed: 7,
-                ..OffsetStatus::default()
-            };
-            let group = GroupStatus {
-                id: "g".to_owned(),
-                offsets: Vec::from_iter(is_stalled.then_some(stall)),
-                ..GroupStatus::default()
-            };
-            let events = past.iter().rev().map(|(action, second)| Event {
-                action: action.name().to_owned(),
-                group: Some("g".to_owned()),
-                time_ms: second * 1000,
-                ..Event::default()
-            });
-            let events = Events::new(events.collect(), Timestamp(now_s * 1000), true);
-            of_group(&group, &events)
-                .map(|it| it.what)
-                .unwrap_or_default()
+        let said = |stalls: &[i64], past: &[(Action, i64)], now_s| {
+            said(group(stalls), past, &Obstacles::default(), now_s)
         };
         let rebalances = [0, 10, 20, 30, 40, 50].map(|second| (Action::Rebalanced, second));
-        assert!(said(false, &rebalances, 60).contains("keeps rebalancing, 6 times in 50"));
+        assert!(said(&[], &rebalances, 60).contains("keeps rebalancing: 6 times in 50"));
         assert_eq!(
-            [
-                said(false, &rebalances[1..], 60),
-                said(false, &rebalances, 120)
-            ],
+            [said(&[], &rebalances[1..], 60), said(&[], &rebalances, 120)],
             ["", ""]
         );
-        assert!(said(true, &rebalances, 60).contains("stuck at offset 7 of t-0"));
+        assert!(said(&[7], &rebalances, 60).contains("at offset 7 of t-0"));
         let returns = [0, 400].map(|second| (Action::ConsumerReturned, second));
-        assert!(said(true, &returns, 900).contains("poll too slowly"));
-        assert_eq!(said(false, &returns, 1700), "");
+        assert!(said(&[7], &returns, 900).contains("poll too slowly"));
+        assert_eq!(said(&[], &returns, 1700), "");
+    }
+
+    #[test]
+    fn a_group_is_behind_or_deserted_only_with_a_lag() {
+        let with = |member_count, behind_ms| {
+            let group = GroupStatus {
+                member_count,
+                behind_ms,
+                lag: 1,
+                is_stuck: member_count > 0,
+                ..group(&[])
+            };
+            said(group, &[], &Obstacles::default(), 0)
+        };
+        assert!(with(2, 60_000).starts_with("group g does not catch up"));
+        assert_eq!(with(2, 59_999), "");
+        assert!(with(0, -1).starts_with("group g has no consumers"));
+    }
+
+    #[test]
+    fn a_skip_is_mentioned_only_if_every_leader_shows_that_nothing_is_in_the_way() {
+        for seed in seeds(300) {
+            let (mut random, mut obstacles) = (Random(seed), Obstacles::default());
+            let (count, mut is_free, mut is_held) = (1 + random.index(3), true, false);
+            for partition in (0..).take(count) {
+                let mut led = StalledPartition {
+                    topic: "t".to_owned(),
+                    partition,
+                    producer_id: partition.into(),
+                    ..StalledPartition::default()
+                };
+                // The group is at offset 7. It may have passed the transaction, which may also have just begun.
+                let (first, open_ms, frees) = match random.index(8) {
+                    0 => (7, 1, false),
+                    1 => (9, 90_000, false),
+                    2 => (9, 1, true),
+                    3 => (5, 90_000, true),
+                    _ => (-1, 0, true),
+                };
+                led.first_open_offset = first;
+                obstacles.transactions.push(OpenTransaction {
+                    id: "refunds-7".to_owned(),
+                    producer_id: led.producer_id,
+                    open_ms,
+                    ..OpenTransaction::default()
+                });
+                let fault = random.index(10);
+                (led.is_damaged, led.local_start_offset) = (fault == 0, 7 + i64::from(fault == 1));
+                obstacles.partitions.extend((fault != 2).then_some(led));
+                is_free &= frees && fault > 2;
+                is_held |= !frees && fault != 2;
+            }
+            let text = said(group(&vec![7; count]), &[], &obstacles, 0);
+            assert_eq!(text.contains("--shift-by"), is_free, "seed {seed}: {text}");
+            assert_eq!(
+                text.contains("transaction refunds-7"),
+                is_held,
+                "seed {seed}: {text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_group_is_stuck_if_its_lag_does_not_shrink_for_five_minutes() {
+        assert!(is_stuck(&[7.0; 60]));
+        assert!(!is_stuck(&[7.0; 59]), "too short a time");
+        let falling: Vec<_> = (1..=120).rev().map(|lag| lag as f32).collect();
+        assert!(!is_stuck(&falling));
+        let mut caught_up = [7.0; 120];
+        caught_up[90] = 0.0;
+        assert!(!is_stuck(&caught_up));
     }
 }

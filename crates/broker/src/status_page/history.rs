@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::held_offsets::HeldOffsets;
 use super::stalls::Stalls;
 use crate::computation::in_order::InOrder;
 use crate::lock::lock;
@@ -128,6 +129,7 @@ pub(super) struct Samples {
     groups: HashMap<Arc<str>, Series>,
     refused: BTreeMap<(&'static str, String), Refused>,
     pub(super) stalls: Stalls,
+    pub(super) held: HeldOffsets,
 }
 
 impl History {
@@ -141,6 +143,7 @@ impl History {
             groups: HashMap::new(),
             refused: BTreeMap::new(),
             stalls: Stalls::default(),
+            held: HeldOffsets::default(),
         }))
     }
 

@@ -1,6 +1,7 @@
 //! The first page: what is wrong right now, traffic and disks, recent events, and the most important topics, groups and clients.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use ottla_protocol::declared::ottla_status::{
     ClientStatus, DirectoryStatus, GroupStatus, OttlaStatusRequest,
@@ -16,11 +17,11 @@ use super::reports::Reports;
 use super::topics::{self, TopicRow};
 use super::units::{bytes, count, counted};
 use super::verdict::{self, Line};
-use super::{clients, groups, mirrors, remote_tier};
-use crate::cluster_health::{
-    BrokerState, ClusterState, Controllers, Impact, Standing, replica_counts,
-};
+use super::{clients, group_troubles, groups, mirrors, remote_tier};
+use crate::cluster_health::{ClusterState, Controllers, Impact, replica_counts};
 use crate::config::Endpoint;
+use crate::coordinator::group::partition_for;
+use crate::telemetry::problem::{Problems, Purpose};
 
 /// Number of topics, groups and clients that are shown.
 const SHOWN: usize = 10;
@@ -55,6 +56,7 @@ impl Overview {
     /// Asks all nodes.
     pub(super) fn of(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
         let asked = cluster.ask_events();
+        let lists = cluster.ask_problems();
         let (mut reports, controllers) = cluster.ask_with_controllers(&OttlaStatusRequest {
             node: true,
             topics: true,
@@ -62,16 +64,12 @@ impl Overview {
             clients: true,
             ..OttlaStatusRequest::default()
         });
-        let mut state = ClusterState {
-            topics: cluster.topics(),
-            ..ClusterState::default()
-        };
+        let mut state = cluster.state();
         match controllers {
             Ok(controllers) => state.controllers = controllers,
             Err(why) => (state.unchecked).push(format!("the active controller: {}", why.reason())),
         }
-        let registered = cluster.image.topics.iter().flat_map(|it| it.partitions());
-        state.moving = registered.filter(|(_, it)| it.is_reassigning()).count();
+        let older = verdict::add_reports(&mut state, &reports, lists());
         let mut brokers = add_brokers(cluster, &reports, &mut state);
         if cluster.is_single_node() {
             brokers.clear();
@@ -81,7 +79,8 @@ impl Overview {
             .is_cut_off()
             .then(|| Line::cut_off(cluster.own_id()));
         let events = cluster.events(asked, &|_| true);
-        let verdict = verdict::of_cluster(&state, &reports, &groups, &events, cut_off);
+        add_older_groups(cluster, &older, &groups.known, &events, &mut state);
+        let verdict = verdict::of_cluster(&state, &reports, &groups, cut_off);
 
         let topics = cluster.rows(&state.topics, &reports);
         let size = Figure::sum(topics.iter().map(|topic| topic.size));
@@ -117,7 +116,27 @@ fn first<T>(mut rows: Vec<T>) -> (Vec<T>, usize) {
     (rows, all)
 }
 
-/// Add the brokers to `state`, and return their rows.
+/// Add the problems of the groups whose coordinators are among the `older` brokers, which do not list them.
+fn add_older_groups(
+    cluster: &Cluster<'_>,
+    older: &[i32],
+    groups: &[GroupStatus],
+    events: &Events,
+    state: &mut ClusterState,
+) {
+    let shards = cluster.shards();
+    for broker in state.brokers.iter_mut().filter(|it| older.contains(&it.id)) {
+        let own = groups
+            .iter()
+            .filter(|it| shards[partition_for(&it.id, shards.len())].leader == broker.id);
+        let own: Vec<_> = own.cloned().collect();
+        let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
+        group_troubles::find(&own, &events.all, &cluster.obstacles(&own), &mut found);
+        broker.problems.extend(found.into_list());
+    }
+}
+
+/// Add to `state` why brokers have left, and return the rows of all brokers.
 fn add_brokers(
     cluster: &Cluster<'_>,
     reports: &Reports,
@@ -125,20 +144,6 @@ fn add_brokers(
 ) -> Vec<BrokerRow> {
     let counts = replica_counts(&state.topics);
     let registration = |id| cluster.image.cluster.broker(BrokerId(id));
-    for id in cluster.broker_ids(counts.keys().copied()) {
-        let standing = match registration(id).filter(|known| !known.record().fenced) {
-            Some(known) if known.has_uncordoned_dirs() => Standing::Running,
-            Some(_) => Standing::Cordoned,
-            None => Standing::Down,
-        };
-        state.brokers.push(BrokerState {
-            id,
-            standing,
-            address: cluster.inter_broker_address(id),
-            ..BrokerState::default()
-        });
-    }
-    verdict::add_reports(state, reports);
     let slow = &cluster
         .reader
         .broker

@@ -101,6 +101,11 @@ impl<T> Pending<T> {
         let answer = self.0.blocking_recv();
         answer.unwrap_or_else(|_| Err(Absence::late()))
     }
+
+    /// The answer, if it is there already.
+    pub(super) fn arrived(mut self) -> Option<T> {
+        self.0.try_recv().ok()?.ok()
+    }
 }
 
 impl Peers {

@@ -7,27 +7,26 @@ use ottla_protocol::declared::ottla_status::{
     ClientStatus, DirectoryStatus, HttpListener, KeptTailsStatus, NodeStatus, OttlaStatusRequest,
     OttlaStatusResponse, PartitionStatus, TopicStatus, TrafficStatus,
 };
-use ottla_protocol::ids::PartitionIndex;
+use ottla_protocol::ids::{Offset, PartitionIndex};
 use ottla_storage::TailKind;
 use ottla_storage::fs::Source;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::history::{Flow, History, Samples, Series};
-use super::problems::{self, BrokerFacts, Directory, Expiry};
 use super::reports::merge_clients;
 use super::table::ROWS;
 use super::units::to_i64;
-use super::{mirrors, remote_tier};
+use super::{group_troubles, mirrors, remote_tier};
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
-use crate::cluster_health::{DefaultReplicas, KeptTails};
+use crate::cluster_health::{DefaultReplicas, older_nodes};
 use crate::network::connection_slots::ConnectionSlots;
 use crate::partition::log_dirs::LogDirState;
 use crate::partition::record_count::MarkerSearch;
 use crate::partition::topic::Topic;
-use crate::security::tls::SslContexts;
 use crate::telemetry::disk::Space;
+use crate::telemetry::problem::Purpose;
 
 mod groups;
 mod members;
@@ -42,7 +41,6 @@ pub(super) struct Reader<'a> {
     pub(super) broker: &'a Broker,
     pub(super) runtime: &'a Handle,
     pub(super) connections: &'a ConnectionSlots,
-    pub(super) certificates: &'a SslContexts,
     pub(super) history: &'a History,
     pub(super) schemas: Option<&'a dyn SchemaSource>,
 }
@@ -78,7 +76,13 @@ impl Reader<'_> {
             .retain(|topic| budget.take(topic.name.len() + ROW * topic.partitions.len()));
         if request.groups || !request.detailed_groups.is_empty() {
             let mut problems = Vec::new();
-            report.shards = self.shards(request, &mut budget, &mut problems, &mut Vec::new());
+            report.shards = self.shards(request, &mut budget, &mut Vec::new(), &mut |view| {
+                if request.members {
+                    let missed =
+                        group_troubles::missed(&view.id, &self.broker.leaders().missed_by(view));
+                    problems.extend(missed.as_ref().and_then(older_nodes::to_sentences));
+                }
+            });
             if !problems.is_empty() {
                 report
                     .node
@@ -166,31 +170,39 @@ impl Reader<'_> {
 
     fn node(&self) -> NodeStatus {
         let (config, partitions) = (self.broker.config(), self.broker.partitions());
-        let facts = self.facts();
-        let directories = facts.directories.iter().map(|directory| DirectoryStatus {
-            path: directory.path.clone(),
-            is_failed: directory.state == LogDirState::Failed,
-            free: directory.space.map_or(-1, |(free, _)| to_i64(free)),
-            total: directory.space.map_or(-1, |(_, total)| to_i64(total)),
+        let directories = partitions.dirs().states().map(|(path, state)| {
+            let space = Space::of(path).ok();
+            DirectoryStatus {
+                path: path.display().to_string(),
+                is_failed: state == LogDirState::Failed,
+                free: space.map_or(-1, |space| to_i64(space.free)),
+                total: space.map_or(-1, |space| to_i64(space.total)),
+            }
         });
-        let tails = partitions.kept_tails().into_iter();
-        let tails: Vec<_> = tails.map(|(id, kind)| (id.to_string(), kind)).collect();
-        let tails = KeptTails::of(&tails).into_iter().map(|it| KeptTailsStatus {
-            is_committed: it.kind == TailKind::Committed,
-            named: it.named,
-            count: to_i64(it.count),
-        });
-        let factor = |key| config.get(key)?.parse::<i32>().ok();
+        let directories = directories.collect();
+        // These two are for the pages and commands of the last release.
+        let problems = self.broker.telemetry().problems(Purpose::OlderReader);
+        let tails = partitions
+            .removed_records()
+            .into_iter()
+            .map(|it| KeptTailsStatus {
+                is_committed: it.kind == TailKind::Committed,
+                named: it.named,
+                count: to_i64(it.count),
+            });
         let listener = config
             .http_listener()
             .zip(self.broker.telemetry().http_port.get());
         let tier = partitions.tier().and_then(|tier| remote_tier::status(tier));
         let samples = self.history.lock();
         NodeStatus {
-            problems: problems::find(&facts),
-            directories: directories.collect(),
+            problems: problems
+                .iter()
+                .filter_map(older_nodes::to_sentences)
+                .collect(),
+            directories,
             kept_tails: tails.collect(),
-            default_replicas: (DefaultReplicas::KEYS.map(|key| factor(key).unwrap_or(0))).to_vec(),
+            default_replicas: self.default_replicas().to_vec(),
             traffic: traffic(samples.total(), true, &samples),
             tier,
             mirrors: mirrors::status(&self.broker.parts().mirrors.report()),
@@ -202,40 +214,24 @@ impl Reader<'_> {
         }
     }
 
-    /// The state from which the problems of this broker are found.
-    fn facts(&self) -> BrokerFacts {
-        let (partitions, health) = (self.broker.partitions(), &self.broker.telemetry().health);
-        let failed = health.results().into_iter();
-        let failed = failed.filter_map(|(name, verdict)| Some((name, verdict.err()?)));
-        let now = self.broker.now();
-        let certificates = self.certificates.all().iter().flat_map(|listener| {
-            let expiries = listener.expiries().into_iter();
-            expiries.map(|(subject, expires)| Expiry {
-                listener: listener.listener().to_owned(),
-                subject,
-                left_ms: expires.0 - now.0,
-            })
-        });
-        let directories = partitions.dirs().states().map(|(path, state)| Directory {
-            path: path.display().to_string(),
-            state,
-            space: Space::of(path).ok().map(|space| (space.free, space.total)),
-        });
-        // Not in the expression below, where the lock would be held until its end.
-        let refusals = (self.history.lock()).refusals(self.broker.clock().monotonic());
-        BrokerFacts {
-            is_loaded: partitions.is_loaded(),
-            findings: failed.chain(health.findings()).collect(),
-            directories: directories.collect(),
-            with_lost_records: (partitions.dirs().with_lost_records())
-                .map(|path| path.display().to_string())
-                .collect(),
-            of_replicas: partitions.replica_health().problems,
-            refusals,
-            certificates: certificates.collect(),
-            unverified_claims: self.broker.config().unverified_claims(),
-            of_siblings: self.broker.config().warning_of_siblings(),
+    /// The values of [`DefaultReplicas::KEYS`].
+    pub(super) fn default_replicas(&self) -> [i32; 4] {
+        let factor = |key| self.broker.config().get(key)?.parse().ok();
+        DefaultReplicas::KEYS.map(|key| factor(key).unwrap_or(0))
+    }
+
+    /// The last stable offsets of the led partitions that have an open transaction.
+    pub(super) fn held_offsets(&self) -> Vec<(String, Offset)> {
+        let mut held = Vec::new();
+        for topic in self.broker.partitions().topics() {
+            for partition in topic.partitions().filter(|it| it.assignment().is_leader()) {
+                let offsets = partition.offsets();
+                if offsets.last_stable < offsets.high_watermark {
+                    held.push((partition.id.to_string(), offsets.last_stable));
+                }
+            }
         }
+        held
     }
 }
 

@@ -1,5 +1,7 @@
 //! Numbers as people read them.
 
+use crate::telemetry::events::words::size;
+
 /// No line break between a number and its unit.
 const SPACE: char = '\u{a0}';
 
@@ -35,15 +37,7 @@ pub(super) fn counted(number: u64, one: &str, many: &str) -> String {
 
 /// A number of bytes with two or three digits.
 pub(super) fn bytes(bytes: f64) -> String {
-    let (mut value, mut unit) = (bytes, "B");
-    for larger in ["kB", "MB", "GB", "TB", "PB"] {
-        if value < 999.5 {
-            break;
-        }
-        (value, unit) = (value / 1000.0, larger);
-    }
-    let decimals = usize::from(value < 9.95 && unit != "B");
-    format!("{value:.decimals$}{SPACE}{unit}")
+    size(bytes).replace(' ', &SPACE.to_string())
 }
 
 /// Events per second.

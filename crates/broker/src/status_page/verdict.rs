@@ -1,21 +1,21 @@
 //! The lines at the top of a page. The overview says whether clients are affected, and has the causes of `cluster_health`
-//! as `ottla cluster status` has them. It adds the troubles of groups. Other pages only say what they lack. No I/O.
+//! as `ottla cluster status` has them. Other pages only say what they lack. No I/O.
 
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ottla_protocol::declared::ottla_status::OffsetStatus;
-use ottla_storage::TailKind;
+use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
 
-use super::events::Events;
-use super::group_troubles;
 use super::html::Html;
 use super::layout::{group_link, record_link};
 use super::peers::Absence;
 use super::reports::{Groups, Reports};
 use super::units::{count, counted, signed};
 use crate::cluster_health::{
-    Cause, ClusterState, Impact, KeptTails, Severity, Standing, explain, listed,
+    Cause, ClusterState, Impact, Severity, Standing, explain, listed, older_nodes,
 };
+use crate::coordinator::group::group_type::GroupType;
+use crate::telemetry::problem::{Kind, Problem, Subject, sentence};
 
 /// Number of groups or records that are named in a line.
 const NAMED: usize = 5;
@@ -25,74 +25,65 @@ const DETAILS: usize = 100;
 /// Something to look at.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
+    kind: Kind,
+    subject: Subject,
     severity: Severity,
     /// Whether clients are affected or data is in danger.
     is_urgent: bool,
     /// What is wrong.
-    pub(super) what: String,
-    /// The groups it is about.
+    what: String,
+    /// The groups that follow these words.
     groups: Vec<String>,
     /// What to do.
     advice: String,
     /// The committed offsets it is about.
-    pub(super) records: Vec<OffsetStatus>,
+    records: Vec<OffsetStatus>,
     /// The title under which the details are folded.
     summary: String,
     details: Vec<String>,
 }
 
-/// With a capital and a full stop.
-fn sentence(text: &str) -> String {
-    let mut text = format!("{text}.");
-    if let Some(first) = text.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    text
-}
-
 impl Line {
-    pub(super) fn new(severity: Severity, what: String, advice: &str) -> Self {
+    /// A line about something that the page lacks.
+    fn unknown(what: String, advice: &str) -> Self {
         Self {
-            severity,
-            is_urgent: false,
             what,
-            groups: Vec::new(),
-            advice: advice.to_owned(),
-            records: Vec::new(),
-            summary: String::new(),
-            details: Vec::new(),
+            ..Self::of_problem(Problem::new(Kind::Unchecked, Subject::Node, "").with_advice(advice))
         }
     }
 
-    pub(super) fn naming(self, groups: Vec<String>) -> Self {
-        Self { groups, ..self }
-    }
-
-    pub(super) fn with_details(self, summary: &str, details: impl Iterator<Item = String>) -> Self {
+    pub(super) fn of_problem(problem: Problem) -> Self {
         Self {
-            summary: summary.to_owned(),
-            details: details.collect(),
-            ..self
+            what: sentence(&problem.line()),
+            kind: problem.kind,
+            subject: problem.subject,
+            severity: problem.severity,
+            is_urgent: problem.is_urgent,
+            groups: Vec::new(),
+            advice: problem.advice,
+            records: problem.offsets,
+            summary: "Details".to_owned(),
+            details: problem.evidence,
         }
     }
 
     fn of(cause: Cause) -> Self {
-        let summary = match cause.effect.as_str() {
-            "" => "Consequences".to_owned(),
-            effect => format!("Consequences: {effect}"),
-        };
-        let line = Self {
-            is_urgent: cause.is_urgent,
-            ..Self::new(cause.severity, sentence(&cause.text), &cause.advice)
-        };
-        line.with_details(&summary, cause.consequences.iter().map(|it| sentence(it)))
+        let mut line = Self::of_problem(cause.problem);
+        if !cause.effect.is_empty() {
+            line.summary = format!("Consequences: {}", cause.effect);
+        } else if cause.is_outage {
+            "Consequences".clone_into(&mut line.summary);
+        }
+        line.details
+            .extend(cause.consequences.iter().map(|it| sentence(it)));
+        line
     }
 
     /// The line of a node that may have missed changes of the metadata.
     pub(super) fn cut_off(node: i32) -> Self {
         let what = format!("Node {node} has no contact with an active controller.");
         let advice = "What it shows of brokers, topics and leaders may be out of date.";
-        Self::new(Severity::Unknown, what, advice)
+        Self::unknown(what, advice)
     }
 
     /// The problem that a coordinator has reported with the one group that it was asked for.
@@ -100,11 +91,7 @@ impl Line {
         let problem = reports
             .nodes()
             .find_map(|(_, node)| node.problems.first())?;
-        Some(Self::new(
-            Severity::Warning,
-            problem.what.clone(),
-            &problem.advice,
-        ))
+        Some(Self::of_problem(older_nodes::of_sentences(problem)))
     }
 
     /// The line for groups whose coordinators have told nothing, if there are any.
@@ -113,12 +100,31 @@ impl Line {
         let advice =
             format!("No coordinator answers for the partitions {shards} of __consumer_offsets.");
         let what = "Some consumer groups are unknown.".to_owned();
-        (!shards.is_empty()).then(|| Self::new(Severity::Unknown, what, &advice))
+        (!shards.is_empty()).then(|| Self::unknown(what, &advice))
+    }
+
+    /// The line for the groups whose lag is unknown, if there are any.
+    fn of_unknown_lags(groups: &[GroupStatus]) -> Option<Self> {
+        // The coordinator never knows the lag of a share group.
+        let unknown = groups
+            .iter()
+            .filter(|it| !it.is_lag_complete && GroupType::parse(&it.protocol) != GroupType::Share);
+        let groups: Vec<_> = unknown.map(|group| group.id.clone()).collect();
+        let what =
+            counted(groups.len() as u64, "group has", "groups have") + " a lag that is unknown:";
+        let line = Self::unknown(what, "The leader of a partition has not told it yet.");
+        (!groups.is_empty()).then_some(Self { groups, ..line })
     }
 }
 
-/// Add to `cluster`, which is what the metadata says, what the brokers have told.
-pub(super) fn add_reports(cluster: &mut ClusterState, reports: &Reports) {
+/// Add to `cluster`, which is what the metadata says, what the brokers have told. Returns the brokers of an older release,
+/// which have sent a report but no list of problems.
+pub(super) fn add_reports(
+    cluster: &mut ClusterState,
+    reports: &Reports,
+    mut lists: HashMap<i32, Result<Vec<Problem>, Absence>>,
+) -> Vec<i32> {
+    let mut older = Vec::new();
     for broker in &mut cluster.brokers {
         let id = broker.id;
         match reports.absences().find(|(absent, _)| *absent == id) {
@@ -132,21 +138,21 @@ pub(super) fn add_reports(cluster: &mut ClusterState, reports: &Reports) {
         let Some((_, node)) = reports.nodes().find(|(sender, _)| *sender == id) else {
             continue;
         };
-        let failed = node.directories.iter().filter(|dir| dir.is_failed);
-        broker.offline_dirs = failed.map(|dir| dir.path.clone()).collect();
-        let tails = node.kept_tails.iter().map(|tails| KeptTails {
-            kind: match tails.is_committed {
-                true => TailKind::Committed,
-                false => TailKind::Doubtful,
-            },
-            named: tails.named.clone(),
-            count: usize::try_from(tails.count).unwrap_or(0),
-        });
-        broker.kept_tails = tails.collect();
-        broker.reported.clone_from(&node.problems);
+        broker.problems = match lists.remove(&id) {
+            Some(Ok(problems)) => problems,
+            Some(Err(Absence::Silent(why))) => {
+                (cluster.unchecked).push(format!("the groups and clients of broker {id}: {why}"));
+                older_nodes::of_report(node)
+            }
+            _ => {
+                older.push(id);
+                older_nodes::of_report(node)
+            }
+        };
         let factors = node.default_replicas.iter();
         (cluster.default_replicas).add(factors.map(|factor| usize::try_from(*factor).unwrap_or(0)));
     }
+    older
 }
 
 /// The lines of the overview, the worst first. `cut_off` is the line of this node, if it is cut off.
@@ -154,13 +160,12 @@ pub(super) fn of_cluster(
     cluster: &ClusterState,
     reports: &Reports,
     groups: &Groups,
-    events: &Events,
     cut_off: Option<Line>,
 ) -> Vec<Line> {
     let causes = explain(cluster);
     let outage = causes.iter().position(|cause| cause.is_outage);
     let mut lines: Vec<_> = causes.into_iter().map(Line::of).collect();
-    let unknown_lags = group_troubles::unknown_lags(&groups.known);
+    let unknown_lags = Line::of_unknown_lags(&groups.known);
     let gaps = [cut_off, unknown_lags, Line::of_missing(groups)];
     for gap in gaps.into_iter().flatten() {
         match outage {
@@ -172,7 +177,6 @@ pub(super) fn of_cluster(
             None => lines.push(gap),
         }
     }
-    lines.extend(group_troubles::lines(&groups.known, events));
     lines.extend(of_cut(reports));
     lines.sort_by_key(|line| (!line.is_urgent, line.severity));
     lines
@@ -182,7 +186,7 @@ pub(super) fn of_cluster(
 pub(super) fn of_absences(reports: &Reports) -> Vec<Line> {
     let absences = reports.absences().map(|(id, why)| {
         let what = format!("Broker {id} is missing from this page: {}.", why.reason());
-        Line::new(Severity::Unknown, what, "")
+        Line::unknown(what, "")
     });
     absences.chain(of_cut(reports)).collect()
 }
@@ -190,7 +194,7 @@ pub(super) fn of_absences(reports: &Reports) -> Vec<Line> {
 fn of_cut(reports: &Reports) -> impl Iterator<Item = Line> {
     reports.cut().map(|id| {
         let what = format!("Broker {id} has more rows than fit into its report.");
-        Line::new(Severity::Unknown, what, "Some are missing here.")
+        Line::unknown(what, "Some are missing here.")
     })
 }
 
@@ -214,14 +218,22 @@ pub(super) fn list(lines: &[Line], html: &mut Html) {
     }
     html.markup("<ul class=\"state\">");
     for line in lines {
-        html.markup(match line.is_urgent {
-            true => "<li class=\"bad\"><strong>",
-            false => "<li><strong>",
+        html.markup(if line.is_urgent {
+            "<li class=\"bad\""
+        } else {
+            "<li"
         });
+        html.markup(" data-kind=\"")
+            .markup(line.kind.name())
+            .markup("\"><strong>");
         with_commands(&line.what, html);
         html.markup("</strong> ");
         groups(&line.groups, html);
         with_commands(&line.advice, html);
+        if let Subject::Group(id) = &line.subject {
+            group_link(id, html.markup("<div>Group: "));
+            html.markup("</div>");
+        }
         for offset in line.records.iter().take(NAMED) {
             let (topic, partition) = (&offset.topic, offset.partition);
             // A client that commits automatically has committed the record that it is processing.
@@ -282,7 +294,7 @@ fn details(line: &Line, html: &mut Html) {
     }
     // By this id, the script keeps them open while the figures in the line change.
     let mut id = DefaultHasher::new();
-    (&line.advice, &line.groups).hash(&mut id);
+    (line.kind.name(), line.subject.parts(), &line.advice).hash(&mut id);
     html.markup("<details id=\"line-")
         .text(id.finish())
         .markup("\"><summary>")
@@ -303,7 +315,7 @@ fn details(line: &Line, html: &mut Html) {
 #[cfg(test)]
 mod tests {
     use ottla_protocol::declared::ottla_status::{
-        DirectoryStatus, GroupStatus, NodeProblem, NodeStatus, OttlaStatusResponse,
+        DirectoryStatus, NodeProblem, NodeStatus, OttlaStatusResponse,
     };
 
     use super::*;
@@ -332,8 +344,9 @@ mod tests {
             ..ClusterState::default()
         };
         let reports = Reports(vec![(1, report_of(NodeStatus::default())), (2, second)]);
-        add_reports(&mut cluster, &reports);
-        let lines = of_cluster(&cluster, &reports, groups, &Events::default(), None);
+        // The second broker is of an older release.
+        add_reports(&mut cluster, &reports, HashMap::from([(1, Ok(Vec::new()))]));
+        let lines = of_cluster(&cluster, &reports, groups, None);
         let mut html = Html::default();
         write(&cluster.impact(), &lines, &mut html);
         let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
@@ -371,40 +384,31 @@ mod tests {
         assert_eq!(
             of(report_of(node)).0,
             [
-                "Directory /data of broker 2 is offline.",
-                "Node 2: The disk is almost full."
+                "Broker 2: directory /data is offline.",
+                "Broker 2: The disk is almost full."
             ]
         );
     }
 
     #[test]
-    fn groups_are_named_if_they_are_behind_deserted_or_unknown() {
-        let group = |id: &str, member_count, behind_ms, is_lag_complete| GroupStatus {
+    fn groups_are_named_if_their_lag_is_unknown() {
+        let group = |id: &str, is_lag_complete| GroupStatus {
             id: id.to_owned(),
             protocol: id.to_owned(),
-            member_count,
-            lag: 1,
             is_lag_complete,
-            is_stuck: member_count > 0,
-            behind_ms,
             ..GroupStatus::default()
         };
         let groups = Groups {
             known: vec![
-                group("slow", 2, 60_000, true),
-                group("busy", 2, 59_999, true),
-                group("far", 1, -1, false),
-                group("share", 1, -1, false),
-                group("gone", 0, -1, true),
-                group("left", 0, -1, true),
+                group("near", true),
+                group("far", false),
+                group("share", false),
             ],
             missing_shards: vec![7],
         };
         assert_eq!(
             verdict(report_of(NodeStatus::default()), Vec::new(), &groups).0,
             [
-                "1 group does not catch up: slow",
-                "2 groups have no consumers, but records to read: gone left",
                 "1 group has a lag that is unknown: far",
                 "Some consumer groups are unknown.",
             ]

@@ -306,16 +306,20 @@ impl Client {
         Ok(response)
     }
 
-    /// A new connection to the first of these brokers that answers, so that one that hangs costs no time.
+    /// A new connection to the first of these brokers that answers, so that one that hangs costs no time. If none of their
+    /// advertised addresses works, it goes to the bootstrap server.
     #[doc(hidden)]
     pub async fn open_first(
         &self,
         brokers: impl Iterator<Item = BrokerId>,
     ) -> Result<Connection, ClientError> {
         let attempts: Vec<_> = brokers.map(|id| Box::pin(self.open(id))).collect();
-        let none = || ClientError::NotAvailable("no broker is running".to_owned());
-        let opened = first_answer(attempts).await;
-        opened.map_err(|mut errors| errors.pop().unwrap_or_else(none))
+        if let Ok(connection) = first_answer(attempts).await {
+            return Ok(connection);
+        }
+        let advice = "Check the addresses of --bootstrap-server";
+        self.open_checked(self.any().await?.endpoint(), advice)
+            .await
     }
 
     /// Wait up to `limit` until `count` brokers are running. Returns how many are.

@@ -94,12 +94,7 @@ impl Connection {
     /// # Errors
     /// Fails when the broker cannot be reached, is not one of Kafka, or refuses the login.
     pub async fn open(endpoint: &Endpoint, config: &ClientConfig) -> Result<Self, ClientError> {
-        let late = || ClientError::Connect {
-            endpoint: endpoint.clone(),
-            error: io::ErrorKind::TimedOut.into(),
-        };
-        let opened = timeout(CONNECT_LIMIT, dial(endpoint, config)).await;
-        let (reader, writer) = opened.map_err(|_| late())??;
+        let (reader, writer) = dial(endpoint, config).await?;
         let (requests, outgoing) = mpsc::unbounded_channel();
         let (expected, due) = mpsc::unbounded_channel();
         let fault = Arc::new(OnceLock::new());
@@ -420,7 +415,10 @@ async fn dial(
         endpoint: endpoint.clone(),
         error,
     };
-    let socket = super::socket::connect(endpoint).await.map_err(failed)?;
+    let deadline = Instant::now() + CONNECT_LIMIT;
+    let socket = timeout_at(deadline, super::socket::connect(endpoint)).await;
+    let socket = socket.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let socket = socket.map_err(failed)?;
     socket.set_nodelay(true).map_err(failed)?;
     let Some(tls) = &config.tls else {
         let (reader, writer) = socket.into_split();
@@ -433,11 +431,18 @@ async fn dial(
     let name = ServerName::try_from(endpoint.host.clone())
         .map_err(|_| tls_error("the host is not a valid name".to_owned()))?;
     let tls = Arc::clone(tls);
-    let tls = spawn::blocking(move || tls.config()).await;
-    let tls = tls.map_err(|error| tls_error(error.to_string()))?;
-    let connector = tokio_rustls::TlsConnector::from(tls);
-    let connected = connector.connect(name, socket).await;
-    let stream = connected.map_err(|error| tls_error(tls_reason(&error)))?;
+    let handshake = async {
+        let tls = spawn::blocking(move || tls.config()).await;
+        let tls = tls.map_err(|error| tls_error(error.to_string()))?;
+        let connector = tokio_rustls::TlsConnector::from(tls);
+        let connected = connector.connect(name, socket).await;
+        connected.map_err(|error| tls_error(tls_reason(&error)))
+    };
+    // The address is right and no firewall is in the way, so this must not look like a connection that times out.
+    let silent = "it has accepted the connection, but does not answer the TLS handshake. It may be starting or \
+        waiting for its quorum: see its log";
+    let stream = timeout_at(deadline, handshake).await;
+    let stream = stream.map_err(|_| failed(io::Error::other(silent)))??;
     let (reader, writer) = tokio::io::split(stream);
     Ok((Box::new(reader), Box::new(writer)))
 }

@@ -4,9 +4,14 @@ use std::sync::atomic::Ordering;
 
 use super::counters::MAX_SERIES;
 use super::share_partition_manager::SharePartitionManager;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Name, Page};
 
 impl Collect for SharePartitionManager {
+    fn find_problems(&self, found: &mut Problems) {
+        found.add_limits(|page| self.sessions().write_limits(page));
+    }
+
     fn collect(&self, page: &mut Page) {
         let (sessions, partitions, evictions) = self.sessions().counts();
         page.integer(Name::ShareSessions, &[], sessions as u64);

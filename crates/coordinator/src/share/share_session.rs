@@ -113,7 +113,7 @@ impl ShareSessions {
     pub(super) fn write_limits(&self, page: &mut Page) {
         let (used, capacity) = (lock(&self.sessions).by_member.len(), self.max);
         LimitUsage { used, capacity }.write("share_sessions", page);
-        self.memory.usage().write("share_sessions_bytes", page);
+        self.memory.write("share_sessions_bytes", page);
     }
 
     /// Open a session over a connection. It replaces another one of the same member.

@@ -2,24 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{
-    About, ClusterState, Finding, Harm, NO_CONTROLLER, NO_REGISTRY, NO_SPACE, Severity, Standing,
-    assess, listed,
-};
-use crate::telemetry::events::words::counted;
+use super::{About, ClusterState, Finding, Harm, Standing, assess, listed};
+use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::problem::{Kind, Problem, Subject, named};
+
+/// More findings of one kind than this are one cause.
+const OWN_LINES: usize = 3;
 
 /// Something that is wrong, with what follows from it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Cause {
-    pub severity: Severity,
-    /// Whether clients are affected or data is in danger.
-    pub is_urgent: bool,
+    /// Its text is the whole line. It is as severe and as urgent as the worst of its consequences.
+    pub problem: Problem,
+    /// The brokers that have reported it.
+    pub brokers: Vec<i32>,
     /// Whether it is that brokers or the active controller are missing.
     pub is_outage: bool,
-    /// Has no full stop.
-    pub text: String,
-    /// The next step, in sentences. Empty if the text says all.
-    pub advice: String,
     /// What it does to partitions, in a few words. Empty if nothing.
     pub effect: String,
     /// The findings that follow from it.
@@ -45,38 +43,43 @@ impl Cause {
             ))
         });
         let effect = effects.collect::<Vec<_>>().join(", ");
+        let mut problem = finding.problem;
+        for consequence in &consequences {
+            problem.severity = problem.severity.min(consequence.problem.severity);
+            problem.is_urgent |= consequence.problem.is_urgent;
+        }
         Self {
-            severity: (consequences.iter())
-                .fold(finding.severity, |worst, it| worst.min(it.severity)),
-            is_urgent: finding.is_urgent || consequences.iter().any(|it| it.is_urgent),
+            problem,
+            brokers: finding.brokers,
             is_outage: matches!(finding.about, About::Absence(_) | About::Quorum),
-            text: finding.text,
-            advice: finding.advice,
             effect,
-            consequences: consequences.into_iter().map(|it| it.text).collect(),
+            consequences: consequences.into_iter().map(|it| it.problem.text).collect(),
         }
     }
 }
 
-/// All findings of [`assess`], and what the brokers report about themselves. The worst cause comes first.
+/// All findings of [`assess`]. The worst cause comes first.
 pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     let mut findings = assess(cluster);
-    findings.extend(reported(cluster, Severity::Warning));
     let mut causes = Vec::from_iter(outage(cluster, &mut findings));
-    while let Some(at) = findings
-        .iter()
-        .position(|it| matches!(it.about, About::Fault(_)))
-    {
+    while let Some(at) = findings.iter().position(|it| it.about == About::Fault) {
         let fault = findings.remove(at);
-        let About::Fault(id) = fault.about else {
-            continue;
-        };
-        let consequences = findings.extract_if(.., |it| it.lacks(&BTreeSet::from([id])));
+        let brokers = BTreeSet::from_iter(fault.brokers.iter().copied());
+        let consequences = findings.extract_if(.., |it| it.lacks(&brokers));
         causes.push(Cause::new(fault, consequences.collect()));
     }
     causes.extend(of_partitions(&mut findings));
-    causes.extend(findings.into_iter().map(|it| Cause::new(it, Vec::new())));
-    causes.sort_by_key(|cause| (!cause.is_urgent, cause.severity));
+    while let Some(kind) = findings.first().map(|it| it.problem.kind) {
+        let alike: Vec<_> = findings
+            .extract_if(.., |it| it.problem.kind == kind)
+            .collect();
+        if alike.len() > OWN_LINES && kind != Kind::Other {
+            causes.push(folded(kind, alike));
+        } else {
+            causes.extend(alike.into_iter().map(|it| Cause::new(it, Vec::new())));
+        }
+    }
+    causes.sort_by_key(|cause| (!cause.problem.is_urgent, cause.problem.severity));
     causes
 }
 
@@ -91,31 +94,27 @@ impl Finding {
     }
 }
 
-/// What the brokers report about themselves, as far as it has this severity. Only a full disk makes the cluster unhealthy.
-pub(super) fn reported(cluster: &ClusterState, wanted: Severity) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for broker in &cluster.brokers {
-        for problem in &broker.reported {
-            let what = problem.what.trim_end_matches('.');
-            let text = match cluster.brokers.len() {
-                1 => what.to_owned(),
-                _ => format!("node {}: {what}", broker.id),
-            };
-            let severity = match problem.advice == NO_SPACE {
-                true => Severity::Problem,
-                false => Severity::Warning,
-            };
-            let finding = Finding::new(severity, text, &problem.advice);
-            findings.push(match problem.is_urgent {
-                _ if what.starts_with(NO_CONTROLLER) => finding.about(About::CutOff),
-                _ if what.starts_with(NO_REGISTRY) => finding.about(About::Registry).urgent(true),
-                true => finding.about(About::Fault(broker.id)).urgent(true),
-                false => finding,
-            });
+/// One cause for many findings of a kind, so that they do not hide the others.
+fn folded(kind: Kind, mut alike: Vec<Finding>) -> Cause {
+    let names = alike.iter().map(|it| it.problem.subject.parts().1);
+    let mut names = Vec::from_iter(names.filter(|it| !it.is_empty()).map(|it| named(&it)));
+    names.dedup();
+    let mut problem = Problem::new(kind, Subject::Cluster, kind.summary());
+    if !names.is_empty() {
+        problem.text += &format!(": {}", first_of(&names, 2 * OWN_LINES));
+    }
+    for other in alike.iter_mut().map(|it| &mut it.problem) {
+        if other.advice != problem.advice {
+            other.text += &format!(". {}", other.advice.trim_end_matches('.'));
         }
     }
-    findings.retain(|finding| finding.severity == wanted);
-    findings
+    let brokers = BTreeSet::from_iter(alike.iter().flat_map(|it| it.brokers.clone()));
+    let head = Finding {
+        problem,
+        brokers: Vec::from_iter(brokers),
+        about: About::Other,
+    };
+    Cause::new(head, alike)
 }
 
 /// Takes the findings about missing brokers and a lost quorum, and all that follows from them.
@@ -148,17 +147,15 @@ fn outage(cluster: &ClusterState, findings: &mut Vec<Finding>) -> Option<Cause> 
         (_, true) => format!("brokers {ids} are not running"),
         (_, false) => format!("brokers {ids} do not answer"),
     };
-    let head = match quorum {
-        Some(quorum) => Finding {
-            text: format!("the quorum is lost, so no controller is active: {who}"),
-            ..quorum
-        },
-        None => Finding {
-            text: who,
-            advice: "Start them. If their processes run, look at their logs, their disks and the network.".to_owned(),
-            ..roots[0].clone()
-        },
-    };
+    let mut head = quorum.unwrap_or_else(|| roots[0].clone());
+    head.problem.subject = Subject::Cluster;
+    if head.about == About::Quorum {
+        head.problem.text = format!("the quorum is lost, so no controller is active: {who}");
+    } else {
+        let advice = "Start them. If their processes run, look at their logs, their disks and the network, and check \
+            that their advertised.listeners can be reached from here.";
+        (head.problem.text, head.problem.advice) = (who, advice.to_owned());
+    }
     roots.extend(consequences);
     Some(Cause::new(head, roots))
 }
@@ -183,6 +180,7 @@ fn of_partitions(findings: &mut Vec<Finding>) -> Option<Cause> {
         ids => format!("replicas on {noun} {ids} are behind or offline"),
     };
     let advice = "After a restart they catch up by themselves. Otherwise look at the disks, the load and the network there.";
-    let head = Finding::new(consequences.first()?.severity, text, advice);
+    let mut head = Finding::new(consequences.first()?.problem.kind, Subject::Cluster, text);
+    head.problem.advice = advice.to_owned();
     Some(Cause::new(head, consequences))
 }

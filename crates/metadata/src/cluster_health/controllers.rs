@@ -1,5 +1,7 @@
 //! The voters of a cluster, from the answer to DescribeQuorum.
 
+use std::time::Duration;
+
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use ottla_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
@@ -35,6 +37,9 @@ pub struct Voter {
 }
 
 impl Controllers {
+    /// See [`Self::heard_between`].
+    pub const PROOF_OF_LIFE: Duration = Duration::from_secs(2);
+
     /// The request for [`Self::of`].
     pub fn request() -> DescribeQuorumRequest {
         let topic = TopicData::default()
@@ -66,6 +71,33 @@ impl Controllers {
         let mut voters: Vec<_> = voters.collect();
         voters.sort_by_key(|voter| voter.id);
         Self::Active(voters)
+    }
+
+    /// The voters and observers that the active controller has heard from between two answers, which proves that they run.
+    /// The answers must be [`Self::PROOF_OF_LIFE`] apart.
+    pub fn heard_between(
+        before: &DescribeQuorumResponse,
+        after: &DescribeQuorumResponse,
+    ) -> Vec<i32> {
+        let [before, after] = [before, after].map(|response| {
+            let mut logs = response.topics.iter().flat_map(|topic| &topic.partitions);
+            logs.find(|log| log.error_code == 0 && log.leader_id.0 >= 0)
+        });
+        let Some((before, after)) = before
+            .zip(after)
+            .filter(|(a, b)| a.leader_id == b.leader_id)
+        else {
+            return Vec::new();
+        };
+        let leader = (before.current_voters.iter()).find(|it| it.replica_id == before.leader_id);
+        // A fetch that was waiting when its sender died may still be answered.
+        let margin = Self::PROOF_OF_LIFE.as_millis() as i64 / 2;
+        let since = leader.map_or(i64::MAX, |it| {
+            it.last_caught_up_timestamp.saturating_add(margin)
+        });
+        let nodes = after.current_voters.iter().chain(&after.observers);
+        let heard = nodes.filter(|it| it.last_caught_up_timestamp > since);
+        heard.map(|it| it.replica_id.0).collect()
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use ottla_protocol::declared::ottla_status::NodeProblem;
 use ottla_storage::TailKind;
 
-use super::{Controllers, NAMED, TIER_MAP};
+use super::{Controllers, NAMED, TIER_MAP, with_rest};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// This many replicas are enough for `__remote_log_metadata`, however many a tiered topic has.
 const ENOUGH_FOR_TIER_MAP: usize = 3;
@@ -22,6 +22,8 @@ pub struct ClusterState {
     pub default_replicas: DefaultReplicas,
     /// Number of partitions that are being reassigned.
     pub moving: usize,
+    /// Whether replication is throttled although no partition is being reassigned.
+    pub has_stale_throttles: bool,
     /// What could not be found out, and why.
     pub unchecked: Vec<String>,
     /// Whether the user may not describe the cluster. Then it can have faults that are not seen.
@@ -35,26 +37,30 @@ pub struct BrokerState {
     pub standing: Standing,
     /// The address that it advertises, on the same listener for all brokers.
     pub address: Option<String>,
-    /// Paths of its data directories that have failed.
-    pub offline_dirs: Vec<String>,
-    pub kept_tails: Vec<KeptTails>,
-    /// What it says about its replicas and its clock. The status page has these among the problems of the node.
-    pub problems: Vec<String>,
-    /// What it says about its settings, which the status page has there too.
-    pub warnings: Vec<String>,
-    /// What else it says about itself, as for its status page.
-    pub reported: Vec<NodeProblem>,
+    /// What it says about itself.
+    pub problems: Vec<Problem>,
 }
 
 impl BrokerState {
+    /// Whether clients cannot reach it.
     pub(super) fn is_absent(&self) -> bool {
-        matches!(self.standing, Standing::Down | Standing::Unreachable(_))
+        !matches!(self.standing, Standing::Running | Standing::Cordoned)
     }
 
     /// Whether it says that something is wrong which its clients may notice.
     pub(super) fn is_troubled(&self) -> bool {
-        !self.problems.is_empty() || self.reported.iter().any(|it| it.is_urgent)
+        self.problems.iter().any(|it| it.is_urgent)
     }
+}
+
+/// The problem of a data directory that has failed.
+pub fn offline_directory(path: &str) -> Problem {
+    let text = format!("directory {path} is offline");
+    Problem::new(
+        Kind::DirectoryOffline,
+        Subject::Directory(path.to_owned()),
+        text,
+    )
 }
 
 /// Whether a broker takes part in the cluster.
@@ -66,6 +72,8 @@ pub enum Standing {
     Cordoned,
     /// The controllers count it as running, but it does not answer, for this reason.
     Unreachable(String),
+    /// It is known to run, but the address that it advertises does not lead to it, for this reason.
+    Misdirected(String),
     /// The controllers have fenced it, or do not know it.
     Down,
 }
@@ -114,7 +122,8 @@ impl ClusterState {
         for (id, problem) in reported {
             let is_absent = |it: &&mut BrokerState| it.id == id && it.standing == Standing::Down;
             if let Some(broker) = self.brokers.iter_mut().find(is_absent) {
-                broker.problems.push(problem);
+                // Only a disk that hangs makes a broker leave.
+                (broker.problems).push(Problem::new(Kind::DiskHung, Subject::Node, problem));
             }
         }
     }
@@ -148,7 +157,7 @@ impl Standing {
         match self {
             Self::Running => "running",
             Self::Cordoned => "cordoned",
-            Self::Unreachable(_) => "unreachable",
+            Self::Unreachable(_) | Self::Misdirected(_) => "unreachable",
             Self::Down => "down",
         }
     }
@@ -168,6 +177,25 @@ impl KeptTails {
             }
         });
         entries.filter(|entry| entry.count > 0).collect()
+    }
+
+    pub fn problem(&self) -> Problem {
+        let (kind, what) = match self.kind {
+            TailKind::Committed => (Kind::RecordsRemoved, "committed records"),
+            TailKind::Doubtful => (
+                Kind::RecordsSetAside,
+                "records that may have been committed",
+            ),
+        };
+        let (partitions, suffix) = (
+            with_rest(self.named.join(", "), self.count),
+            self.kind.suffix(),
+        );
+        let text = format!(
+            "it has removed {what} from {partitions}, because the leader did not have them. They are in the \
+             files *{suffix} of these replicas; delete the files when you no longer need them"
+        );
+        Problem::new(kind, Subject::Node, text)
     }
 }
 

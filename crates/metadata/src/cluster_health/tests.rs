@@ -1,7 +1,8 @@
-use ottla_protocol::declared::ottla_status::NodeProblem;
 use ottla_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState, TopicData};
 use ottla_protocol::messages::{BrokerId, DescribeQuorumResponse};
 use ottla_protocol::testing::{Random, seeds};
+
+use ottla_storage::TailKind;
 
 use super::*;
 
@@ -36,7 +37,8 @@ fn cluster(brokers: i32, topics: Vec<TopicState>) -> ClusterState {
 
 fn lines(cluster: &ClusterState) -> Vec<String> {
     let findings = assess(cluster).into_iter();
-    let lines = findings.map(|finding| format!("{:?}: {}", finding.severity, finding.text));
+    let lines =
+        findings.map(|finding| format!("{:?}: {}", finding.problem.severity, finding.problem.text));
     lines.collect()
 }
 
@@ -44,7 +46,7 @@ fn lines(cluster: &ClusterState) -> Vec<String> {
 fn brokers_come_first_and_then_the_worst_topics() {
     let mut state = cluster(5, vec![topic("a", 3), topic("b", 2), topic("c", 3)]);
     assert_eq!(lines(&state), [""; 0]);
-    state.brokers[0].offline_dirs.push("/data".to_owned());
+    state.brokers[0].problems.push(offline_directory("/data"));
     state.brokers[2].standing = Standing::Down;
     state.brokers[3].standing = Standing::Down;
     state.brokers[4].standing = Standing::Unreachable("it hangs".to_owned());
@@ -56,10 +58,10 @@ fn brokers_come_first_and_then_the_worst_topics() {
     assert_eq!(
         lines(&state),
         [
-            "Problem: directory /data of broker 1 is offline",
             "Problem: broker 3 is not running",
             "Problem: broker 4 is not running; if it has left for good: `ottla cluster unregister 4`",
             "Problem: broker 5 does not answer: it hangs",
+            "Problem: broker 1: directory /data is offline",
             "Problem: no controller is active",
             "Problem: topic c has no leader in partitions 0",
             "Problem: topic b has fewer replicas in sync than min.insync.replicas in partitions 0",
@@ -120,9 +122,12 @@ fn only_removed_records_that_were_committed_are_a_problem() {
     let mut tails = vec![("d-0".to_owned(), TailKind::Doubtful)];
     tails.extend((0..12).map(|index| (format!("c-{index}"), TailKind::Committed)));
     let mut state = cluster(1, Vec::new());
-    state.brokers[0].kept_tails = KeptTails::of(&tails);
+    state.brokers[0].problems = KeptTails::of(&tails)
+        .iter()
+        .map(KeptTails::problem)
+        .collect();
     let lines = lines(&state);
-    assert!(lines[0].starts_with("Problem: broker 1 has removed committed records from c-0, "));
+    assert!(lines[0].starts_with("Problem: it has removed committed records from c-0, "));
     assert!(lines[0].contains("c-9 and 2 more, because"), "{lines:?}");
     assert!(lines[1].starts_with("Note: ") && lines[1].contains("from d-0, because"));
 }
@@ -175,7 +180,7 @@ fn there_is_a_problem_exactly_if_something_was_broken() {
         let findings = assess(&state);
         let problems = findings
             .iter()
-            .filter(|it| it.severity == Severity::Problem);
+            .filter(|it| it.problem.severity == Severity::Problem);
         let problems = problems.count();
         assert!((faults.min(1)..=faults).contains(&problems), "{findings:?}");
     }
@@ -218,7 +223,7 @@ fn a_node_that_is_down_is_one_cause_and_urgent_only_if_clients_notice() {
         panic!("{state:?}")
     };
     assert_eq!(
-        (&*cause.text, cause.is_urgent),
+        (&*cause.problem.text, cause.problem.is_urgent),
         ("broker 3 is not running", false)
     );
     assert_eq!(
@@ -233,7 +238,7 @@ fn a_node_that_is_down_is_one_cause_and_urgent_only_if_clients_notice() {
         panic!("{state:?}")
     };
     assert_eq!(
-        (&*cause.text, cause.is_urgent),
+        (&*cause.problem.text, cause.problem.is_urgent),
         ("brokers 2,3 are not running", true)
     );
     assert_eq!(
@@ -264,7 +269,7 @@ fn without_a_quorum_the_metadata_is_not_taken_at_its_word() {
         state.impact().text,
         "clients can neither read nor write 1 partition (b), and cannot write with acks=all to 1 partition (a)"
     );
-    let causes = explain(&state).into_iter().map(|it| it.text);
+    let causes = explain(&state).into_iter().map(|it| it.problem.text);
     assert_eq!(
         Vec::from_iter(causes),
         ["the quorum is lost, so no controller is active: brokers 2,3 do not answer"]
@@ -282,7 +287,13 @@ fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
             match random.index(5) {
                 0 => fence(&mut state, id as i32),
                 1 => state.brokers[id - 1].standing = Standing::Unreachable("it hangs".to_owned()),
-                2 => state.brokers[id - 1].problems = vec!["its disk is slow".to_owned()],
+                2 => {
+                    state.brokers[id - 1].problems = vec![Problem::new(
+                        Kind::DiskSlow,
+                        Subject::Node,
+                        "its disk is slow",
+                    )]
+                }
                 3 => _ = state.topics[id].partitions[0].in_sync.pop(),
                 _ => state.controllers = Controllers::Inactive(None),
             }
@@ -291,14 +302,14 @@ fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
         for finding in assess(&state) {
             let texts = causes
                 .iter()
-                .flat_map(|it| it.consequences.iter().chain([&it.text]));
+                .flat_map(|it| it.consequences.iter().chain([&it.problem.text]));
             assert_eq!(
-                texts.filter(|it| **it == finding.text).count(),
+                texts.filter(|it| **it == finding.problem.text).count(),
                 1,
                 "seed {seed}: {causes:?}"
             );
         }
-        let is_urgent = causes.iter().any(|it| it.is_urgent);
+        let is_urgent = causes.iter().any(|it| it.problem.is_urgent);
         assert!(
             is_urgent || !state.impact().is_affected,
             "seed {seed}: {state:?}"
@@ -307,16 +318,61 @@ fn every_finding_is_shown_once_and_harm_to_clients_is_urgent() {
 }
 
 #[test]
-fn a_disk_that_refuses_producers_is_a_problem() {
-    for (advice, severity) in [(NO_SPACE, Severity::Problem), ("", Severity::Warning)] {
-        let mut state = cluster(1, Vec::new());
-        state.brokers[0].reported = vec![NodeProblem {
-            is_urgent: true,
-            what: "The disk of /data has a fault.".to_owned(),
-            advice: advice.to_owned(),
-        }];
-        assert_eq!(assess(&state).len(), usize::from(advice == NO_SPACE));
-        let causes = explain(&state).into_iter().map(|it| it.severity);
-        assert_eq!(Vec::from_iter(causes), [severity]);
-    }
+fn equal_problems_of_several_brokers_are_one_line() {
+    let mut state = cluster(3, Vec::new());
+    let report = |state: &mut ClusterState, details: [&str; 3]| {
+        for (broker, detail) in state.brokers.iter_mut().zip(details) {
+            let problem = Problem::new(Kind::DiskLow, Subject::Directory("/a".into()), "low");
+            broker.problems = vec![problem.with_detail(detail)];
+        }
+    };
+    report(&mut state, ["8 GB"; 3]);
+    assert_eq!(lines(&state), ["Warning: brokers 1,2,3: low: 8 GB"]);
+    report(&mut state, ["8 GB", "7 GB", "8 GB"]);
+    state.brokers[2].problems[0].subject = Subject::Directory("/b".into());
+    assert_eq!(
+        lines(&state),
+        ["Warning: brokers 1,2: low", "Warning: broker 3: low: 8 GB"]
+    );
+    assert_eq!(
+        assess(&state)[0].problem.evidence,
+        ["broker 1: 8 GB", "broker 2: 7 GB"]
+    );
+}
+
+#[test]
+fn many_problems_of_a_kind_are_one_cause() {
+    const OWN: usize = 3;
+    let mut state = cluster(1, Vec::new());
+    let deserted =
+        |id: usize| Problem::new(Kind::GroupDeserted, Subject::Group(format!("g{id}")), "");
+    state.brokers[0].problems = (0..OWN).map(deserted).collect();
+    assert_eq!(explain(&state).len(), OWN);
+    state.brokers[0].problems.push(deserted(OWN));
+    let [cause] = &explain(&state)[..] else {
+        panic!("{state:?}")
+    };
+    assert!(
+        cause.problem.text.ends_with("to read: g0, g1, g2, g3"),
+        "{cause:?}"
+    );
+    assert_eq!(cause.consequences.len(), 4);
+}
+
+#[test]
+fn only_a_node_that_fetches_after_the_first_answer_is_proven_to_run() {
+    let answer = |times: [i64; 3]| {
+        let voters = (1..).zip(times).map(|(id, time)| {
+            ReplicaState::default()
+                .with_replica_id(BrokerId(id))
+                .with_last_caught_up_timestamp(time)
+        });
+        let log = PartitionData::default()
+            .with_leader_id(BrokerId(1))
+            .with_current_voters(voters.collect());
+        let topic = TopicData::default().with_partitions(vec![log]);
+        DescribeQuorumResponse::default().with_topics(vec![topic])
+    };
+    let (before, after) = (answer([1000, 900, 900]), answer([3000, 2600, 1400]));
+    assert_eq!(Controllers::heard_between(&before, &after), [1, 2]);
 }

@@ -16,6 +16,7 @@ use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
 use crate::partition::topic_rules::TopicRules;
+use crate::telemetry::problem::Subject;
 use rules::RetentionMode;
 
 mod check;
@@ -229,6 +230,10 @@ impl PartitionManager {
                 let before = offsets();
                 if let Err(error) = partition.expire(now) {
                     ottla_runtime::warn!(partition = %partition.id, %error, "cannot apply retention");
+                    self.note_failed_retention(
+                        Subject::Partition(partition.id.to_string()),
+                        &error,
+                    );
                     partition.suspect(reader.local_start_offset());
                 }
                 if offsets() != before {
@@ -238,6 +243,7 @@ impl PartitionManager {
         }
         if let Err(error) = self.logs().release(&changed) {
             ottla_runtime::error!(%error, "cannot checkpoint log start offsets: expired segments are not deleted");
+            self.note_failed_retention(Subject::Node, &error);
         }
     }
 

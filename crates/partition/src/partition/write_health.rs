@@ -166,6 +166,13 @@ impl Partition {
         self.context().request_check();
     }
 
+    /// Whether its log has just refused a write although the disk has space, and has not failed for good.
+    pub(super) fn is_unwritable(&self) -> bool {
+        let refused = *lock(&self.replication.refused_write);
+        refused.is_some_and(|it| !it.is_for_space && self.context().now() < it.at + RECOVERY_TIME)
+            && self.log.failure().is_none()
+    }
+
     fn write_position(&self) -> (LeaderEpoch, Offset) {
         (self.leader_epoch(), self.reader().log_end_offset())
     }

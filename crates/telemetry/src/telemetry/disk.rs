@@ -6,19 +6,36 @@ use std::path::{Path, PathBuf};
 use rustix::fs::statvfs;
 
 use super::Collect;
+use super::events::words::size;
 use super::page::Page;
+use super::problem::{Kind, Problem, Problems, Subject};
 use super::sample::LogDirSample;
+use crate::config::BrokerConfig;
+
+/// A disk with less free space than this share is almost full.
+const LOW: f64 = 0.1;
 
 /// Queries the file systems at each scrape.
 #[derive(Debug)]
 pub struct DiskMetrics {
     dirs: Vec<PathBuf>,
+    /// The directory of the metadata log, if it is none of the others. It has no series, but can have a problem.
+    metadata_dir: Option<PathBuf>,
 }
 
 impl DiskMetrics {
     /// Metrics for these data directories.
     pub fn new(dirs: Vec<PathBuf>) -> Self {
-        Self { dirs }
+        Self {
+            dirs,
+            metadata_dir: None,
+        }
+    }
+
+    pub(super) fn of(config: &BrokerConfig) -> Self {
+        let dirs = config.log_dirs();
+        let metadata_dir = Some(config.metadata_log_dir()).filter(|it| !dirs.contains(it));
+        Self { dirs, metadata_dir }
     }
 }
 
@@ -43,6 +60,26 @@ impl Space {
             total: space.f_blocks.saturating_mul(space.f_frsize),
         })
     }
+
+    /// How much is used and free, in words.
+    #[doc(hidden)]
+    pub fn in_words(self) -> String {
+        let [free, total] = [self.free, self.total].map(|bytes| bytes as f64);
+        let used = 100.0 * (1.0 - free / total.max(1.0));
+        format!(
+            "{used:.0} % are used, and {} of {} are free",
+            size(free),
+            size(total)
+        )
+    }
+
+    fn problem(self, dir: &Path) -> Option<Problem> {
+        ((self.free as f64) < self.total as f64 * LOW).then(|| {
+            let path = dir.display().to_string();
+            let text = format!("the disk of {path} is almost full");
+            Problem::new(Kind::DiskLow, Subject::Directory(path), text).with_detail(self.in_words())
+        })
+    }
 }
 
 /// Directories that do not exist (yet) have no series.
@@ -58,6 +95,11 @@ impl Collect for DiskMetrics {
             sample.write(page);
         }
     }
+
+    fn find_problems(&self, found: &mut Problems) {
+        let dirs = self.dirs.iter().chain(&self.metadata_dir);
+        found.extend(dirs.filter_map(|dir| Space::of(dir).ok()?.problem(dir)));
+    }
 }
 
 #[cfg(test)]
@@ -65,6 +107,16 @@ mod tests {
     use super::*;
     use ottla_protocol::ids::Timestamp;
     use std::time::Duration;
+
+    #[test]
+    fn a_disk_is_almost_full_above_nine_tenths() {
+        let line = |free| Some(Space { free, total: 100 }.problem(Path::new("/a"))?.line());
+        assert_eq!(line(10), None);
+        assert_eq!(
+            line(8).unwrap(),
+            "the disk of /a is almost full: 92 % are used, and 8 B of 100 B are free"
+        );
+    }
 
     #[test]
     fn only_existing_directories_have_series() {

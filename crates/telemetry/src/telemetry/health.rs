@@ -1,9 +1,10 @@
-//! Liveness and readiness: `/livez` and `/readyz`.
+//! Liveness and readiness: `/livez` and `/readyz`. A check that fails is also in the list of problems.
 
 use std::fmt;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::problem::{Kind, Problem, Problems, Subject};
 use crate::lock::lock;
 
 /// The result of a check: passed, or the reason why not.
@@ -100,6 +101,39 @@ impl Health {
             .filter_map(|(name, verdict)| Some((name, verdict.err()?)))
             .collect()
     }
+
+    pub(super) fn find_problems(&self, found: &mut Problems) {
+        for (checks, is_for_readiness) in [(&self.checks, true), (&self.warnings, false)] {
+            for (name, verdict) in run(checks) {
+                if let Err(reason) = verdict
+                    && let Some((kind, text)) = meaning(name, is_for_readiness)
+                {
+                    found.add(Problem::new(kind, Subject::Node, text).with_detail(reason));
+                }
+            }
+        }
+    }
+}
+
+/// What it means that the check with this name fails. `None` if a collector reports that with its subject.
+fn meaning(check: &str, is_for_readiness: bool) -> Option<(Kind, &'static str)> {
+    Some(match check {
+        "disks" | "replicas" => return None,
+        _ if is_for_readiness => (Kind::NotReady, "it is not ready"),
+        "controllers" | "quorum" => (Kind::CutOff, "it does not hear from the controllers"),
+        "partitions" => (Kind::PartitionsOffline, "partitions are offline"),
+        "metadata" => (Kind::MetadataDamaged, "it deletes no records"),
+        "groups" => (Kind::CoordinatorFailed, "consumer groups cannot be served"),
+        "share groups" => (
+            Kind::CoordinatorFailed,
+            "the progress of share groups cannot be stored",
+        ),
+        "transactions" => (Kind::CoordinatorFailed, "transactions cannot be served"),
+        "tiered storage" => (Kind::TierFailing, "tiered storage has a problem"),
+        "mirrors" => (Kind::MirrorFailing, "not everything is mirrored"),
+        "schema-registry" => (Kind::RegistryFailing, "schemas cannot be registered"),
+        _ => (Kind::Other, "a health check fails"),
+    })
 }
 
 fn run(checks: &Mutex<Vec<(&'static str, Check)>>) -> Vec<(&'static str, Verdict)> {

@@ -17,6 +17,7 @@ use ottla_protocol::ids::Timestamp;
 
 use super::catalogue::{Kind, Metric, Name, PrivateName};
 use super::histogram::Quantiles;
+use super::limit::WrittenLimit;
 pub(crate) use pieces::Pieces;
 use registry::{Registry, Sample};
 use series::SeriesTable;
@@ -49,6 +50,8 @@ pub struct Page {
     registry: Registry,
     /// The series that are not in the registry.
     table: SeriesTable,
+    /// The limits that were written, for the list of problems.
+    pub(super) limits: Vec<WrittenLimit>,
 }
 
 /// Labels with their values, already formatted.
@@ -88,6 +91,7 @@ impl Page {
             partitions,
             registry: Registry::new(),
             table: SeriesTable::new(),
+            limits: Vec::new(),
         }
     }
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 use metrics_process::collector::{self, Metrics};
 use tokio::runtime::Handle;
 
-use super::Collect;
 use super::catalogue::Name;
 use super::page::Page;
+use super::problem::Problems;
 use super::rate::Rates;
+use super::{Collect, LimitUsage};
 use crate::platform;
 
 /// Queries the operating system at each scrape.
@@ -29,6 +30,14 @@ impl Collect for ProcessMetrics {
             let idle = self.idle_fraction(page.monotonic, &runtime);
             page.float(Name::NetworkIdle, &[], idle);
             page.float(Name::HandlerIdle, &[], idle);
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        let process = collector::collect();
+        if let Some((open, max)) = process.open_fds.zip(process.max_fds) {
+            let [used, capacity] = [open, max].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
+            found.add_limits(|page| LimitUsage { used, capacity }.write("open_files", page));
         }
     }
 }

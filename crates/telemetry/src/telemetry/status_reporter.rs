@@ -37,12 +37,20 @@ impl StatusReporter {
     /// `None` while the broker starts or stops.
     pub async fn report(&self, request: OttlaStatusRequest) -> Option<OttlaStatusResponse> {
         let make = Arc::clone(self.make.get()?);
+        self.in_turn(move || make(&request)).await?
+    }
+
+    /// Runs `work` as one of the reports. `None` if the broker stops.
+    pub async fn in_turn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         let turn = Arc::clone(&self.turns).acquire_owned().await;
         let report = spawn::blocking(move || {
             // Held until the report is complete, even if the other broker has disconnected.
             let _turn = turn;
-            make(&request)
+            work()
         });
-        report.await.ok()?
+        report.await.ok()
     }
 }

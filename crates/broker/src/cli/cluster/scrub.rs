@@ -79,7 +79,7 @@ pub(super) async fn run(client: &Client, starts: bool, json: bool) -> Result<Exi
 }
 
 /// The report of a broker, after it has begun a pass if `starts_scrub`.
-pub(super) async fn ask(
+async fn ask(
     client: &Client,
     id: i32,
     starts_scrub: bool,

@@ -1,50 +1,42 @@
 //! `ottla cluster status`: brokers, controllers, and what is wrong with them or with partitions. It finds out the state of
-//! the cluster with Kafka's own requests, and asks Ottla's brokers for damaged replicas; `cluster_health` has the verdict.
+//! the cluster with Kafka's own requests, and asks Ottla's brokers for their problems; `cluster_health` has the verdict.
 
 use std::collections::{BTreeMap, HashMap};
-use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_status::{NodeProblem, OttlaStatusRequest};
 use ottla_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataResponse,
 };
-use ottla_storage::TailKind;
 use serde_json::{Value, json};
 
-use super::layout::{self, Layout};
-use super::scrub;
+use super::layout::Layout;
 use super::throttle::Throttle;
 use crate::cli::configs::{self, BROKER, TOPIC};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
-use crate::cli::printable::printable;
 use crate::cli::table::Table;
 use crate::client::{Client, ClientError, Move, check};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
-    BrokerState, Cause, ClusterState, Controllers, DefaultReplicas, KeptTails, PartitionState,
-    Severity, Standing, TopicState, assess, explain, replica_counts,
+    BrokerState, ClusterState, Controllers, DefaultReplicas, PartitionState, Standing, TopicState,
+    replica_counts,
 };
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
-use crate::partition::kept_tail::LISTING;
+use brokers::{Report, is_not_allowed};
+
+mod brokers;
+mod output;
 
 /// How long the active controller may take to answer. Brokers hold the request while there is none.
 const QUORUM_LIMIT: Duration = Duration::from_secs(10);
-/// How long a broker may take to say what only it can see.
-const REPORT_LIMIT: Duration = Duration::from_secs(3);
-/// Number of consequences that the text lists under a cause.
-const CONSEQUENCES: usize = 10;
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 struct Status {
     cluster: ClusterState,
     brokers: Table,
-    has_stale_throttles: bool,
-    /// What brokers have told the others about their disks.
-    slow_brokers: BTreeMap<i32, String>,
 }
 
 pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandError> {
@@ -56,31 +48,53 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     let mut status = Status {
         cluster: ClusterState::default(),
         brokers: Table::new(false, columns),
-        has_stale_throttles: false,
-        slow_brokers: BTreeMap::new(),
     };
-    let quorum = describe_quorum(client, &metadata).await;
+    let running = Vec::from_iter(metadata.brokers.iter().map(|broker| broker.node_id.0));
+    let reports = join_all(running.iter().map(|id| brokers::ask(client, *id)));
+    let (quorum, reports) = tokio::join!(describe_quorum(client, &metadata), reports);
+    let mut reports: BTreeMap<_, _> = running.into_iter().zip(reports).collect();
     let refusal = quorum.as_ref().err().and_then(ClientError::code);
     status.cluster.is_hidden = refusal == Some(ResponseError::ClusterAuthorizationFailed);
     status.cluster.controllers = match status.allowed(quorum, "the controllers") {
         Ok(Some(quorum)) => Controllers::of(&quorum),
         Ok(None) => Controllers::Unchecked,
+        // That no broker could be asked says nothing about the controllers.
+        Err(error @ (ClientError::Connect { .. } | ClientError::Closed { .. })) => {
+            (status.cluster.unchecked).push(format!("the controllers: {error}"));
+            Controllers::Unchecked
+        }
         Err(error) => Controllers::Inactive(Some(error.to_string())),
     };
+    status
+        .find_wrong_addresses(client, &metadata, &mut reports)
+        .await?;
     let mut moves = Vec::new();
     if !matches!(status.cluster.controllers, Controllers::Inactive(_)) {
-        let running = client.running_moves().await;
-        moves = (status.allowed(running, "moves of replicas")?).unwrap_or_default();
-        status.has_stale_throttles =
-            moves.is_empty() && Throttle::find(client, &layout).await?.is_set();
+        let is_reached =
+            |report: &Report| matches!(report.standing, Standing::Running | Standing::Cordoned);
+        let are_all_reached = reports.values().all(is_reached);
+        // The question goes through any one of the advertised addresses.
+        if reports.values().any(is_reached) {
+            let running = client.running_moves().await;
+            match status.allowed(running, "moves of replicas") {
+                Ok(running) => moves = running.unwrap_or_default(),
+                Err(error) if are_all_reached => return Err(error.into()),
+                Err(_) => {}
+            }
+        }
+        status.cluster.has_stale_throttles =
+            are_all_reached && moves.is_empty() && Throttle::find(client, &layout).await?.is_set();
     }
     status.cluster.moving = moves.len();
     status.cluster.topics = topics(&layout, &moves);
-    status.add_brokers(client, &metadata, &layout).await?;
+    status.add_brokers(client, &metadata, reports).await?;
     status.add_topic_configs(client).await?;
-    Ok(match status.print(metadata.cluster_id.as_deref(), json)? {
-        true => Exit::Success,
-        false => Exit::Failure,
+    let cluster_id = metadata.cluster_id.as_deref();
+    let is_healthy = output::print(&status.cluster, &status.brokers, cluster_id, json)?;
+    Ok(if is_healthy {
+        Exit::Success
+    } else {
+        Exit::Failure
     })
 }
 
@@ -141,10 +155,7 @@ impl Status {
         what: &str,
     ) -> Result<Option<T>, ClientError> {
         match answer {
-            Err(error)
-                if matches!(error, ClientError::Unsupported { .. })
-                    || error.code() == Some(ResponseError::ClusterAuthorizationFailed) =>
-            {
+            Err(error) if is_not_allowed(&error) => {
                 self.cluster.unchecked.push(format!("{what}: {error}"));
                 Ok(None)
             }
@@ -152,11 +163,58 @@ impl Status {
         }
     }
 
+    /// An address that cannot be reached is wrong if its broker is proven to run: it answers as the bootstrap server, or the
+    /// active controller still hears from it. Otherwise the broker may just have died.
+    async fn find_wrong_addresses(
+        &self,
+        client: &Client,
+        metadata: &MetadataResponse,
+        reports: &mut BTreeMap<i32, Report>,
+    ) -> Result<(), ClientError> {
+        if !reports.values().any(|report| report.is_unconnected) {
+            return Ok(());
+        }
+        let bootstrap = client.any().await?;
+        let asked = brokers::bootstrap_broker(&bootstrap, metadata).await;
+        let mut running = Vec::from_iter(asked);
+        if reports
+            .iter()
+            .any(|(id, it)| it.is_unconnected && asked != Some(*id))
+            && matches!(self.cluster.controllers, Controllers::Active(_))
+        {
+            let ask = async || {
+                bootstrap
+                    .send(&Controllers::request(), 2, QUORUM_LIMIT)
+                    .ok()?
+                    .await
+                    .ok()
+            };
+            let before = ask().await;
+            tokio::time::sleep(Controllers::PROOF_OF_LIFE).await;
+            if let Some((before, after)) = before.zip(ask().await) {
+                running.extend(Controllers::heard_between(&before, &after));
+            }
+        }
+        for (id, report) in reports.iter_mut().filter(|(_, it)| it.is_unconnected) {
+            if let Standing::Unreachable(error) = &report.standing
+                && running.contains(id)
+            {
+                // The later sentences of the error guess at the cause.
+                let reason = error.split(". ").next().unwrap_or_default();
+                report.standing = Standing::Misdirected(reason.to_owned());
+                if asked == Some(*id) {
+                    let _unless_older = report.add_list(&bootstrap, *id).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn add_brokers(
         &mut self,
         client: &Client,
         metadata: &MetadataResponse,
-        layout: &Layout,
+        mut reports: BTreeMap<i32, Report>,
     ) -> Result<(), ClientError> {
         // Address and rack.
         let mut brokers = BTreeMap::<i32, (Value, Value)>::new();
@@ -180,16 +238,23 @@ impl Status {
         for id in counts.keys() {
             brokers.entry(*id).or_default();
         }
+        let mut absent = BTreeMap::new();
         for (id, (address, rack)) in brokers {
-            let mut broker = BrokerState {
-                id,
+            let report = reports.remove(&id).unwrap_or_else(|| Report {
                 standing: Standing::Down,
+                ..Report::default()
+            });
+            absent.extend(report.absent);
+            for what in report.unchecked {
+                if !self.cluster.unchecked.contains(&what) {
+                    self.cluster.unchecked.push(what);
+                }
+            }
+            let broker = BrokerState {
+                id,
+                standing: report.standing,
                 address: address.as_str().map(str::to_owned),
-                ..BrokerState::default()
-            };
-            let bytes = match layout.is_running(id) {
-                true => self.ask_broker(client, &mut broker).await,
-                false => None,
+                problems: report.problems,
             };
             let [replicas, leaders] = counts.get(&id).copied().unwrap_or_default();
             self.brokers.row([
@@ -199,11 +264,11 @@ impl Status {
                 broker.standing.word().into(),
                 replicas.into(),
                 leaders.into(),
-                json!(bytes),
+                json!(report.bytes),
             ]);
             self.cluster.brokers.push(broker);
         }
-        (self.cluster).explain_absences(std::mem::take(&mut self.slow_brokers));
+        self.cluster.explain_absences(absent);
         if self.cluster.brokers.len() > 1
             && let Err(error) = self.add_default_replicas(client).await
         {
@@ -211,53 +276,6 @@ impl Status {
             self.cluster.unchecked.push(what);
         }
         Ok(())
-    }
-
-    /// Find out the state of a broker that the controllers count as running. Returns the size of its replicas.
-    async fn ask_broker(&mut self, client: &Client, broker: &mut BrokerState) -> Option<u64> {
-        let id = broker.id;
-        broker.standing = Standing::Running;
-        let dirs = layout::log_dirs(client, id, true).await;
-        let dirs = match self.allowed(dirs, "disks") {
-            Ok(dirs) => dirs?,
-            Err(error) => {
-                broker.standing = Standing::Unreachable(error.to_string());
-                return None;
-            }
-        };
-        let offline = dirs.iter().filter(|dir| dir.error_code != 0);
-        broker.offline_dirs = offline.map(|dir| dir.log_dir.clone()).collect();
-        match kept_tails(client, id).await {
-            Ok(tails) => broker.kept_tails = tails,
-            Err(error) => {
-                (self.cluster.unchecked).push(format!("truncations on broker {id}: {error}"));
-            }
-        }
-        match scrub::ask(client, id, false).await {
-            Ok(health) => {
-                (broker.problems, broker.warnings) = (health.problems, health.warnings);
-                let reports = health.slow_brokers.into_iter();
-                (self.slow_brokers).extend(reports.map(|it| (it.broker_id.0, it.problem)));
-            }
-            // Apache Kafka and earlier releases do not look for damage.
-            Err(ClientError::Unsupported { .. }) => {}
-            Err(error) => {
-                (self.cluster.unchecked).push(format!("replicas of broker {id}: {error}"))
-            }
-        }
-        match urgent_problems(client, broker).await {
-            Ok(problems) => broker.reported = problems,
-            Err(ClientError::Unsupported { .. }) => {}
-            Err(error) => {
-                (self.cluster.unchecked).push(format!("disk space of broker {id}: {error}"))
-            }
-        }
-        if layout::are_cordoned(&dirs) {
-            broker.standing = Standing::Cordoned;
-        }
-        let mut total = 0;
-        layout::sizes(&dirs, &mut |_, bytes| total += bytes);
-        Some(total)
     }
 
     /// Each broker knows only its own configs.
@@ -292,125 +310,4 @@ impl Status {
         }
         Ok(())
     }
-
-    /// Returns whether the cluster is healthy.
-    fn print(&self, cluster_id: Option<&str>, json: bool) -> std::io::Result<bool> {
-        let mut controllers = Table::new(false, &["controller", "address", "state", "lag"]);
-        if let Controllers::Active(voters) = &self.cluster.controllers {
-            for voter in voters {
-                let (address, lag) = (json!(voter.address), json!(voter.lag));
-                controllers.row([voter.id.into(), address, voter.word().into(), lag]);
-            }
-        }
-        let (mut problems, mut warnings, mut notes) = (Vec::new(), Vec::new(), Vec::new());
-        for finding in assess(&self.cluster) {
-            match finding.severity {
-                Severity::Problem => problems.push(finding.text),
-                Severity::Warning => warnings.push(finding.text),
-                Severity::Unknown | Severity::Note => notes.push(finding.text),
-            }
-        }
-        let stale_throttles = self.has_stale_throttles.then_some(
-            "throttles of finished moves are left: run the interrupted command again to complete it; `ottla cluster rebalance --cancel` only removes them",
-        );
-        notes.extend(stale_throttles.map(str::to_owned));
-        let (impact, causes) = (self.cluster.impact(), explain(&self.cluster));
-        let is_healthy = problems.is_empty();
-        if json {
-            let object = json!({
-                "clusterId": cluster_id,
-                "healthy": is_healthy,
-                "clientsAffected": (impact.is_affected || !self.cluster.is_hidden).then_some(impact.is_affected),
-                "impact": impact.text,
-                "causes": causes.iter().map(object_of).collect::<Vec<_>>(),
-                "brokers": self.brokers.objects(),
-                "controllers": controllers.objects(),
-                "problems": problems,
-                "warnings": warnings,
-                "notes": notes,
-            });
-            return writeln!(stdout(), "{object}").map(|()| is_healthy);
-        }
-        let mut text = format!("{}\n\n", printable(&impact.text));
-        for table in [&self.brokers, &controllers] {
-            if !table.is_empty() {
-                text += &format!("{}\n", table.text(stdout().is_terminal()));
-            }
-        }
-        text.extend(causes.iter().map(lines_of));
-        text.extend(stale_throttles.map(|what| format!("note: {what}\n")));
-        let state = if is_healthy { "healthy" } else { "unhealthy" };
-        let id = printable(cluster_id.unwrap_or("-"));
-        writeln!(stdout(), "{text}cluster {id} is {state}").map(|()| is_healthy)
-    }
-}
-
-fn object_of(cause: &Cause) -> Value {
-    json!({
-        "cause": cause.text,
-        "urgent": cause.is_urgent,
-        "next": cause.advice,
-        "consequences": cause.consequences,
-    })
-}
-
-/// A cause with its consequences under it, and the next step.
-fn lines_of(cause: &Cause) -> String {
-    let kind = match cause.severity {
-        Severity::Problem => "problem",
-        Severity::Warning => "warning",
-        Severity::Unknown | Severity::Note => "note",
-    };
-    let mut lines = vec![format!("{kind}: {}", cause.text)];
-    if !cause.effect.is_empty() {
-        lines.push(format!("  effect: {}", cause.effect));
-    }
-    let listed = cause.consequences.iter().take(CONSEQUENCES);
-    lines.extend(listed.map(|it| format!("  - {it}")));
-    if let more @ 1.. = cause.consequences.len().saturating_sub(CONSEQUENCES) {
-        lines.push(format!("  - and {more} more, which --json lists"));
-    }
-    if !cause.advice.is_empty() {
-        lines.push(format!("  next: {}", cause.advice));
-    }
-    printable(&(lines.join("\n") + "\n")).into_owned()
-}
-
-/// What else a broker knows of that its clients may notice, such as a full disk. Only Ottla tells it.
-async fn urgent_problems(
-    client: &Client,
-    broker: &BrokerState,
-) -> Result<Vec<NodeProblem>, ClientError> {
-    let request = OttlaStatusRequest {
-        node: true,
-        ..Default::default()
-    };
-    let connection = client.open(broker.id.into()).await?;
-    let mut problems = connection
-        .send(&request, 0, REPORT_LIMIT)?
-        .await?
-        .node
-        .unwrap_or_default()
-        .problems;
-    let is_known = |what: &str| {
-        broker
-            .problems
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(what.trim_end_matches('.')))
-    };
-    problems.retain(|it| it.is_urgent && !is_known(&it.what));
-    Ok(problems)
-}
-
-/// The replicas of a broker that have kept truncated records in files. Apache Kafka lists none.
-async fn kept_tails(client: &Client, id: i32) -> Result<Vec<KeptTails>, ClientError> {
-    let connection = client.open(id.into()).await?;
-    let listed = configs::describe(&connection, TOPIC, &[LISTING.to_owned()], &[]).await?;
-    let entries = listed.iter().flat_map(|result| &result.configs);
-    let tails = entries.filter_map(|entry| {
-        let mut kinds = [TailKind::Committed, TailKind::Doubtful].into_iter();
-        let kind = kinds.find(|kind| entry.value.as_deref() == Some(kind.suffix().as_str()))?;
-        Some((entry.name.to_string(), kind))
-    });
-    Ok(KeptTails::of(&tails.collect::<Vec<_>>()))
 }

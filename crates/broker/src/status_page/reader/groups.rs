@@ -1,10 +1,10 @@
 //! The groups that this broker coordinates, for its report.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_status::{
-    GroupStatus, MemberStatus, NodeProblem, OffsetStatus, OttlaStatusRequest, ShardStatus,
+    GroupStatus, MemberStatus, OffsetStatus, OttlaStatusRequest, ShardStatus,
 };
 use ottla_protocol::ids::Offset;
 
@@ -13,26 +13,26 @@ use crate::computation::spawn;
 use crate::coordinator::group::group_type::GroupType;
 use crate::coordinator::group::lag::{GroupLags, PartitionLag, sample_shards};
 use crate::coordinator::group::sample::GroupView;
+use crate::status_page::group_troubles::is_stuck;
 use crate::status_page::history::SAMPLES;
-use crate::status_page::problems::is_stuck;
 use crate::status_page::stalls::{MAX_POSITIONS, Position};
 use crate::status_page::table::ROWS;
-use crate::status_page::units::{counted, to_i64};
+use crate::status_page::units::to_i64;
 
 /// Maximum number of stuck groups whose logs are read to tell how long they are behind.
 const MAX_STUCK: usize = 20;
 
 impl Reader<'_> {
-    /// The shards that answer in time, with the groups that `request` wants. The problems of groups whose members it
-    /// wants are added to `problems`, and the offsets with records after them to `waiting`.
+    /// The shards that answer in time, with the groups that `request` wants. Each of these groups is passed to `each`, and
+    /// the offsets with records after them are added to `waiting`.
     ///
     /// Unless it wants the members, the `offsets` of a group are those at which it is stalled.
     pub(super) fn shards(
         &self,
         request: &OttlaStatusRequest,
         budget: &mut ByteBudget,
-        problems: &mut Vec<NodeProblem>,
         waiting: &mut Vec<(Position, bool)>,
+        each: &mut dyn FnMut(&GroupView),
     ) -> Vec<ShardStatus> {
         let detailed = request.detailed_groups.iter().take(ROWS);
         let detailed: HashSet<_> = detailed.map(String::as_str).collect();
@@ -78,8 +78,8 @@ impl Reader<'_> {
                 }
                 if is_detailed && request.members {
                     self.add_members(&view, &mut lags, &mut group, budget);
-                    problems.extend(missed_offsets(&self.broker.leaders().missed_by(&view)));
                 }
+                each(&view);
                 groups.push(group);
             }
             // A shard with only some of its groups would pass for complete.
@@ -88,6 +88,21 @@ impl Reader<'_> {
             }
         }
         shards
+    }
+
+    /// The groups of [`Self::shards`], for this broker itself.
+    pub(in crate::status_page) fn own_groups(
+        &self,
+        request: &OttlaStatusRequest,
+        each: &mut dyn FnMut(&GroupView),
+    ) -> Vec<GroupStatus> {
+        let shards = self.shards(
+            request,
+            &mut ByteBudget::of(usize::MAX),
+            &mut Vec::new(),
+            each,
+        );
+        shards.into_iter().flat_map(|shard| shard.groups).collect()
     }
 
     fn is_stuck(&self, group: &GroupStatus) -> bool {
@@ -216,7 +231,7 @@ impl Reader<'_> {
         };
         let budget = &mut ByteBudget::of(usize::MAX);
         let mut waiting = Vec::new();
-        let shards = self.shards(&request, budget, &mut Vec::new(), &mut waiting);
+        let shards = self.shards(&request, budget, &mut waiting, &mut |_| {});
         (self.history.lock().stalls).sample(self.broker.clock().monotonic(), waiting);
         let mut is_complete = shards.len() >= self.broker.groups().led_shards().len();
         let mut lags = HashMap::new();
@@ -229,24 +244,6 @@ impl Reader<'_> {
         }
         (lags, is_complete)
     }
-}
-
-/// The problem of a group that has missed this many offsets in each topic.
-fn missed_offsets(missed: &BTreeMap<Arc<str>, i64>) -> Option<NodeProblem> {
-    let topics = missed.iter().take(ROWS).map(|(topic, offsets)| {
-        format!(
-            "{} of {topic}",
-            counted(offsets.unsigned_abs(), "offset", "offsets")
-        )
-    });
-    let topics = topics.collect::<Vec<_>>().join(", ");
-    (!missed.is_empty()).then(|| NodeProblem {
-        is_urgent: false,
-        what: format!("This group has missed {topics}. Retention or DeleteRecords has overtaken its committed offset."),
-        advice: "Its consumers continue where auto.offset.reset says, which by default skips all remaining records too. \
-                 To read those, stop the consumers and use ottla group reset-offsets."
-            .to_owned(),
-    })
 }
 
 /// Also returns its offsets that have records after them.

@@ -78,14 +78,8 @@ fn group_config(settings: &GroupSettings, share: &ShareSettings) -> GroupConfig 
 impl GroupCoordinator {
     /// Adds the series of the limits on the memory of groups.
     pub fn write_limits(&self, page: &mut Page) {
-        self.limits
-            .members
-            .usage()
-            .write("group_members_bytes", page);
-        self.limits
-            .offsets
-            .usage()
-            .write("group_offsets_bytes", page);
+        self.limits.members.write("group_members_bytes", page);
+        self.limits.offsets.write("group_offsets_bytes", page);
     }
 
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.

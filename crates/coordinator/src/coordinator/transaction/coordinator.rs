@@ -84,13 +84,9 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     /// Adds the series of the limits on the memory of transactions.
     pub fn write_limits(&self, page: &mut Page) {
-        self.limits
-            .ids
-            .usage()
-            .write("transactional_ids_bytes", page);
+        self.limits.ids.write("transactional_ids_bytes", page);
         self.limits
             .partitions
-            .usage()
             .write("transaction_partitions_bytes", page);
     }
 

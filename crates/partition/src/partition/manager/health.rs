@@ -1,27 +1,33 @@
-//! What is wrong with the replicas, the disks and the clock of this broker. `ottla cluster status`, the status page and the metrics all
-//! take it from here.
+//! What is wrong with the replicas, the disks and the clock of this broker, for its list of problems and its metrics.
 
+use std::fmt::Display;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use ottla_protocol::ids::TopicPartition;
 use ottla_storage::scrub::Damage;
 
 use super::PartitionManager;
+use crate::cluster_health::{KeptTails, offline_directory};
 use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::cluster_clock::ClusterClock;
 use crate::partition::damage::Outlook;
-use crate::partition::disk_health::DiskHealth;
+use crate::partition::disk_health::{Ailment, DiskHealth};
+use crate::partition::log_dirs::LogDirState;
 use crate::partition::replica_context::ReplicaContext;
+use crate::telemetry::disk::Space;
+use crate::telemetry::events::words::first_of;
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 
-/// Number of damaged replicas that are described.
+/// Number of replicas that are named.
 const LISTED: usize = 10;
 
 /// The state of this broker's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaHealth {
-    /// Each begins in lower case, and has no full stop.
+    /// For version 0 of OttlaHealth. Each begins in lower case, and has no full stop.
     pub problems: Vec<String>,
     pub damaged: usize,
     pub mended_segments: u64,
@@ -52,26 +58,123 @@ impl PartitionManager {
 
     /// This needs no disk.
     pub fn replica_health(&self) -> ReplicaHealth {
-        let suspects = self.suspect_replicas().into_iter();
-        let damaged = suspects.map(|partition| (partition.id.clone(), partition.damage()));
-        let damaged: Vec<_> = damaged.filter(|(_, damage)| !damage.is_empty()).collect();
-        let listed = damaged.iter().take(LISTED);
-        let mut problems: Vec<_> = listed.map(|(id, damage)| describe(id, damage)).collect();
-        if damaged.len() > LISTED {
-            problems.push(format!(
-                "{} more replicas are damaged",
-                damaged.len() - LISTED
-            ));
+        let mut damaged = self.damaged_replicas();
+        let count = damaged.len();
+        damaged.truncate(LISTED);
+        let mut problems: Vec<_> = damaged.iter().map(Problem::line).collect();
+        if count > LISTED {
+            problems.push(format!("{} more replicas are damaged", count - LISTED));
         }
-        problems.extend(lock(&self.disk_health).problem());
-        let clock_error_ms = self.cluster_clock.error_ms();
-        problems.extend(clock_error_ms.map(describe_clock));
+        problems.extend(self.disk_and_clock().map(|problem| problem.line()));
         ReplicaHealth {
             problems,
-            damaged: damaged.len(),
+            damaged: count,
             mended_segments: self.replicas.mended_segments.load(Ordering::Relaxed),
-            clock_error_ms,
+            clock_error_ms: self.cluster_clock.error_ms(),
         }
+    }
+
+    /// Add what is wrong with the data directories, the replicas and the clock.
+    #[doc(hidden)]
+    pub fn find_problems(&self, found: &mut Problems) {
+        if !self.is_loaded() {
+            let text = "the broker is still opening its logs";
+            found.add(Problem::new(Kind::Loading, Subject::Node, text));
+        }
+        for (dir, state) in self.dirs().states() {
+            let path = dir.display().to_string();
+            match state {
+                LogDirState::Available => {}
+                LogDirState::Failed => found.add(offline_directory(&path)),
+                LogDirState::Full => {
+                    let text = format!("the disk of {path} is full");
+                    let space = Space::of(dir).map(Space::in_words).unwrap_or_default();
+                    let problem = Problem::new(Kind::DiskFull, Subject::Directory(path), text);
+                    found.add(problem.with_detail(space));
+                }
+            }
+        }
+        for dir in self.dirs().with_lost_records() {
+            let path = dir.display().to_string();
+            let text =
+                format!("the data directory {path} was damaged, and may lack acknowledged records");
+            found.add(Problem::new(
+                Kind::RecordsLost,
+                Subject::Directory(path),
+                text,
+            ));
+        }
+        found.extend(self.removed_records().iter().map(KeptTails::problem));
+        found.extend(self.damaged_replicas());
+        found.extend(self.unwritable_replicas());
+        found.extend(self.disk_and_clock());
+    }
+
+    /// List a failure until the next retention check has had its turn.
+    pub(crate) fn note_failed_retention(&self, subject: Subject, error: &dyn Display) {
+        let text = match &subject {
+            Subject::Partition(name) => format!("expired records of {name} are not deleted"),
+            _ => "expired records are not deleted".to_owned(),
+        };
+        let problem = Problem::new(Kind::RetentionFailing, subject, text);
+        let interval = self.config.get("log.retention.check.interval.ms");
+        let interval = Duration::from_millis(interval.and_then(|it| it.parse().ok()).unwrap_or(0));
+        let lasts = interval.saturating_add(Duration::from_secs(60));
+        (self.telemetry.recent_problems).note(problem.with_detail(error.to_string()), lasts);
+    }
+
+    /// The replicas that have kept truncated records in files.
+    #[doc(hidden)]
+    pub fn removed_records(&self) -> Vec<KeptTails> {
+        let tails = self.kept_tails().into_iter();
+        KeptTails::of(&Vec::from_iter(
+            tails.map(|(id, kind)| (id.to_string(), kind)),
+        ))
+    }
+
+    fn damaged_replicas(&self) -> Vec<Problem> {
+        let suspects = self.suspect_replicas().into_iter();
+        let damaged = suspects.filter_map(|partition| {
+            let damage = Some(partition.damage()).filter(|it| !it.is_empty())?;
+            let subject = Subject::Partition(partition.id.to_string());
+            Some(Problem::new(
+                Kind::ReplicaDamaged,
+                subject,
+                describe(&partition.id, &damage),
+            ))
+        });
+        damaged.collect()
+    }
+
+    fn unwritable_replicas(&self) -> Option<Problem> {
+        let mut names = Vec::new();
+        for topic in self.topics() {
+            let refusing = topic.partitions().filter(|it| it.is_unwritable());
+            names.extend(refusing.map(|partition| partition.id.to_string()));
+        }
+        names.sort();
+        let problem = Problem::new(
+            Kind::ReplicaUnwritable,
+            Subject::Node,
+            "replicas cannot be written",
+        );
+        (!names.is_empty()).then(|| problem.with_detail(first_of(&names, LISTED)))
+    }
+
+    fn disk_and_clock(&self) -> impl Iterator<Item = Problem> + use<> {
+        let health = lock(&self.disk_health);
+        let sick = (health.ailments()).find_map(|(path, ailment)| Some((path, ailment?)));
+        let disk = sick.zip(health.problem()).map(|((path, ailment), text)| {
+            let kind = if ailment == Ailment::Hung {
+                Kind::DiskHung
+            } else {
+                Kind::DiskSlow
+            };
+            Problem::new(kind, Subject::Directory(path.display().to_string()), text)
+        });
+        let clock = self.cluster_clock.error_ms().map(describe_clock);
+        let clock = clock.map(|text| Problem::new(Kind::ClockWrong, Subject::Node, text));
+        disk.into_iter().chain(clock)
     }
 }
 

@@ -15,7 +15,12 @@ use super::renewal::{self, Overrides, ReloadError, Reread, Source};
 use crate::config::{BrokerConfig, ClientAuth, SecurityProtocol, SslConfig};
 use crate::lock::lock;
 use crate::security::Principal;
+use crate::telemetry::events::words::rough_span;
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Name, Page};
+
+/// A certificate is reported this long before it expires, ms.
+const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;
 
 /// Why a client with a certificate has no principal.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +39,8 @@ pub struct SslContext {
     protocol: SecurityProtocol,
     engine: ArcSwap<SslEngine>,
     source: Mutex<Source>,
+    /// Why the latest certificates are not in use.
+    renewal_failure: Mutex<Option<String>>,
 }
 
 impl fmt::Debug for SslContext {
@@ -61,6 +68,7 @@ impl SslContext {
             protocol,
             engine: ArcSwap::from_pointee(SslEngine::new(&source.config)?),
             source: Mutex::new(source),
+            renewal_failure: Mutex::default(),
         })
     }
 
@@ -111,12 +119,14 @@ impl SslContext {
         match lock(&self.source).renew(config, now, reread, replace) {
             None => {}
             Some(Ok(engine)) => {
+                *lock(&self.renewal_failure) = None;
                 let server = engine.chains.iter().flatten().next();
                 let subject = server.map(|server| server.subject.as_str());
                 let valid = server.map(Certificate::validity);
                 ottla_runtime::info!(listener = %self.listener, subject, valid, "read the certificates again");
             }
             Some(Err(error)) => {
+                *lock(&self.renewal_failure) = Some(error.to_string());
                 ottla_runtime::warn!(listener = %self.listener, "cannot use the new certificates, the previous ones stay in use: {error}");
             }
         }
@@ -141,6 +151,40 @@ impl SslContext {
             }
         }
         expiries
+    }
+
+    pub(super) fn find_problems(&self, found: &mut Problems) {
+        let (listener, now) = (&self.listener, found.now);
+        let problem =
+            |kind, text| Problem::new(kind, Subject::Listener(listener.to_string()), text);
+        let engine = self.engine.load();
+        for (place, certificate) in engine
+            .chains
+            .iter()
+            .flat_map(|chain| chain.iter().enumerate())
+        {
+            // Clients may not need an issuer at the end of the chain.
+            let invalid = if place == 0 {
+                Kind::CertificateInvalid
+            } else {
+                Kind::CertificateExpiring
+            };
+            let (kind, state) = match certificate.not_after.0.saturating_sub(now.0) {
+                ..0 => (invalid, "has expired".to_owned()),
+                _ if !certificate.is_valid_at(now) => (invalid, "is not valid yet".to_owned()),
+                left @ 0..EXPIRY_WARNING_MS => (
+                    Kind::CertificateExpiring,
+                    format!("expires in {}", rough_span(left)),
+                ),
+                _ => continue,
+            };
+            let text = format!("a certificate of listener {listener} {state}");
+            found.add(problem(kind, text).with_detail(&certificate.subject));
+        }
+        if let Some(error) = &*lock(&self.renewal_failure) {
+            let text = format!("listener {listener} cannot use its new certificates");
+            found.add(problem(Kind::CertificateNotRenewed, text).with_detail(error));
+        }
     }
 
     /// The seconds until each certificate expires.

@@ -18,6 +18,7 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{ConfigResource, MetadataImage};
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::shutdown::Shutdown;
+use crate::telemetry::problem::Problems;
 use crate::telemetry::{Collect, Page};
 
 /// Interval between checks for changed files. A changed file is read at the check after the one that finds it.
@@ -200,6 +201,12 @@ impl Collect for SslContexts {
     fn collect(&self, page: &mut Page) {
         for context in &self.contexts {
             context.collect(page);
+        }
+    }
+
+    fn find_problems(&self, found: &mut Problems) {
+        for context in &self.contexts {
+            context.find_problems(found);
         }
     }
 }

@@ -19,7 +19,7 @@ fn cut(text: &str, max: usize) -> Cow<'_, str> {
 }
 
 /// The beginning of a name or value.
-pub(crate) fn shortened(name: &str) -> Cow<'_, str> {
+pub fn shortened(name: &str) -> Cow<'_, str> {
     cut(name, MAX_NAME)
 }
 
@@ -62,6 +62,29 @@ pub fn first_of(items: &[impl Display], most: usize) -> String {
 /// As [`first_of`], for the details of a change.
 pub fn listed(items: &[impl Display]) -> String {
     first_of(items, LISTED)
+}
+
+/// A number of bytes with two or three digits.
+pub fn size(bytes: f64) -> String {
+    let (mut value, mut unit) = (bytes, "B");
+    for larger in ["kB", "MB", "GB", "TB", "PB"] {
+        if value < 999.5 {
+            break;
+        }
+        (value, unit) = (value / 1000.0, larger);
+    }
+    let decimals = usize::from(value < 9.95 && unit != "B");
+    format!("{value:.decimals$} {unit}")
+}
+
+/// A time in its largest unit, rounded down.
+pub fn rough_span(ms: i64) -> String {
+    match ms {
+        ..120_000 => format!("{} s", ms.max(0) / 1000),
+        120_000..7_200_000 => format!("{} min", ms / 60_000),
+        7_200_000..172_800_000 => format!("{} h", ms / 3_600_000),
+        _ => format!("{} days", ms / 86_400_000),
+    }
 }
 
 /// A time in the unit that suits it.

@@ -4,6 +4,8 @@
 
 const IS_FOLLOWING = document.querySelector("[data-follow]") !== null;
 const PERIOD_MS = IS_FOLLOWING ? 1000 : 5000;
+/** A broker that hangs accepts the request, and never answers. */
+const LIMIT_MS = 15000;
 let timer;
 let latest = 0;
 
@@ -34,26 +36,43 @@ function isInUse() {
   return document.getSelection()?.type === "Range" || document.querySelector("[data-follow] details[open]") !== null;
 }
 
+/** The page as it is now, or null. A proxy in front of a broker that is gone answers with a page of its own. */
+async function load() {
+  try {
+    const response = await fetch(location.href, { cache: "no-store", signal: AbortSignal.timeout(LIMIT_MS) });
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    return page.getElementById("stale") ? page : null;
+  } catch {
+    return null;
+  }
+}
+
+/** Says why the page shows old data, or with null that it does not. */
+function markStale(reason) {
+  const notice = document.getElementById("stale");
+  notice.hidden = reason === null;
+  notice.textContent = `${reason ?? ""} This is how it was before.`;
+}
+
 async function update() {
   clearTimeout(timer);
   const number = ++latest;
-  if (!document.hidden && !isInUse()) {
-    let isStale = false;
-    try {
-      const response = await fetch(location.href, { cache: "no-store" });
-      const page = new DOMParser().parseFromString(await response.text(), "text/html");
-      // A later request may have been faster.
-      if (number === latest && !isInUse()) {
-        show(page);
-      }
-    } catch {
-      isStale = true;
+  if (!document.hidden) {
+    const page = await load();
+    // A later request may have been faster.
+    if (number !== latest) {
+      return;
     }
-    document.getElementById("stale").hidden = !isStale;
+    if (page === null) {
+      markStale("The broker does not answer.");
+    } else if (![...document.querySelectorAll("[data-live]")].some((old) => page.getElementById(old.id))) {
+      markStale("What this page shows does not exist any more.");
+    } else if (!isInUse()) {
+      show(page);
+      markStale(null);
+    }
   }
-  if (number === latest) {
-    timer = setTimeout(update, PERIOD_MS);
-  }
+  timer = setTimeout(update, PERIOD_MS);
 }
 
 // Records stay as they are unless they are followed, and a search runs only when it is asked for.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -20,9 +20,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::jwk_set::JwkSet;
 use crate::computation::spawn;
 use crate::config::{BrokerConfig, JwksConfig, JwksUrl, OAuthBearerConfig, StoreConfig};
+use crate::lock::lock;
 use crate::security::http_get::{self, HttpError, Proxies};
 use crate::security::tls::{StoreError, server_verifier, truststore};
 use crate::shutdown::Shutdown;
+use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 
 /// Interval between checks for a changed file.
 const CHECK_FILE_EVERY: Duration = Duration::from_secs(5);
@@ -121,6 +123,29 @@ impl SigningKeys {
         }
     }
 
+    /// Add the listeners whose keys cannot be fetched.
+    #[doc(hidden)]
+    pub fn find_problems(&self, found: &mut Problems) {
+        for (listener, keys) in &self.0 {
+            let Some(error) = lock(&keys.failure).clone() else {
+                continue;
+            };
+            let has_none = keys.current().len() == 0;
+            let effect = if has_none {
+                "no client can log in with OAUTHBEARER"
+            } else {
+                "tokens with new keys are refused"
+            };
+            let text = format!("listener {listener} cannot get its signing keys, so {effect}");
+            let problem = Problem::new(
+                Kind::SigningKeysStale,
+                Subject::Listener(listener.clone()),
+                text,
+            );
+            found.add(problem.with_detail(error).urgent(has_none));
+        }
+    }
+
     /// The keys of a listener; `None` if it does not use signed tokens.
     pub fn of_listener(&self, name: &str) -> Option<&Arc<RefreshingJwks>> {
         self.0.get(name)
@@ -136,6 +161,8 @@ pub struct RefreshingJwks {
     tls: Option<Arc<ClientConfig>>,
     proxies: Proxies,
     keys: ArcSwap<JwkSet>,
+    /// Why the last fetch has failed.
+    failure: Mutex<Option<String>>,
     /// Signalled by a token with an unknown key.
     wanted: Notify,
     /// Signalled after the first attempt to get the keys.
@@ -168,6 +195,7 @@ impl RefreshingJwks {
             tls,
             proxies: proxies.clone(),
             keys: ArcSwap::from_pointee(keys),
+            failure: Mutex::default(),
             wanted: Notify::new(),
             asked: Notify::new(),
         })
@@ -192,6 +220,7 @@ impl RefreshingJwks {
         let mut allowed = Instant::now();
         loop {
             let fetched = self.fetch().await;
+            *lock(&self.failure) = fetched.as_ref().err().map(ToString::to_string);
             self.asked.notify_one();
             let listener = &self.listener;
             let pause = match fetched {

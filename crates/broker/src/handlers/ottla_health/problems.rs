@@ -1,0 +1,88 @@
+//! OttlaHealth, version 1: asks for this broker's list of problems, which needs Describe or ClusterAction on the cluster.
+//! The problems of groups and clients are, like the events, only for those with ClusterAction or Alter. Asking about
+//! stalled partitions needs ClusterAction.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_problems::{
+    AbsentBroker, OttlaProblemsRequest, OttlaProblemsResponse,
+};
+
+use crate::broker::Broker;
+use crate::computation::run_long;
+use crate::handlers::{Errors, Handler, ThrottleTime};
+use crate::request::RequestContext;
+use crate::security::{Operation, Resource};
+use crate::telemetry::problem::{Kind, Problem, Purpose, Subject};
+
+/// Version 1 of the OttlaHealth API.
+#[derive(Debug)]
+pub(super) struct OttlaProblems;
+
+impl Handler for OttlaProblems {
+    type Request = OttlaProblemsRequest;
+    const NAME: &'static str = "OttlaHealth";
+    const VERSIONS: RangeInclusive<i16> = 1..=1;
+    const ERRORS: Errors<Self> = |response, errors| errors.add(response.error_code);
+    const THROTTLE_TIME: ThrottleTime<Self> = |_, _| {};
+
+    async fn handle(
+        broker: &Broker,
+        context: &RequestContext<'_>,
+        _: i16,
+        request: OttlaProblemsRequest,
+    ) -> OttlaProblemsResponse {
+        let mut response = OttlaProblemsResponse {
+            node_id: broker.metadata().node_id().0,
+            ..OttlaProblemsResponse::default()
+        };
+        let has = |operation| broker.authorize_quietly(context, operation, Resource::Cluster);
+        let needed = if request.stalls.is_empty() && !has(Operation::ClusterAction) {
+            Operation::Describe
+        } else {
+            Operation::ClusterAction
+        };
+        if !broker.authorize(context, needed, Resource::Cluster) {
+            response.error_code = ResponseError::ClusterAuthorizationFailed.code();
+            return response;
+        }
+        if !request.stalls.is_empty() {
+            response.partitions = run_long(|| broker.stalled_partitions(&request.stalls));
+            response.transactions = broker.open_transactions(&request.stalls).await;
+        }
+        if request.lists_problems {
+            let telemetry = Arc::clone(broker.telemetry());
+            let list = move || telemetry.problems(Purpose::Report);
+            let Some(mut problems) = broker.telemetry().status_reporter.in_turn(list).await else {
+                response.error_code = ResponseError::BrokerNotAvailable.code();
+                return response;
+            };
+            if !has(Operation::ClusterAction) && !has(Operation::Alter) {
+                hide_applications(&mut problems);
+            }
+            response.problems = problems.into_iter().map(Into::into).collect();
+            let slow = broker
+                .partitions()
+                .replica_context()
+                .slow_brokers
+                .problems();
+            let absent = slow.into_iter().map(|(id, reason)| AbsentBroker {
+                node_id: id.0,
+                reason,
+            });
+            response.absent = absent.collect();
+        }
+        response
+    }
+}
+
+fn hide_applications(problems: &mut Vec<Problem>) {
+    let all = problems.len();
+    problems.retain(|it| !it.subject.is_private() && it.principal.is_none());
+    if problems.len() < all {
+        let text = "not shown: warnings about groups or clients, which need Alter on the cluster";
+        problems.push(Problem::new(Kind::Unchecked, Subject::Node, text));
+    }
+}

@@ -1,0 +1,141 @@
+//! The table of all kinds of problems. `docs/problems.md` lists them for operators, and a test compares the two.
+
+use super::Severity;
+
+macro_rules! kinds {
+    ($( $id:ident $name:literal $severity:ident $is_urgent:literal $summary:literal $advice:literal; )*) => {
+        /// What kind of thing is wrong.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind {
+            $( #[doc = $summary] $id, )*
+        }
+
+        impl Kind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$( Self::$id, )*];
+
+            /// Its name in messages, JSON, the metric and the alerts. It never changes.
+            pub const fn name(self) -> &'static str {
+                match self { $( Self::$id => $name, )* }
+            }
+
+            pub const fn severity(self) -> Severity {
+                match self { $( Self::$id => Severity::$severity, )* }
+            }
+
+            /// Whether clients in general are affected, or data is in danger.
+            pub const fn is_urgent(self) -> bool {
+                match self { $( Self::$id => $is_urgent, )* }
+            }
+
+            /// The heading of many problems of this kind.
+            pub const fn summary(self) -> &'static str {
+                match self { $( Self::$id => $summary, )* }
+            }
+
+            /// The usual next step. Empty if each problem has its own.
+            pub const fn advice(self) -> &'static str {
+                match self { $( Self::$id => $advice, )* }
+            }
+        }
+    };
+}
+
+// The columns are: name, severity, whether it is urgent, summary, advice.
+kinds! {
+    // Between the nodes.
+    BrokerDown "broker_down" Problem false "brokers are not running"
+        "Start it. If its process runs, look at its log: it hangs, or cannot reach the controllers.";
+    BrokerSilent "broker_silent" Problem false "brokers do not answer"
+        "Look at its process, its disks and the network. If it runs, check that its advertised.listeners can be reached from here.";
+    AddressUnreachable "address_unreachable" Problem true "brokers advertise addresses that do not lead to them"
+        "Clients on this machine fail in the same way. Correct advertised.listeners, or the port mapping or firewall in front of the broker.";
+    AddressShared "address_shared" Problem true "brokers advertise the same address"
+        "Clients and followers can reach only one of them.";
+    NoController "no_controller" Problem true "no controller is active"
+        "A majority of the voters must run and reach each other. Start those that are down, and check the network between them. Their logs say what they wait for.";
+    VoterBehind "voter_behind" Problem false "voters are down or behind"
+        "Start it, or look at its log. The cluster needs a majority of its voters.";
+    NoLeader "no_leader" Problem true "partitions have no leader" "";
+    UnderMinIsr "under_min_isr" Problem true "partitions have fewer replicas in sync than min.insync.replicas" "";
+    UnderReplicated "under_replicated" Problem false "replicas are not in sync" "";
+    TierMetadataAtRisk "tier_metadata_at_risk" Problem true "the metadata of the remote tier has too few replicas" "";
+    FewReplicas "few_replicas" Warning false "topics have fewer replicas than the default" "";
+    Moving "moving" Note false "partitions are moving" "";
+    ThrottlesLeft "throttles_left" Note false "throttles of finished moves are left" "";
+
+    // The state of a node.
+    Loading "loading" Warning false "logs are still being opened"
+        "Clients wait for the partitions that are not open yet.";
+    NotReady "not_ready" Problem true "nodes are not ready" "The log has the details.";
+    CutOff "cut_off" Warning false "nodes do not hear from the controllers"
+        "Its metadata may be out of date. Look at the voters, and at the network between them and this node.";
+    ClockWrong "clock_wrong" Problem true "clocks are wrong" "Correct the time synchronisation of its machine.";
+    DoubtfulSetting "doubtful_setting" Warning false "settings are doubtful" "";
+
+    // Disks and logs.
+    DirectoryOffline "directory_offline" Problem true "data directories are offline"
+        "So are its replicas. Repair the disk, then restart the broker.";
+    DiskFull "disk_full" Problem true "disks are full"
+        "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.";
+    DiskLow "disk_low" Warning false "disks are almost full"
+        "Shorten retention.ms, delete topics, or add space before producers are refused.";
+    DiskHung "disk_hung" Problem true "disks hang" "Check the disk.";
+    DiskSlow "disk_slow" Problem true "disks are slow" "Check the disk.";
+    PartitionsOffline "partitions_offline" Problem true "partitions are offline"
+        "Their clients receive errors unless another replica leads. The broker opens a log again if files or space were short. It copies one with a bad sector if two other replicas are in sync. Otherwise run `ottla log verify`.";
+    ReplicaUnwritable "replica_unwritable" Problem true "replicas cannot be written"
+        "Their producers receive errors unless another replica leads. Check the limit of open files, and the permissions in the data directory. The log has the error.";
+    ReplicaDamaged "replica_damaged" Problem true "replicas are damaged" "";
+    RecordsLost "records_lost" Warning false "data directories may lack acknowledged records"
+        "The log of this start says what was found and which files were kept. Other replicas restore the records that they have. Check the disk.";
+    RecordsRemoved "records_removed" Problem true "replicas have removed committed records" "";
+    RecordsSetAside "records_set_aside" Note false "replicas have removed records that may have been committed" "";
+    MetadataDamaged "metadata_damaged" Problem true "the metadata log was damaged" "";
+    CompactionStopped "compaction_stopped" Warning false "partitions are not compacted" "";
+    RetentionFailing "retention_failing" Warning false "expired records are not deleted"
+        "The disk fills up meanwhile. The broker tries again at its next retention check.";
+    TransactionHanging "transaction_hanging" Warning true "transactions are open for longer than any may be"
+        "Consumers with read_committed and compaction stop there. `ottla transaction list --hanging` shows the transactions that no coordinator will end.";
+
+    // The services of a node.
+    CoordinatorFailed "coordinator_failed" Problem true "coordinators cannot serve their clients"
+        "Their clients wait. The log has the details.";
+    TierFailing "tier_failing" Warning true "tiered storage has problems"
+        "Segments stay on the local disk until they are copied, and consumers of old records may wait. The broker keeps trying.";
+    MirrorFailing "mirror_failing" Warning false "not everything is mirrored"
+        "The mirrors keep the records that they have. `ottla mirror status` shows each topic.";
+    RegistryFailing "registry_failing" Warning true "schemas cannot be registered"
+        "It needs the topic with the schemas. The log has the details.";
+
+    // What keeps clients out. One client can cause the warnings among these, so they must not make the cluster unhealthy.
+    CertificateInvalid "certificate_invalid" Problem true "certificates are not valid"
+        "Clients reject it. Replace its file: the broker reads it again by itself.";
+    CertificateExpiring "certificate_expiring" Warning false "certificates expire soon"
+        "Replace its file: the broker reads it again by itself.";
+    CertificateNotRenewed "certificate_not_renewed" Warning false "new certificates cannot be used"
+        "The previous ones stay in use, but the next start may fail. Correct the files.";
+    SigningKeysStale "signing_keys_stale" Warning false "the keys of an identity provider cannot be fetched"
+        "Check sasl.oauthbearer.jwks.endpoint.url, and the provider. The broker keeps trying.";
+    LimitReached "limit_reached" Warning true "limits are reached"
+        "Stop the client that fills it, or raise the limit. docs/limits.md says how to make room.";
+    LimitNear "limit_near" Warning false "limits are nearly reached"
+        "At the limit, clients are refused or have to wait. docs/limits.md says how to make room.";
+    ConnectionsRefused "connections_refused" Warning false "connections are refused" "";
+
+    // Consumer groups.
+    GroupStuck "group_stuck" Warning false "groups do not get past an offset" "";
+    GroupPollsSlowly "group_polls_slowly" Warning false "groups have consumers that poll too slowly"
+        "Raise max.poll.interval.ms, lower max.poll.records, or make the processing faster.";
+    GroupRebalancing "group_rebalancing" Warning false "groups keep rebalancing"
+        "Its consumers pause each time. Look at the members that the causes name.";
+    GroupBehind "group_behind" Warning false "groups do not catch up"
+        "Its consumers read more slowly than producers write, or not at all. Add consumers, or look for one that is stuck.";
+    GroupDeserted "group_deserted" Warning false "groups have no consumers, but records to read"
+        "Start its consumers, or delete the group if it is no longer needed.";
+    GroupMissedRecords "group_missed_records" Warning false "groups have missed records"
+        "Its consumers continue where auto.offset.reset says, which by default skips all remaining records too. To read those, stop the consumers and use `ottla group reset-offsets`.";
+
+    Unchecked "unchecked" Unknown false "some things were not checked" "";
+    Other "other" Warning false "nodes of another release report problems" "";
+}

@@ -1,0 +1,230 @@
+//! The list of a node's problems. It is made anew for each reader, by [`Collect::find_problems`] of all collectors.
+//!
+//! [`Collect::find_problems`]: crate::telemetry::Collect::find_problems
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use ottla_protocol::ids::Timestamp;
+
+use super::{Kind, Problem, Subject};
+use crate::clock::{Clock, SystemClock};
+use crate::lock::lock;
+use crate::telemetry::Page;
+use crate::telemetry::catalogue::PrivateName;
+
+/// Maximum number of problems of one kind in the list of a node. Further ones are only counted.
+const PER_KIND: usize = 20;
+
+/// Who reads a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A page or a command, which merges the lists of all nodes.
+    Report,
+    /// A scrape. It waits for no other node, and also has what the metadata says about the cluster.
+    Metric,
+    /// A page or a command of the last release, which judges groups itself.
+    OlderReader,
+}
+
+/// The problems that have been found so far.
+#[derive(Clone, Debug)]
+pub struct Problems {
+    pub purpose: Purpose,
+    pub now: Timestamp,
+    pub monotonic: Duration,
+    /// The first problems of each kind, and the number of the others.
+    by_kind: BTreeMap<Kind, (Vec<Problem>, usize)>,
+}
+
+impl Problems {
+    pub const fn new(purpose: Purpose, now: Timestamp, monotonic: Duration) -> Self {
+        Self {
+            purpose,
+            now,
+            monotonic,
+            by_kind: BTreeMap::new(),
+        }
+    }
+
+    pub fn add(&mut self, problem: Problem) {
+        self.add_with(problem.kind, || problem);
+    }
+
+    /// As [`Self::add`], for a kind of which there can be very many. Those that are only counted are not put into words.
+    pub fn add_with(&mut self, kind: Kind, describe: impl FnOnce() -> Problem) {
+        let (listed, others) = self.by_kind.entry(kind).or_default();
+        if listed.len() < PER_KIND {
+            listed.push(describe());
+        } else {
+            *others += 1;
+        }
+    }
+
+    /// Add all problems of another list.
+    pub fn append(&mut self, other: Self) {
+        for (kind, (listed, others)) in other.by_kind {
+            listed.into_iter().for_each(|problem| self.add(problem));
+            self.by_kind.entry(kind).or_default().1 += others;
+        }
+    }
+
+    /// Add the limits that are reached, or nearly so, among those that `write` writes to a page of metrics.
+    pub fn add_limits(&mut self, write: impl FnOnce(&mut Page)) {
+        let mut page = Page::new(self.monotonic, self.now, false);
+        write(&mut page);
+        for limit in &page.limits {
+            self.extend(limit.problem());
+        }
+    }
+
+    /// A disk that is full or offline is not also almost full.
+    pub(in crate::telemetry) fn drop_superseded(&mut self) {
+        let worse = [Kind::DiskFull, Kind::DirectoryOffline];
+        let worse = worse.iter().filter_map(|kind| self.by_kind.get(kind));
+        let worse = worse.flat_map(|(listed, _)| listed);
+        let subjects: Vec<_> = worse.map(|it| it.subject.clone()).collect();
+        if let Some((low, _)) = self.by_kind.get_mut(&Kind::DiskLow) {
+            low.retain(|problem| !subjects.contains(&problem.subject));
+        }
+    }
+
+    /// The problems, the worst first. One more stands for those of a kind that were only counted.
+    pub fn into_list(self) -> Vec<Problem> {
+        let mut all = Vec::new();
+        for (kind, (listed, others)) in self.by_kind {
+            all.extend(listed);
+            if others > 0 {
+                let rest = Problem::new(kind, Subject::Node, format!("further {}", kind.summary()));
+                all.push(rest.with_detail(format!("{others} are not listed")));
+            }
+        }
+        all.sort_by_key(|problem| (!problem.is_urgent, problem.severity));
+        all
+    }
+
+    /// Write `ottla_problems`. A kind without problems has one series with 0.
+    pub(in crate::telemetry) fn write(&self, page: &mut Page) {
+        for kind in Kind::ALL {
+            let (listed, others) =
+                (self.by_kind.get(kind)).map_or((&[][..], 0), |it| (&it.0[..], it.1));
+            let mut series = BTreeMap::new();
+            if listed.is_empty() || others > 0 {
+                series.insert((kind.severity(), ""), others as i64);
+            }
+            for problem in listed {
+                let labels = (problem.severity, problem.subject.label());
+                *series.entry(labels).or_default() += 1;
+            }
+            for ((severity, subject), count) in series {
+                let labels = [kind.name(), severity.name(), subject];
+                page.labelled(PrivateName::Problems, &labels, count);
+            }
+        }
+    }
+}
+
+impl Extend<Problem> for Problems {
+    fn extend<T: IntoIterator<Item = Problem>>(&mut self, problems: T) {
+        problems.into_iter().for_each(|problem| self.add(problem));
+    }
+}
+
+/// Failures that leave no state behind from which a collector could find them. Each stays in the list for a while.
+#[derive(Debug, Default)]
+pub struct RecentProblems(Mutex<Vec<(Problem, Duration)>>);
+
+impl RecentProblems {
+    /// List `problem` for the time `lasts`. It replaces one of the same kind and subject.
+    pub fn note(&self, problem: Problem, lasts: Duration) {
+        self.note_at(problem, lasts, SystemClock.monotonic());
+    }
+
+    fn note_at(&self, problem: Problem, lasts: Duration, now: Duration) {
+        let mut all = lock(&self.0);
+        all.retain(|(it, until)| {
+            *until > now && (it.kind, &it.subject) != (problem.kind, &problem.subject)
+        });
+        if all.iter().filter(|(it, _)| it.kind == problem.kind).count() < PER_KIND {
+            all.push((problem, now.saturating_add(lasts)));
+        }
+    }
+
+    pub(in crate::telemetry) fn at(&self, now: Duration) -> Vec<Problem> {
+        let all = lock(&self.0);
+        let lasting = all.iter().filter(|(_, until)| *until > now);
+        lasting.map(|(problem, _)| problem.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_protocol::testing::{Random, seeds};
+
+    use super::*;
+
+    fn empty() -> Problems {
+        Problems::new(Purpose::Report, Timestamp(0), Duration::ZERO)
+    }
+
+    #[test]
+    fn no_kind_pushes_another_out_and_the_metric_counts_all() {
+        for seed in seeds(20) {
+            let (mut random, mut found, mut more) = (Random(seed), empty(), empty());
+            let counts = Vec::from_iter(Kind::ALL.iter().map(|it| (*it, random.index(50))));
+            for (kind, count) in &counts {
+                for number in 0..*count {
+                    let problem = Problem::new(*kind, Subject::Client(number.to_string()), "");
+                    [&mut found, &mut more][random.index(2)].add(problem);
+                }
+            }
+            found.append(more);
+            let mut page = Page::new(Duration::ZERO, Timestamp(0), false);
+            found.write(&mut page);
+            let (text, list) = (page.finish(), found.into_list());
+            for (kind, count) in counts {
+                let listed = list.iter().filter(|it| it.kind == kind).count();
+                assert_eq!(listed, count.min(PER_KIND + 1), "seed {seed}");
+                let (name, severity) = (kind.name(), kind.severity().name());
+                let series = format!("{{kind=\"{name}\",severity=\"{severity}\"}} {count}\n");
+                assert!(text.contains(&series), "seed {seed}: {series}{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_full_disk_is_not_also_almost_full() {
+        let mut found = empty();
+        for (kind, path) in [
+            (Kind::DiskLow, "/a"),
+            (Kind::DiskLow, "/b"),
+            (Kind::DiskFull, "/a"),
+        ] {
+            found.add(Problem::new(
+                kind,
+                Subject::Directory(path.to_owned()),
+                path,
+            ));
+        }
+        found.drop_superseded();
+        let left = found.into_list().into_iter().map(|it| (it.kind, it.text));
+        assert_eq!(
+            Vec::from_iter(left),
+            [
+                (Kind::DiskFull, "/a".to_owned()),
+                (Kind::DiskLow, "/b".to_owned())
+            ]
+        );
+    }
+
+    #[test]
+    fn a_recent_problem_ends_unless_it_is_noted_again() {
+        let (recent, at) = (RecentProblems::default(), Duration::from_secs);
+        for (topic, second) in [("a", 0), ("b", 0), ("a", 5)] {
+            let problem = Problem::new(Kind::RetentionFailing, Subject::Topic(topic.into()), "");
+            recent.note_at(problem, at(10), at(second));
+        }
+        assert_eq!([9, 10, 15].map(|it| recent.at(at(it)).len()), [2, 1, 0]);
+    }
+}
