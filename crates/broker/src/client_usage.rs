@@ -8,6 +8,7 @@
 //! | `partition_rates` | how fast each partition is written, and which are hot |
 //! | `refusal` | the causes for which a client is refused |
 //! | `streaks` | which refusals are lasting |
+//! | `warning` | lasting refusals in words, with their remedies |
 //! | `rows` | merges the tables of all nodes, for the status page and `ottla cluster clients` |
 
 use std::net::IpAddr;
@@ -31,8 +32,9 @@ mod meter;
 pub(crate) mod partition_rates;
 pub(crate) mod refusal;
 pub(crate) mod rows;
-pub(crate) mod streaks;
+mod streaks;
 mod table;
+mod warning;
 
 /// Maximum length of a name or a reason that is kept, bytes. The name of a topic always fits.
 const MAX_TEXT: usize = 250;

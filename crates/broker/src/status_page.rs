@@ -31,9 +31,9 @@ use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::network::connection_slots::ConnectionSlots;
-use crate::security::tls::SslContexts;
 use crate::telemetry::events::is_of_group;
 use crate::telemetry::http::{StatusPage, StatusPages, topic_of_records};
+use crate::telemetry::problem::{Problems, Purpose};
 use cluster::Cluster;
 use event_exchange::EventExchange;
 use events::Events;
@@ -42,6 +42,7 @@ use html::Html;
 use layout::{Identity, document, not_found};
 use overview::Overview;
 use peers::Peers;
+use problems::LastScrape;
 use reader::Reader;
 use reports::Reports;
 use table::{Listing, ROWS};
@@ -58,6 +59,7 @@ mod figure;
 mod group;
 mod group_troubles;
 mod groups;
+mod held_offsets;
 mod history;
 mod html;
 mod indent;
@@ -95,7 +97,6 @@ pub(crate) struct Pages {
     broker: Weak<Broker>,
     runtime: Handle,
     connections: Arc<ConnectionSlots>,
-    certificates: Arc<SslContexts>,
     /// The address of a listener that needs neither encryption nor a password.
     address: Option<SocketAddr>,
     schemas: Option<Arc<dyn SchemaSource>>,
@@ -105,6 +106,7 @@ pub(crate) struct Pages {
     lags: Mutex<LastLags>,
     /// Number of records in all topics at the last sample.
     records: AtomicU64,
+    last_scrape: LastScrape,
 }
 
 /// When lags were sampled last.
@@ -124,7 +126,6 @@ impl Pages {
         broker: &Arc<Broker>,
         others: Option<Arc<Brokers>>,
         connections: Arc<ConnectionSlots>,
-        certificates: Arc<SslContexts>,
         address: Option<SocketAddr>,
         own_schemas: Option<Arc<dyn SchemaSource>>,
     ) {
@@ -132,7 +133,6 @@ impl Pages {
             broker: Arc::downgrade(broker),
             runtime: Handle::current(),
             connections,
-            certificates,
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
             peers: Peers::new(Handle::current(), others.clone()),
@@ -140,7 +140,9 @@ impl Pages {
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
             records: AtomicU64::new(0),
+            last_scrape: LastScrape::default(),
         });
+        broker.telemetry().add(Arc::clone(&pages) as _);
         let sampled = Arc::clone(&pages);
         let sample = move || sampled.sample();
         scheduler::every("history", history::PERIOD, broker.shutdown(), sample);
@@ -165,7 +167,6 @@ impl Pages {
             broker,
             runtime: &self.runtime,
             connections: &self.connections,
-            certificates: &self.certificates,
             history: &self.history,
             schemas: self.schemas.as_deref(),
         }
@@ -198,15 +199,13 @@ impl Pages {
         let is_written = self.records.swap(records, Ordering::Relaxed) != records;
         let written = is_written.then(|| broker.partitions().topics());
         (broker.usage).sample(&written.unwrap_or_default(), &|name| broker.has_topic(name));
-        let listeners = telemetry.network.listeners();
-        let refusals = listeners
-            .iter()
-            .flat_map(|(_, metrics)| metrics.refused_clients.counts());
-        let refusals = refusals.collect();
         {
             let mut samples = self.history.lock();
             samples.add_traffic(now, traffic);
-            samples.add_refusals(refusals);
+        }
+        if self.history.lock().held.is_due(now) {
+            let offsets = self.reader(&broker).held_offsets();
+            self.history.lock().held.sample(now, offsets);
         }
         let mut last = lock(&self.lags);
         // In a cluster, lags also grow by what other brokers append.
@@ -334,12 +333,19 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     let (mut groups, reports) = ask(true);
     let events = cluster.events(asked, &|it| is_of_group(it, id));
     // Without its members, the report of a group has the partitions in which it is stalled.
-    let troubled = ask(false).0.known.pop();
-    let trouble = troubled.and_then(|group| group_troubles::of_group(&group, &events));
+    let troubled = ask(false).0.known;
+    let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
+    group_troubles::find(
+        &troubled,
+        &events.all,
+        &cluster.obstacles(&troubled),
+        &mut found,
+    );
+    let troubles = found.into_list().into_iter().map(Line::of_problem);
     caveats(
         cluster,
         &reports,
-        Line::of_group(&reports).into_iter().chain(trouble),
+        Line::of_group(&reports).into_iter().chain(troubles),
         html,
     );
     match groups.known.pop() {

@@ -22,6 +22,7 @@ pub mod ottla_health;
 pub mod ottla_lag;
 pub mod ottla_mirror;
 pub mod ottla_presence;
+pub mod ottla_problems;
 pub mod ottla_raft;
 pub mod ottla_status;
 pub mod ottla_usage;
@@ -85,6 +86,7 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
+/// OttlaHealth and OttlaStatus have a table for each of their two versions.
 static OWN: &[DeclaredApi] = &[
     api::<ottla_events::OttlaEventsRequest>(),
     api::<ottla_mirror::OttlaMirrorRequest>().large(),
@@ -92,6 +94,7 @@ static OWN: &[DeclaredApi] = &[
     api::<ottla_usage::OttlaUsageRequest>(),
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_health::OttlaHealthRequest>(),
+    api::<ottla_problems::OttlaProblemsRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
     api::<ottla_presence::OttlaPresenceRequest>().large(),
 ];

@@ -11,6 +11,9 @@ use super::connect::{notice, variable};
 use super::{Cli, Command, ConfigArgs, load};
 use crate::client::ClientConfig;
 
+/// How the images and their scripts call the program.
+const PROGRAMS: [&str; 3] = ["/ottla", "ottla", "/usr/bin/ottla"];
+
 fn is_inside() -> bool {
     variable("OTTLA_IN_CONTAINER").is_some_and(|value| value == "true")
 }
@@ -39,24 +42,30 @@ pub(super) fn node_process() -> Option<NodeProcess> {
     is_inside().then(|| find_node(Path::new("/proc")))?
 }
 
-/// The first process that runs `ottla serve` with the same mounts as this one. Containers may see each other's processes.
+/// The first process that runs `ottla serve` with the same mounts as this one; containers may see each other's processes.
+/// It must have been started as the images do it, or in the same directory, because it could otherwise belong to anything.
 fn find_node(processes: &Path) -> Option<NodeProcess> {
     let mounts = fs::read(processes.join("self/mountinfo")).ok()?;
+    let own_directory = fs::read_link(processes.join("self/cwd")).ok();
     let entries = fs::read_dir(processes).ok()?.flatten();
     let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let mut ids: Vec<_> = ids.collect();
     ids.sort_unstable();
     ids.into_iter().find_map(|id| {
         let process = processes.join(id.to_string());
-        let args = serve_args(&words(&fs::read(process.join("cmdline")).ok()?))?;
-        if fs::read(process.join("mountinfo")).ok()? != mounts {
+        let line = words(&fs::read(process.join("cmdline")).ok()?);
+        let args = serve_args(&line)?;
+        let directory = fs::read_link(process.join("cwd")).ok();
+        let is_own = PROGRAMS.iter().any(|program| line[0] == *program)
+            || (directory.is_some() && directory == own_directory);
+        if !is_own || fs::read(process.join("mountinfo")).ok()? != mounts {
             return None;
         }
         let environment = fs::read(process.join("environ")).ok();
         Some(NodeProcess {
             args,
             environment: environment.map(|it| words(&it).iter().filter_map(assignment).collect()),
-            directory: fs::read_link(process.join("cwd")).unwrap_or_default(),
+            directory: directory.unwrap_or_default(),
         })
     })
 }
@@ -122,6 +131,7 @@ mod tests {
         add("1", "/sbin/docker-init -- /ottla serve", "own");
         add("2", "ottla serve --config /other", "of another container");
         add("3", "ottla healthcheck", "own");
+        add("4", "/builds/ottla serve", "own");
         assert!(find_node(processes.path()).is_none());
         add(
             "10",

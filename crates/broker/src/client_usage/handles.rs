@@ -14,7 +14,8 @@ use crate::partition::topic::Topic;
 use crate::request::RequestContext;
 
 tokio::task_local! {
-    static HANDLES: RefCell<Handles>;
+    /// Boxed, because it is moved in and out at each poll.
+    static HANDLES: Box<RefCell<Handles>>;
 }
 
 /// Which way records go, as an index of [`Counters::bytes`].
@@ -44,16 +45,16 @@ struct Handle {
 
 /// Give the requests that `connection` handles a place for their handles.
 pub(crate) fn keep<F: Future>(connection: F) -> impl Future<Output = F::Output> {
-    HANDLES.scope(RefCell::default(), connection)
+    HANDLES.scope(Box::default(), connection)
 }
 
 /// The topic in which the current connection has last counted bytes.
 pub(super) fn last_topic() -> Option<Arc<str>> {
-    let last = |handles: &RefCell<Handles>| {
+    let last = HANDLES.try_with(|handles| {
         let handles = handles.borrow();
         Some(Arc::clone(&handles.rows.get(handles.last)?.topic))
-    };
-    HANDLES.try_with(last).ok()?
+    });
+    last.ok()?
 }
 
 impl ClientUsage {
@@ -71,21 +72,20 @@ impl ClientUsage {
         }
         // Only tests run a handler without a connection.
         let _ = HANDLES.try_with(|handles| {
-            let mut handles = handles.borrow_mut();
-            let counters = handles.find(self, context, topic);
+            let handles = &mut *handles.borrow_mut();
+            let counters = match handles.find(context, topic) {
+                Some(counters) => counters,
+                None => handles.open(self, context, topic),
+            };
             counters.bytes[direction as usize].fetch_add(bytes, Ordering::Relaxed);
         });
     }
 }
 
 impl Handles {
+    /// The counters for the client of a request in this topic, if the connection has them and the table still does.
     #[inline]
-    fn find(
-        &mut self,
-        usage: &ClientUsage,
-        context: &RequestContext<'_>,
-        topic: &Topic,
-    ) -> &Counters {
+    fn find(&mut self, context: &RequestContext<'_>, topic: &Topic) -> Option<&Counters> {
         let client_id = match &context.client_id {
             Some(id) => cut(id),
             None => "",
@@ -94,20 +94,37 @@ impl Handles {
             self.client_id = client_id.into();
             self.rows.clear();
         }
-        let id = topic.id.0.as_u128();
-        let is_last = matches!(self.rows.get(self.last), Some(row) if row.is_for(id));
-        if !is_last {
-            self.last = match self.rows.binary_search_by_key(&id, |row| row.topic_id) {
-                Ok(at) if self.rows[at].is_for(id) => at,
-                _ => self.open(usage, context, topic),
-            };
+        // A binary search that begins with the last row, which is mostly the one.
+        let (id, rows) = (topic.id.0.as_u128(), self.rows.as_slice());
+        let (mut low, mut at, mut high) = (0, self.last, rows.len());
+        while at < high {
+            let row = &rows[at];
+            if row.topic_id == id {
+                self.last = at;
+                let counters = &*row.counters;
+                return if counters.is_dropped() {
+                    None
+                } else {
+                    Some(counters)
+                };
+            } else if row.topic_id < id {
+                low = at + 1;
+            } else {
+                high = at;
+            }
+            at = low + (high - low) / 2;
         }
-        &self.rows[self.last].counters
+        None
     }
 
-    /// Get the topic's row from the table, and return its index.
+    /// Get the counters from the table.
     #[cold]
-    fn open(&mut self, usage: &ClientUsage, context: &RequestContext<'_>, topic: &Topic) -> usize {
+    fn open(
+        &mut self,
+        usage: &ClientUsage,
+        context: &RequestContext<'_>,
+        topic: &Topic,
+    ) -> &Counters {
         let (client, now) = (Client::of(context), usage.clock.monotonic());
         let handle = Handle {
             topic_id: topic.id.0.as_u128(),
@@ -124,13 +141,7 @@ impl Handles {
             Ok(at) => self.rows[at] = handle,
             Err(at) => self.rows.insert(at, handle),
         }
-        found.unwrap_or_else(|at| at)
-    }
-}
-
-impl Handle {
-    #[inline]
-    fn is_for(&self, topic_id: u128) -> bool {
-        self.topic_id == topic_id && !self.counters.is_dropped()
+        self.last = found.unwrap_or_else(|at| at);
+        &self.rows[self.last].counters
     }
 }

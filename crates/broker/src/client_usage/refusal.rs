@@ -3,6 +3,7 @@
 use ottla_protocol::ResponseError;
 
 use crate::security::{Operation, Resource, ResourceType};
+use crate::telemetry::problem::named;
 
 /// What is wrong. All but [`Self::Passing`] stay until somebody changes the client or the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +49,7 @@ impl Cause {
             | E::LeaderNotAvailable
             | E::UnknownTopicOrPartition
             | E::UnknownTopicId
+            | E::OutOfOrderSequenceNumber
             | E::ConcurrentTransactions
             | E::CoordinatorLoadInProgress
             | E::CoordinatorNotAvailable
@@ -107,7 +109,10 @@ impl<'a> Refusal<'a> {
         } else {
             "no ACL allows"
         };
-        let reason = format!("{rule} {operation} on {}", named(resource_type, name));
+        let reason = format!(
+            "{rule} {operation} on {}",
+            named_resource(resource_type, name)
+        );
         let cause = Cause::Denied {
             operation,
             resource_type,
@@ -150,10 +155,10 @@ impl<'a> Refusal<'a> {
 }
 
 /// A resource as a part of a sentence.
-pub(crate) fn named(resource_type: ResourceType, name: &str) -> String {
-    let name = crate::telemetry::events::words::quoted(name);
+pub(super) fn named_resource(resource_type: ResourceType, name: &str) -> String {
+    let (is_any, name) = (name.is_empty(), named(name));
     match resource_type {
-        ResourceType::Topic if name == "\"\"" => "any topic".to_owned(),
+        ResourceType::Topic if is_any => "any topic".to_owned(),
         ResourceType::Topic => format!("topic {name}"),
         ResourceType::Group => format!("group {name}"),
         ResourceType::Cluster => "the cluster".to_owned(),

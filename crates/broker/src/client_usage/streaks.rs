@@ -36,9 +36,8 @@ pub(crate) struct Lasting {
     pub(crate) clients: Vec<(Box<str>, IpAddr)>,
     pub(crate) has_more_clients: bool,
     pub(crate) count: u64,
-    /// The reasons of the last refusal, as in [`Refusal`].
+    /// The reason of the last refusal.
     pub(crate) reason: String,
-    pub(crate) private_reason: String,
 }
 
 /// When the refusals of a streak have happened, on the monotonic clock.
@@ -87,7 +86,6 @@ struct Streak {
     clients: Vec<(Box<str>, IpAddr)>,
     has_more_clients: bool,
     reason: Box<str>,
-    private_reason: Box<str>,
 }
 
 impl Streak {
@@ -97,7 +95,6 @@ impl Streak {
             clients: Vec::new(),
             has_more_clients: false,
             reason: Box::default(),
-            private_reason: Box::default(),
         }
     }
 }
@@ -129,7 +126,6 @@ impl Streaks {
             streak.has_more_clients = true;
         }
         streak.reason = cut(&refusal.reason).into();
-        streak.private_reason = cut(&refusal.private_reason).into();
     }
 
     /// Forget the streaks that have ended, and those of missing topics that have been created since.
@@ -154,7 +150,6 @@ impl Streaks {
                 has_more_clients: streak.has_more_clients,
                 count: streak.times.count,
                 reason: streak.reason.to_string(),
-                private_reason: streak.private_reason.to_string(),
             }
         });
         let mut lasting: Vec<_> = lasting.collect();

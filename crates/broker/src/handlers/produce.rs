@@ -277,10 +277,11 @@ fn find_topic(
         return Ok(topic);
     }
     check(&data.name)?;
-    partitions.topic(&data.name).ok_or_else(|| {
+    let Some(topic) = partitions.topic(&data.name) else {
         broker.note_missing_topic(context, &data.name);
-        ResponseError::UnknownTopicOrPartition
-    })
+        return Err(ResponseError::UnknownTopicOrPartition);
+    };
+    Ok(topic)
 }
 
 /// A topic as a request names it: by name or by id, depending on the version.
@@ -495,6 +496,8 @@ impl TopicProduce<'_> {
             && partition.is_ok_and(|partition| partition.is_mirror())
         {
             Some(Cause::ReadOnly)
+        } else if failure.is_behind_refused {
+            None
         } else {
             Cause::of_produce(failure.cause)
         }
@@ -566,6 +569,8 @@ struct Failure {
     no_space: bool,
     /// Another node of the schema registry has written first, which is no fault.
     is_lost_race: bool,
+    /// It only has to wait for an earlier batch of its producer.
+    is_behind_refused: bool,
     /// Log start offset of the partition, set if validation got as far as the records.
     log_start_offset: Option<Offset>,
 }
@@ -597,6 +602,7 @@ impl From<ResponseError> for Failure {
             refusal: None,
             no_space: false,
             is_lost_race: false,
+            is_behind_refused: false,
             log_start_offset: None,
         }
     }
@@ -613,6 +619,7 @@ impl Failure {
             refusal: refusal(invalid),
             no_space: false,
             is_lost_race: false,
+            is_behind_refused: false,
             log_start_offset: (!record_errors.is_empty()).then(|| partition.offsets().log_start),
             record_errors,
         }
@@ -625,6 +632,7 @@ impl Failure {
                 Self {
                     message: Some(format!("Try again: {reason}")),
                     reason: reason.to_owned(),
+                    is_behind_refused: true,
                     ..ResponseError::NotEnoughReplicas.into()
                 }
             }
@@ -651,6 +659,7 @@ impl Failure {
                 .then_some((RejectedBatch::OffsetOrSequence, 1)),
             no_space: matches!(error, AppendError::NoSpace(_)),
             is_lost_race: false,
+            is_behind_refused: false,
             log_start_offset: Some(partition.offsets().log_start),
         }
     }

@@ -1,15 +1,15 @@
-//! Traffic, lag and refused clients of the last ten minutes, for the curves of the status page.
+//! Traffic and lag of the last ten minutes, for the curves of the status page.
 //!
 //! A sample is taken every five seconds and kept for ten minutes. A series takes 480 bytes, and none while it is zero
 //! all the time. A topic has three series, a group has one. Topics are limited by `metrics.topic.series.max`, groups by
 //! [`MAX_GROUPS`], so that 2,000 busy topics and 2,000 groups with lag take 4 MB.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use super::held_offsets::HeldOffsets;
 use super::stalls::Stalls;
-use crate::computation::in_order::InOrder;
 use crate::lock::lock;
 use crate::telemetry::topic::{Traffic, TrafficSample};
 
@@ -21,8 +21,6 @@ pub(super) const SAMPLES: usize = 120;
 const RECENT: usize = 3;
 /// Maximum number of groups with a curve.
 pub(super) const MAX_GROUPS: usize = 2000;
-/// How long a refused client is reported.
-const REFUSALS_FOR: Duration = Duration::from_secs(600);
 
 /// A quantity at each sample, the latest last. Zeros before the first other value are not stored.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -94,26 +92,6 @@ impl Flow {
     }
 }
 
-/// Clients that were refused for the same reason.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusals {
-    /// The reason, as in the metric `ottla_clients_refused_total`.
-    pub(super) reason: &'static str,
-    /// Library and version.
-    pub(super) software: String,
-    /// How many there were, with less than ten minutes between them.
-    pub(super) count: u64,
-    /// Time since the last one.
-    pub(super) ago: Duration,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Refused {
-    counted: u64,
-    recent: u64,
-    last: Duration,
-}
-
 /// The samples of the last ten minutes.
 #[derive(Debug)]
 pub(super) struct History(Mutex<Samples>);
@@ -126,8 +104,8 @@ pub(super) struct Samples {
     total: Flow,
     topics: HashMap<Arc<str>, Flow>,
     groups: HashMap<Arc<str>, Series>,
-    refused: BTreeMap<(&'static str, String), Refused>,
     pub(super) stalls: Stalls,
+    pub(super) held: HeldOffsets,
 }
 
 impl History {
@@ -139,8 +117,8 @@ impl History {
             total: Flow::default(),
             topics: HashMap::new(),
             groups: HashMap::new(),
-            refused: BTreeMap::new(),
             stalls: Stalls::default(),
+            held: HeldOffsets::default(),
         }))
     }
 
@@ -187,42 +165,6 @@ impl Samples {
         for series in self.groups.values_mut() {
             series.push(series.values.back().copied().unwrap_or_default());
         }
-    }
-
-    /// Add the number of clients refused since the broker started, by reason and software.
-    pub(super) fn add_refusals(&mut self, counts: Vec<(&'static str, String, u64)>) {
-        let counts = counts
-            .into_iter()
-            .map(|(reason, software, count)| ((reason, software), count));
-        for (key, counts) in counts.grouped() {
-            let count: u64 = counts.iter().sum();
-            let refused = self.refused.entry(key).or_insert(Refused {
-                counted: 0,
-                recent: 0,
-                last: self.at,
-            });
-            if count > refused.counted {
-                if self.at.saturating_sub(refused.last) > REFUSALS_FOR {
-                    refused.recent = 0;
-                }
-                refused.recent += count - refused.counted;
-                (refused.counted, refused.last) = (count, self.at);
-            }
-        }
-    }
-
-    /// The clients refused within the last ten minutes, the latest first.
-    pub(super) fn refusals(&self, now: Duration) -> Vec<Refusals> {
-        let refused = self.refused.iter();
-        let refused = refused.map(|((reason, software), refused)| Refusals {
-            reason,
-            software: software.clone(),
-            count: refused.recent,
-            ago: now.saturating_sub(refused.last),
-        });
-        let mut refused: Vec<_> = refused.filter(|known| known.ago <= REFUSALS_FOR).collect();
-        refused.sort_by_key(|known| known.ago);
-        refused
     }
 
     /// Number of samples, at most [`SAMPLES`].
@@ -315,25 +257,5 @@ mod tests {
         assert_eq!(samples.groups.len(), MAX_GROUPS);
         (0..SAMPLES).for_each(|_| samples.add_lags(&HashMap::new(), true));
         assert!(samples.groups.is_empty());
-    }
-
-    #[test]
-    fn refusals_are_reported_for_ten_minutes() {
-        let history = History::new(Duration::ZERO);
-        let mut samples = history.lock();
-        let mut at = |seconds: u64, count| {
-            let now = Duration::from_secs(seconds);
-            samples.add_traffic(now, TrafficSample::default());
-            samples.add_refusals(vec![("authentication", "a 1".to_owned(), count)]);
-            let known = samples.refusals(now);
-            known
-                .first()
-                .map(|known| (known.count, known.ago.as_secs()))
-        };
-        assert_eq!(at(5, 2), Some((2, 0)));
-        assert_eq!(at(605, 2), Some((2, 600)));
-        assert_eq!(at(610, 2), None);
-        assert_eq!(at(1000, 5), Some((3, 0)));
-        assert_eq!(at(1010, 6), Some((4, 0)));
     }
 }

@@ -103,7 +103,7 @@ impl Usage {
         let rows = rows::merge(all, cluster.may_see_records);
         if !cluster.may_see_records && !rows.is_empty() {
             notes.push(
-                "Principals are shown only to those who may see records. `ottla cluster clients` has them."
+                "Principals are shown only to those who may see records. The command ottla cluster clients has them."
                     .to_owned(),
             );
         }
@@ -210,7 +210,7 @@ impl Usage {
         if name.is_empty() {
             html.markup("–");
         } else if self.missing_topics.binary_search(name).is_ok() {
-            html.name(name).markup(" <small>no such topic</small>");
+            html.name(name);
         } else {
             topic_link(name, html);
         }
