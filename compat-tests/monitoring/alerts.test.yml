@@ -167,10 +167,8 @@ tests:
     input_series:
       - series: 'kafka_network_requestmetrics_totaltimems{job="ottla", instance="a", request="Produce", quantile="0.99"}'
         values: 1234.5678x30
-      - series: 'ottla_log_dir_free_bytes{job="ottla", instance="a", path="/data"}'
-        values: 1000x30
-      - series: 'ottla_log_dir_total_bytes{job="ottla", instance="a", path="/data"}'
-        values: 30000x30
+      - series: 'ottla_problems{job="ottla", instance="a", kind="disk_low", severity="warning", subject="/data"}'
+        values: 1x30
     alert_rule_test:
       - eval_time: 20m
         alertname: OttlaProduceSlow
@@ -185,7 +183,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: ottla, instance: a, path: /data, severity: warning}
             exp_annotations:
-              summary: /data on a has 3.333% free space
+              summary: /data on a has less than 10% free space
               description: Reduce retention or add disk space before produce requests are rejected.
               runbook: docs/troubleshooting.md#a-disk-is-full
   - name: one limit fills up, one is full for a moment, and one is turned off
@@ -216,14 +214,12 @@ tests:
   - name: a full disk is told of once
     interval: 1m
     input_series:
-      - series: 'ottla_log_dir_free_bytes{job="ottla", instance="a", path="/data"}'
-        values: 1000x30
-      - series: 'ottla_log_dir_total_bytes{job="ottla", instance="a", path="/data"}'
-        values: 30000x30
-      - series: 'ottla_log_dir_full{job="ottla", instance="a", path="/data"}'
+      - series: 'ottla_cluster_info{job="ottla", instance="a", cluster_id="A", node_id="1"}'
+        values: 1x30
+      - series: 'ottla_problems{job="ottla", instance="a", kind="disk_full", severity="problem", subject="/data"}'
         values: 1x30
     alert_rule_test:
-      - {eval_time: 20m, alertname: OttlaDiskSpaceLow, exp_alerts: []}
+      - {eval_time: 20m, alertname: OttlaProblem, exp_alerts: []}
       - eval_time: 20m
         alertname: OttlaDiskFull
         exp_alerts:
@@ -418,9 +414,9 @@ tests:
   - name: slow and hung disks
     interval: 1m
     input_series:
-      - series: 'ottla_log_dir_slow{job="ottla", instance="a", path="/data"}'
+      - series: 'ottla_problems{job="ottla", instance="a", kind="disk_slow", severity="problem", subject="/data"}'
         values: 0 1x9
-      - series: 'ottla_log_dir_hung{job="ottla", instance="b", path="/data"}'
+      - series: 'ottla_problems{job="ottla", instance="b", kind="disk_hung", severity="problem", subject="/data"}'
         values: 0 1x9
     alert_rule_test:
       - eval_time: 1m
@@ -445,9 +441,9 @@ tests:
   - name: a wrong clock
     interval: 1m
     input_series:
-      - series: 'ottla_clock_error_seconds{job="ottla", instance="a"}'
-        values: 0 -120x9
-      - series: 'ottla_clock_error_seconds{job="ottla", instance="b"}'
+      - series: 'ottla_problems{job="ottla", instance="a", kind="clock_wrong", severity="problem"}'
+        values: 0 1x9
+      - series: 'ottla_problems{job="ottla", instance="b", kind="clock_wrong", severity="problem"}'
         values: 0x10
     alert_rule_test:
       - eval_time: 1m
@@ -458,6 +454,28 @@ tests:
         exp_alerts:
           - exp_labels: {job: ottla, instance: a, severity: warning}
             exp_annotations:
-              summary: The clock of a is wrong by 2m 0s
-              description: Most other brokers disagree with it. Check its time synchronisation.
+              summary: The clock of a is wrong
+              description: Most other brokers disagree with it by ottla_clock_error_seconds. Check its time synchronisation.
               runbook: docs/troubleshooting.md#a-clock-is-wrong
+  - name: the certificates of two nodes expire, which is one alert, and one connection has failed
+    interval: 1m
+    input_series:
+      - series: 'ottla_cluster_info{job="ottla", instance="a", cluster_id="A", node_id="1"}'
+        values: 1x30
+      - series: 'ottla_cluster_info{job="ottla", instance="b", cluster_id="A", node_id="2"}'
+        values: 1x30
+      - series: 'ottla_problems{job="ottla", instance="a", kind="certificate_expiring", severity="warning", subject="SSL"}'
+        values: 1x30
+      - series: 'ottla_problems{job="ottla", instance="b", kind="certificate_expiring", severity="warning", subject="SSL"}'
+        values: 1x30
+      - series: 'ottla_problems{job="ottla", instance="b", kind="connections_refused", severity="warning"}'
+        values: 0x9 1x10 0x10
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: OttlaWarning
+        exp_alerts:
+          - exp_labels: {job: ottla, cluster_id: A, kind: certificate_expiring, subject: SSL, severity: warning}
+            exp_annotations:
+              summary: Cluster A has the warning certificate_expiring (SSL)
+              description: 2 of its nodes report it. `ottla cluster status` and the status page have the details and the next step.
+              runbook: docs/troubleshooting.md#an-alert-names-a-kind-of-problem

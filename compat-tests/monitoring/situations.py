@@ -7,6 +7,7 @@ import re
 import resource
 import shutil
 import signal
+import socket
 import subprocess
 import time
 import uuid
@@ -190,6 +191,16 @@ def connections_and_files_run_short(context: Context) -> None:
         stack.callback(resource.prlimit, node.process.pid, resource.RLIMIT_NOFILE, usual)
         resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (len(os.listdir(f"/proc/{node.process.pid}/fd")) * 9 // 8, usual[1]))
         cluster.fires("OttlaFileDescriptorsNearLimit", 2)
+
+
+@SUITE.case
+def a_client_speaks_another_protocol(context: Context) -> None:
+    """It stands for all kinds of warnings without an alert of their own."""
+    cluster = troubled(context)
+    host, _, port = cluster.nodes[1].bootstrap.rpartition(":")
+    with socket.create_connection((host, int(port))) as connection:
+        connection.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        cluster.fires("OttlaWarning", kind="connections_refused")
 
 
 @SUITE.case

@@ -202,6 +202,8 @@ def a_node_that_is_down_raises_alerts(context: Context) -> None:
     cluster.expect('kafka_consumergroup_lag_sum{consumergroup=~"behind-.*", topic="orders"}', [sum(LAGS) + 1] * len(VOTERS))
     cluster.fires("OttlaBrokerDown", 3)
     cluster.fires("OttlaOfflinePartitions")
+    for kind in ("broker_down", "voter_behind"):
+        cluster.fires("OttlaProblem", kind=kind)
     for alert in ("OttlaUnderMinIsr", "OttlaUnderReplicated", "OttlaConsumerLagUnknown"):
         cluster.fires(alert, 1)
     for behind in cluster.groups:

@@ -2,6 +2,30 @@
 groups:
   - name: ottla
     rules:
+      # These two cover each kind of docs/problems.md that has no alert of its own below.
+      - alert: OttlaProblem
+        expr: |
+          count by (job, cluster_id, kind, subject) (
+            (ottla_problems{severity="problem", kind!~"no_controller|no_leader|under_min_isr|under_replicated|clock_wrong|directory_offline|disk_full|disk_hung|disk_slow|replica_damaged"} > 0)
+            * on (job, instance) group_left (cluster_id) ottla_cluster_info)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has the problem {{ $labels.kind }}{{ with $labels.subject }} ({{ . }}){{ end }}"
+          description: "{{ $value }} of its nodes report it. `ottla cluster status` and the status page have the details and the next step."
+          runbook: docs/troubleshooting.md#an-alert-names-a-kind-of-problem
+      - alert: OttlaWarning
+        expr: |
+          count by (job, cluster_id, kind, subject) (
+            (ottla_problems{severity="warning", kind!~"disk_low|records_lost|mirror_failing|registry_failing|limit_near|group_behind|group_deserted"} > 0)
+            * on (job, instance) group_left (cluster_id) ottla_cluster_info)
+        # One failed connection stays in the list for ten minutes.
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has the warning {{ $labels.kind }}{{ with $labels.subject }} ({{ . }}){{ end }}"
+          description: "{{ $value }} of its nodes report it. `ottla cluster status` and the status page have the details and the next step."
+          runbook: docs/troubleshooting.md#an-alert-names-a-kind-of-problem
       - alert: OttlaBrokerDown
         expr: up == 0 and on (job, instance) max_over_time(ottla_build_info[1d]) or up{job=~".*ottla.*"} == 0
         for: 1m
@@ -89,21 +113,21 @@ groups:
           description: "It hears no leader, or its disk is full. Its /readyz and its log show the reason."
           runbook: docs/troubleshooting.md#the-quorum-has-no-leader
       - alert: OttlaOfflineLogDirectory
-        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        expr: sum without (kind, subject) (ottla_problems{kind="directory_offline"}) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} data directories of {{ $labels.instance }} have failed"
           description: "Their disk returned an error; the partitions on them are offline on this broker."
           runbook: docs/troubleshooting.md#a-disk-has-failed
       - alert: OttlaRecordsLost
-        expr: ottla_log_dir_records_lost == 1
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="records_lost"}, "path", "$1", "subject", "(.*)")) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} may lack acknowledged records"
           description: "The broker has found damage at its start. Its log says what was found and which files were kept. Check the disk."
           runbook: docs/troubleshooting.md#records-are-lost
       - alert: OttlaReplicaDamaged
-        expr: ottla_replicas_damaged > 0
+        expr: sum without (kind, subject) (ottla_problems{kind="replica_damaged"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -111,14 +135,14 @@ groups:
           description: "The broker has not been able to mend them. `ottla cluster status` names the partitions and the offsets."
           runbook: docs/troubleshooting.md#a-replica-is-damaged
       - alert: OttlaDiskHung
-        expr: ottla_log_dir_hung == 1
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_hung"}, "path", "$1", "subject", "(.*)")) > 0
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.path }} on {{ $labels.instance }} hangs"
           description: "The broker leaves its cluster until the disk answers, if other brokers can take over. Check the disk."
           runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
       - alert: OttlaDiskSlow
-        expr: ottla_log_dir_slow == 1
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_slow"}, "path", "$1", "subject", "(.*)")) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -126,26 +150,26 @@ groups:
           description: "The broker stays out of the ISRs that can do without it. `ottla cluster status` has the times. Check the disk."
           runbook: docs/troubleshooting.md#a-disk-hangs-or-is-slow
       - alert: OttlaClockWrong
-        expr: abs(ottla_clock_error_seconds) > 0
+        expr: sum without (kind, subject) (ottla_problems{kind="clock_wrong"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} is wrong by {{ $value | humanizeDuration }}"
-          description: "Most other brokers disagree with it. Check its time synchronisation."
+          summary: "The clock of {{ $labels.instance }} is wrong"
+          description: "Most other brokers disagree with it by ottla_clock_error_seconds. Check its time synchronisation."
           runbook: docs/troubleshooting.md#a-clock-is-wrong
       - alert: OttlaDiskFull
-        expr: ottla_log_dir_full == 1
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_full"}, "path", "$1", "subject", "(.*)")) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.path }} on {{ $labels.instance }} is full, produce requests are rejected"
           description: "Free space is below ottla.disk.reserve.bytes. Consumers are not affected. Producers can continue once there is enough space."
           runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaDiskSpaceLow
-        expr: ottla_log_dir_free_bytes / ottla_log_dir_total_bytes < 0.1 unless ottla_log_dir_full == 1
+        expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_low"}, "path", "$1", "subject", "(.*)")) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.path }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space"
+          summary: "{{ $labels.path }} on {{ $labels.instance }} has less than 10% free space"
           description: "Reduce retention or add disk space before produce requests are rejected."
           runbook: docs/troubleshooting.md#a-disk-is-full
       - alert: OttlaDiskFillsInADay

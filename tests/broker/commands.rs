@@ -493,6 +493,14 @@ async fn open_and_hanging_transactions_are_listed_and_aborted() {
             .fails("ottla transaction abort p", 1, "no open transaction")
             .await;
         assert_eq!(producer.write("t", 0, &["open"]).await.0, 0);
+        let (code, _, notice) = shell.run("ottla consume t").await;
+        assert!(
+            code == 0 && notice.contains("open transaction (p of producer id"),
+            "{notice}"
+        );
+        for line in ["ottla consume t --uncommitted", "ottla consume t --until 0"] {
+            assert_eq!(shell.run(line).await.2, "", "{line}");
+        }
         let listed = shell.ok("ottla transaction list").await;
         assert!(
             listed.contains("Ongoing") && listed.contains("t-0"),

@@ -231,6 +231,18 @@ def records_are_not_for_everybody(context: Context) -> None:
 
 
 @SUITE.case
+def old_data_is_marked(context: Context) -> None:
+    """A proxy answers in the place of the broker, with an error or with its own login page. Then the broker is back."""
+    shown = scene(context)
+    for status in (502, 200):
+        shown.browser.open(shown.url)
+        shown.browser.value(f"void (window.real = fetch, window.fetch = async () => new Response('proxy', {{status: {status}}}))")
+        shown.browser.wait("the notice is shown", "!document.getElementById('stale').hidden")
+    shown.browser.value("void (window.fetch = window.real)")
+    shown.browser.wait("the notice is gone", "document.getElementById('stale').hidden")
+
+
+@SUITE.case
 def fits_a_phone(context: Context) -> None:
     """No page scrolls sideways on a screen of 375 pixels."""
     shown = scene(context)

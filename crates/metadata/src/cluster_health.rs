@@ -200,14 +200,12 @@ fn reported(brokers: &[BrokerState]) -> Vec<Finding> {
             equal.entry(key).or_default().push((broker.id, problem));
         }
     }
-    let findings = equal
-        .into_values()
-        .map(|all| merged(&all, brokers.len() > 1));
+    let findings = equal.into_values().map(|all| merged(&all));
     findings.collect()
 }
 
 /// The finding for equal problems, of which there is at least one. Details that differ become its evidence.
-fn merged(all: &[(i32, &Problem)], is_cluster: bool) -> Finding {
+fn merged(all: &[(i32, &Problem)]) -> Finding {
     let mut problem = all[0].1.clone();
     let mut brokers = Vec::from_iter(all.iter().map(|(id, _)| *id));
     brokers.dedup();
@@ -222,9 +220,12 @@ fn merged(all: &[(i32, &Problem)], is_cluster: bool) -> Finding {
             .map(|(id, it)| format!("broker {id}: {}", it.detail));
         problem.evidence.extend(details);
     }
+    let is_predicate = matches!(problem.kind, Kind::RecordsRemoved | Kind::RecordsSetAside)
+        && problem.subject == Subject::Node;
     // Which broker coordinates a group is of no interest.
     let reporters = match brokers.len() {
-        _ if !is_cluster || matches!(problem.subject, Subject::Group(_)) => String::new(),
+        _ if matches!(problem.subject, Subject::Group(_)) => String::new(),
+        1 if is_predicate => format!("broker {} ", brokers[0]),
         1 => format!("broker {}: ", brokers[0]),
         _ => format!("brokers {}: ", listed(&brokers)),
     };

@@ -7,7 +7,7 @@
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `cluster_health` | what is wrong with a cluster: the verdict of `ottla cluster status` and of the status page, over plain data |
+//! | `cluster_health` | what is wrong with a cluster: the verdict of `ottla cluster status`, the status page and the metric of problems, over plain data |
 //! | `metadata` | records, metadata log, image, controller, publisher; `voter` replicates the controller, and `controller_server.rs` is what brokers see of that |
 //! | `response_budget` | the maximum size of describe responses |
 //!

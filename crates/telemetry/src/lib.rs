@@ -8,7 +8,7 @@
 //! | Module | Content |
 //! |---|---|
 //! | `memory_limit` | limits in bytes on what clients can make grow; the owner of a structure reserves before it allocates |
-//! | `telemetry` | logging, events, metrics, health checks and the HTTP listener |
+//! | `telemetry` | logging, events, metrics, health checks, the list of problems and the HTTP listener |
 //! | `version` | build information |
 
 #[doc(hidden)]

@@ -1,12 +1,18 @@
 //! Starts the coordinators, and creates their topics when they are first needed.
 
+use std::time::Duration;
+
 use ottla_protocol::ResponseError;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_topics_request::CreatableTopic;
 
 use crate::broker::Broker;
 use crate::coordinator::internal_topic::{self, config};
-use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
+use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::telemetry::problem::{Kind, Problem, Subject};
+
+/// How long a topic that could not be created stays in the list of problems. Clients that need it keep asking.
+const MISSING_LASTS: Duration = Duration::from_secs(15);
 
 /// Start the group coordinator, and create its topic if necessary.
 ///
@@ -17,6 +23,32 @@ pub(super) async fn start_groups(broker: &Broker) -> Result<(), ResponseError> {
         .groups()
         .start_or_create(broker.metadata(), broker.now())
         .await
+        .inspect_err(|_| note_missing(broker, OFFSETS_TOPIC, "offsets.topic.replication.factor"))
+}
+
+/// Add to the list of problems that `topic` cannot have the replicas that `key` asks for, if that is so.
+fn note_missing(broker: &Broker, topic: &str, key: &str) {
+    let (config, image) = (broker.config(), broker.metadata().image());
+    let wanted = config
+        .get(key)
+        .and_then(|it| it.parse::<usize>().ok())
+        .unwrap_or(0);
+    let running = image.cluster.brokers().filter(|it| it.is_active()).count();
+    if wanted > running && !config.is_single_node() {
+        let text = format!("clients wait for the topic {topic}, which cannot be created");
+        let problem = Problem::new(
+            Kind::CoordinatorTopicMissing,
+            Subject::Topic(topic.to_owned()),
+            text,
+        )
+        .with_detail(format!(
+            "{key} is {wanted}, but the number of running brokers is {running}"
+        ));
+        broker
+            .telemetry()
+            .recent_problems
+            .note(problem, MISSING_LASTS);
+    }
 }
 
 /// Start the transaction coordinator, and create its topic if necessary.
@@ -45,7 +77,9 @@ pub(super) async fn start_transactions(broker: &Broker) -> Result<(), ResponseEr
                 settings.transaction_state_log_segment_bytes,
             ),
         ]);
-    internal_topic::create(broker.metadata(), broker.now(), topic).await?;
+    let key = "transaction.state.log.replication.factor";
+    let created = internal_topic::create(broker.metadata(), broker.now(), topic).await;
+    created.inspect_err(|_| note_missing(broker, TRANSACTIONS_TOPIC, key))?;
     match broker.transactions().start() {
         true => Ok(()),
         false => Err(ResponseError::CoordinatorNotAvailable),

@@ -130,8 +130,8 @@ fn of_settings(config: &BrokerConfig) -> Vec<Problem> {
         problem(format!("OAUTHBEARER: {line}"), advice)
     });
     let siblings = config.warning_of_siblings().map(|warning| {
-        let advice = "A client with the addresses of several clusters sees only a part of its records. The log of this start says what to change.";
-        problem(format!("this node may be meant to have others beside it: {warning}"), advice)
+        let advice = "This node may be meant to have others beside it. A client with the addresses of several clusters sees only a part of its records. The log of this start says what to change.";
+        problem(warning, advice)
     });
     claims.chain(siblings).collect()
 }

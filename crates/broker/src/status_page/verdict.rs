@@ -219,13 +219,13 @@ pub(super) fn list(lines: &[Line], html: &mut Html) {
     html.markup("<ul class=\"state\">");
     for line in lines {
         html.markup(if line.is_urgent {
-            "<li class=\"bad\""
+            "<li class=\"bad\">"
         } else {
-            "<li"
+            "<li>"
         });
-        html.markup(" data-kind=\"")
+        html.markup("<strong data-kind=\"")
             .markup(line.kind.name())
-            .markup("\"><strong>");
+            .markup("\">");
         with_commands(&line.what, html);
         html.markup("</strong> ");
         groups(&line.groups, html);

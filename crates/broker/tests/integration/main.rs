@@ -16,6 +16,7 @@ mod log_verify;
 mod metadata_schema;
 mod metrics;
 mod oauthbearer;
+mod problems;
 mod reference;
 mod secrets;
 mod serve;

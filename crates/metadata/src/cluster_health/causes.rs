@@ -8,6 +8,8 @@ use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
 /// More findings of one kind than this are one cause.
 const OWN_LINES: usize = 3;
+/// The same if they have advice of their own, which suggests that their causes differ.
+const OWN_LINES_WITH_ADVICE: usize = 10;
 
 /// Something that is wrong, with what follows from it.
 #[derive(Clone, Debug, PartialEq)]
@@ -73,13 +75,25 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
         let alike: Vec<_> = findings
             .extract_if(.., |it| it.problem.kind == kind)
             .collect();
-        if alike.len() > OWN_LINES && kind != Kind::Other {
+        let have_advice = alike.iter().any(|it| it.problem.advice != kind.advice());
+        let most = if have_advice {
+            OWN_LINES_WITH_ADVICE
+        } else {
+            OWN_LINES
+        };
+        if alike.len() > most && kind != Kind::Other {
             causes.push(folded(kind, alike));
         } else {
             causes.extend(alike.into_iter().map(|it| Cause::new(it, Vec::new())));
         }
     }
-    causes.sort_by_key(|cause| (!cause.problem.is_urgent, cause.problem.severity));
+    causes.sort_by_key(|Cause { problem, .. }| {
+        (
+            !problem.is_urgent,
+            problem.severity,
+            problem.subject.is_private(),
+        )
+    });
     causes
 }
 

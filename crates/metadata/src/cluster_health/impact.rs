@@ -1,6 +1,6 @@
 //! Whether clients can read and write: the first line of `ottla cluster status` and of the status page.
 
-use super::{BrokerState, ClusterState, Controllers, PartitionState, TopicState};
+use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::telemetry::events::words::{counted, first_of};
 
@@ -48,7 +48,18 @@ impl ClusterState {
         }
         let troubled = self.brokers.iter().filter(|it| it.is_troubled());
         let troubled: Vec<_> = troubled.map(|it| format!("broker {}", it.id)).collect();
-        let (is_affected, text) = if !losses.is_empty() {
+        let misdirected = self
+            .brokers
+            .iter()
+            .filter(|it| matches!(it.standing, Standing::Misdirected(_)));
+        let misdirected: Vec<_> = misdirected.map(|it| format!("broker {}", it.id)).collect();
+        let (is_affected, text) = if !misdirected.is_empty() {
+            losses.insert(0, format!("cannot reach {}", first_of(&misdirected, NAMED)));
+            (
+                true,
+                format!("clients on this machine {}", losses.join(", and ")),
+            )
+        } else if !losses.is_empty() {
             (true, format!("clients {}", losses.join(", and ")))
         } else if !has_controller {
             let text = "clients can read and write for now, but no topic can be created and no leader replaced";

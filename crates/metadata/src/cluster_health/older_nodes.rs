@@ -21,9 +21,14 @@ pub fn to_sentences(problem: &Problem) -> Option<NodeProblem> {
         Kind::DiskFull => NO_SPACE,
         _ => &problem.advice,
     };
+    // An older page would show the principal to everybody.
+    let anonymous = Problem {
+        principal: None,
+        ..problem.clone()
+    };
     Some(NodeProblem {
         is_urgent: problem.is_urgent,
-        what: sentence(&problem.line()),
+        what: sentence(&anonymous.line()),
         advice: advice.to_owned(),
     })
 }

@@ -179,6 +179,7 @@ impl KeptTails {
         entries.filter(|entry| entry.count > 0).collect()
     }
 
+    /// Its text continues the name of the broker.
     pub fn problem(&self) -> Problem {
         let (kind, what) = match self.kind {
             TailKind::Committed => (Kind::RecordsRemoved, "committed records"),
@@ -192,7 +193,7 @@ impl KeptTails {
             self.kind.suffix(),
         );
         let text = format!(
-            "it has removed {what} from {partitions}, because the leader did not have them. They are in the \
+            "has removed {what} from {partitions}, because the leader did not have them. They are in the \
              files *{suffix} of these replicas; delete the files when you no longer need them"
         );
         Problem::new(kind, Subject::Node, text)

@@ -127,7 +127,7 @@ fn only_removed_records_that_were_committed_are_a_problem() {
         .map(KeptTails::problem)
         .collect();
     let lines = lines(&state);
-    assert!(lines[0].starts_with("Problem: it has removed committed records from c-0, "));
+    assert!(lines[0].starts_with("Problem: broker 1 has removed committed records from c-0, "));
     assert!(lines[0].contains("c-9 and 2 more, because"), "{lines:?}");
     assert!(lines[1].starts_with("Note: ") && lines[1].contains("from d-0, because"));
 }

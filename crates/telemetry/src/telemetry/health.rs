@@ -104,7 +104,15 @@ impl Health {
 
     pub(super) fn find_problems(&self, found: &mut Problems) {
         for (checks, is_for_readiness) in [(&self.checks, true), (&self.warnings, false)] {
-            for (name, verdict) in run(checks) {
+            let mut results = run(checks);
+            // Both say that the node has no controller, and a voter knows best.
+            if results
+                .iter()
+                .any(|(name, verdict)| *name == "quorum" && verdict.is_err())
+            {
+                results.retain(|(name, _)| *name != "controllers");
+            }
+            for (name, verdict) in results {
                 if let Err(reason) = verdict
                     && let Some((kind, text)) = meaning(name, is_for_readiness)
                 {

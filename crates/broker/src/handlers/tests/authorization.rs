@@ -646,6 +646,18 @@ async fn starting_a_scrub_needs_more_than_asking_about_it() {
 }
 
 #[tokio::test]
+async fn asking_about_stalled_partitions_needs_more_than_the_list_of_problems() {
+    for (operation, stalls) in [(Describe, 0), (ClusterAction, 1)] {
+        let request = ottla_protocol::declared::ottla_problems::OttlaProblemsRequest {
+            lists_problems: true,
+            stalls: vec![Default::default(); stalls],
+        };
+        let (needs, denied) = ([(operation, Cluster)], E::ClusterAuthorizationFailed);
+        check(1, request, &needs, denied, |response| response.error_code).await;
+    }
+}
+
+#[tokio::test]
 async fn the_events_of_the_cluster_need_more_than_those_of_a_group() {
     use ottla_protocol::declared::ottla_events::OttlaEventsRequest;
     for (group, need, denied) in [

@@ -101,6 +101,8 @@ kinds! {
     // The services of a node.
     CoordinatorFailed "coordinator_failed" Problem true "coordinators cannot serve their clients"
         "Their clients wait. The log has the details.";
+    CoordinatorTopicMissing "coordinator_topic_missing" Warning true "the topics of coordinators cannot be created"
+        "Start more brokers, or lower that setting.";
     TierFailing "tier_failing" Warning true "tiered storage has problems"
         "Segments stay on the local disk until they are copied, and consumers of old records may wait. The broker keeps trying.";
     MirrorFailing "mirror_failing" Warning false "not everything is mirrored"

@@ -1,0 +1,233 @@
+//! The list of problems, in each of its views.
+
+use std::fs;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+
+use ottla_broker::config::BrokerConfig;
+use ottla_broker::server::RunningBroker;
+use ottla_broker::telemetry::problem::{Kind, Problem, Problems, Severity, Subject};
+use ottla_broker::telemetry::{Collect, Page};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::task::spawn_blocking;
+
+use crate::support;
+
+struct Node {
+    broker: RunningBroker,
+    _dir: TempDir,
+}
+
+impl Node {
+    async fn start(settings: &[(&str, &str)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let own = [
+            ("listeners", "PLAINTEXT://127.0.0.1:0"),
+            ("log.dirs", dir.path().to_str().unwrap()),
+        ];
+        let config = BrokerConfig::with_overrides(own.iter().chain(settings).copied());
+        let broker = RunningBroker::start(config.unwrap()).await.unwrap();
+        broker.loaded().await;
+        Self { broker, _dir: dir }
+    }
+
+    /// The exit code and the output of a command.
+    async fn ottla(&self, words: &str) -> (i32, String) {
+        let mut command = support::command();
+        command.args(words.split(' '));
+        command.args(["-b", &self.broker.addresses()[0].1.to_string()]);
+        let done = spawn_blocking(move || command.output())
+            .await
+            .unwrap()
+            .unwrap();
+        (
+            done.status.code().unwrap(),
+            String::from_utf8(done.stdout).unwrap(),
+        )
+    }
+
+    /// The exit code of `cluster status`, and its finding of this kind.
+    async fn finding(&self, kind: &str) -> (i32, Value) {
+        let (code, text) = self.ottla("cluster status --json").await;
+        let status: Value = serde_json::from_str(&text).unwrap();
+        let mut findings = status["findings"].as_array().unwrap().iter();
+        let finding = findings.rfind(|it| it["kind"] == kind);
+        (
+            code,
+            finding
+                .unwrap_or_else(|| panic!("no {kind} in {text}"))
+                .clone(),
+        )
+    }
+
+    /// The overview and the metrics.
+    async fn pages(&self) -> (String, String) {
+        let telemetry = Arc::clone(self.broker.telemetry());
+        let both = spawn_blocking(move || {
+            let page = telemetry.status_pages.get().unwrap().render("/", "");
+            (page.unwrap().html, telemetry.render(false))
+        });
+        both.await.unwrap()
+    }
+}
+
+/// Reports the problem that a test has put into it.
+#[derive(Default)]
+struct Planted(Mutex<Option<Problem>>);
+
+impl Collect for Planted {
+    fn collect(&self, _: &mut Page) {}
+
+    fn find_problems(&self, found: &mut Problems) {
+        found.extend(self.0.lock().unwrap().clone());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_kind_is_on_the_page_in_the_command_and_in_the_metric() {
+    let (node, planted) = (Node::start(&[]).await, Arc::new(Planted::default()));
+    node.broker.telemetry().add(Arc::clone(&planted) as _);
+    for kind in Kind::ALL {
+        let (name, severity) = (kind.name(), kind.severity());
+        let subject = Subject::Listener("PLANTED".to_owned());
+        let problem = Problem::new(*kind, subject, "planted <text>").with_advice("Pull it.");
+        *planted.0.lock().unwrap() = Some(problem);
+
+        let (page, metrics) = node.pages().await;
+        let line =
+            format!("data-kind=\"{name}\">Broker 1: planted &lt;text&gt;.</strong> Pull it.");
+        assert!(page.contains(&line), "{name}: {page}");
+        assert!(
+            severity == Severity::Note || !page.contains("Everything works"),
+            "{name}"
+        );
+        let labels = format!(
+            "kind=\"{name}\",severity=\"{}\",subject=\"PLANTED\"",
+            severity.name()
+        );
+        assert!(
+            metrics.contains(&format!("ottla_problems{{{labels}}} 1\n")),
+            "{name}"
+        );
+
+        let (code, text) = node.ottla("cluster status").await;
+        assert_eq!(
+            code,
+            i32::from(severity == Severity::Problem),
+            "{name}: {text}"
+        );
+        let label = severity.name().replace("unknown", "note");
+        let lines = format!("{label}: broker 1: planted <text>\n  next: Pull it.\n");
+        assert!(text.contains(&lines), "{name}: {text}");
+
+        let status = node.ottla("cluster status --json").await.1;
+        let status: Value = serde_json::from_str(&status).unwrap();
+        assert_eq!(status["healthy"], code == 0);
+        let released = status[format!("{label}s")].as_array().unwrap();
+        assert!(
+            released.contains(&"broker 1: planted <text>".into()),
+            "{status}"
+        );
+        for list in ["findings", "causes"] {
+            let mut all = status[list].as_array().unwrap().iter();
+            let found = all.find(|it| it["subject"]["name"] == "PLANTED").unwrap();
+            assert_eq!(
+                [&found["kind"], &found["severity"]],
+                [name, severity.name()]
+            );
+        }
+    }
+    node.broker.stop().await.unwrap();
+}
+
+/// Each kind has a row in the manual, which names its alert. Only notes have none.
+#[test]
+fn every_kind_is_in_the_manual_and_has_an_alert() {
+    let read = |path| fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap();
+    let (manual, rules) = (
+        read("../../docs/problems.md"),
+        read("../../grafana/alerts/broker.rules.yml"),
+    );
+    let rows = manual.lines().filter(|line| line.starts_with("| `"));
+    let rows =
+        rows.map(|row| Vec::from_iter(row.split('|').map(|cell| cell.trim_matches([' ', '`']))));
+    let rows: Vec<_> = rows.filter(|row| row.len() == 6).collect();
+    assert_eq!(rows.len(), Kind::ALL.len());
+    for kind in Kind::ALL {
+        let (name, severity) = (kind.name(), kind.severity());
+        let row = rows.iter().find(|row| row[1] == name);
+        let row = row.unwrap_or_else(|| panic!("docs/problems.md lacks {name}"));
+        assert_eq!(row[2], severity.name(), "{name}");
+        let rule = |alert: &str| {
+            let mut all = rules.split("- alert: ");
+            all.find(|rule| rule.starts_with(&format!("{alert}\n")))
+        };
+        let general = match severity {
+            Severity::Problem => "OttlaProblem",
+            Severity::Warning => "OttlaWarning",
+            Severity::Unknown | Severity::Note => continue,
+        };
+        let left_out = rule(general).unwrap().split("kind!~\"").nth(1).unwrap();
+        let is_left_out = left_out
+            .split('"')
+            .next()
+            .unwrap()
+            .split('|')
+            .any(|it| it == name);
+        assert_eq!(
+            is_left_out,
+            row[4] != general,
+            "{name} must raise exactly one alert"
+        );
+        assert!(
+            rule(row[4]).is_some(),
+            "{name}: there is no alert {}",
+            row[4]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cleaner_without_threads_and_a_limit_that_fills_up_are_warnings() {
+    let settings = [("log.cleaner.threads", "0"), ("max.connections", "100")];
+    let node = Node::start(&settings).await;
+    let created = node
+        .ottla("topic create prices --config cleanup.policy=compact")
+        .await;
+    assert_eq!(created.0, 0);
+    let (code, finding) = node.finding("compaction_stopped").await;
+    assert!(
+        code == 0 && finding["text"].to_string().contains("prices"),
+        "{finding}"
+    );
+
+    let mut held = Vec::new();
+    for _ in 0..85 {
+        let address = node.broker.addresses()[0].1;
+        held.push(tokio::net::TcpStream::connect(address).await.unwrap());
+    }
+    let (code, finding) = node.finding("limit_near").await;
+    assert!(
+        code == 0 && finding["subject"]["name"] == "connections",
+        "{finding}"
+    );
+    drop(held);
+    node.broker.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_advertised_address_is_not_taken_for_a_lost_quorum() {
+    // Bound, so that nobody else gets the port, but not listening.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let advertised = format!("PLAINTEXT://{}", closed.local_addr().unwrap());
+    let node = Node::start(&[("advertised.listeners", &advertised)]).await;
+    assert_eq!(node.finding("address_unreachable").await.0, 1);
+    let text = node.ottla("cluster status").await.1;
+    assert!(
+        !text.contains("quorum") && !text.contains("no controller"),
+        "{text}"
+    );
+    node.broker.stop().await.unwrap();
+}
