@@ -87,11 +87,13 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
             causes.extend(alike.into_iter().map(|it| Cause::new(it, Vec::new())));
         }
     }
-    causes.sort_by_key(|Cause { problem, .. }| {
+    causes.sort_by_key(|cause| {
+        let problem = &cause.problem;
         (
             !problem.is_urgent,
             problem.severity,
-            problem.subject.is_private(),
+            !cause.is_outage,
+            problem.kind,
         )
     });
     causes
