@@ -3,7 +3,9 @@
 //!
 //! The handles belong to the connection's task, because the contexts of requests are public types that cannot grow.
 
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,9 +15,10 @@ use crate::lock::lock;
 use crate::partition::topic::Topic;
 use crate::request::RequestContext;
 
-tokio::task_local! {
-    /// Boxed, because it is moved in and out at each poll.
-    static HANDLES: Box<RefCell<Handles>>;
+thread_local! {
+    /// Those of the connection that this thread is polling. A task-local value of tokio would do the same, but with more
+    /// than twice the instructions in an unoptimised build.
+    static HANDLES: Cell<Option<Box<Handles>>> = const { Cell::new(None) };
 }
 
 /// Which way records go, as an index of [`Counters::bytes`].
@@ -44,17 +47,25 @@ struct Handle {
 }
 
 /// Give the requests that `connection` handles a place for their handles.
-pub(crate) fn keep<F: Future>(connection: F) -> impl Future<Output = F::Output> {
-    HANDLES.scope(Box::default(), connection)
+pub(crate) fn keep<F: Future>(mut connection: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let mut own = Some(Box::<Handles>::default());
+    poll_fn(move |context| {
+        HANDLES.with(|current| {
+            let outer = current.replace(own.take());
+            let polled = connection.as_mut().poll(context);
+            own = current.replace(outer);
+            polled
+        })
+    })
 }
 
 /// The topic in which the current connection has last counted bytes.
 pub(super) fn last_topic() -> Option<Arc<str>> {
-    let last = HANDLES.try_with(|handles| {
-        let handles = handles.borrow();
-        Some(Arc::clone(&handles.rows.get(handles.last)?.topic))
-    });
-    last.ok()?
+    let handles = HANDLES.take()?;
+    let last = handles.rows.get(handles.last);
+    let topic = last.map(|row| Arc::clone(&row.topic));
+    HANDLES.set(Some(handles));
+    topic
 }
 
 impl ClientUsage {
@@ -70,14 +81,17 @@ impl ClientUsage {
         if bytes == 0 || context.throttle.is_of_node() {
             return;
         }
-        // Only tests run a handler without a connection.
-        let _ = HANDLES.try_with(|handles| {
-            let handles = &mut *handles.borrow_mut();
+        HANDLES.with(|current| {
+            // Only tests run a handler without a connection.
+            let Some(mut handles) = current.replace(None) else {
+                return;
+            };
             let counters = match handles.find(context, topic) {
                 Some(counters) => counters,
                 None => handles.open(self, context, topic),
             };
             counters.bytes[direction as usize].fetch_add(bytes, Ordering::Relaxed);
+            current.set(Some(handles));
         });
     }
 }

@@ -252,7 +252,10 @@ impl Connection {
                     (self, served) = returned;
                     self.flush_share = FlushShare::default();
                 }
-                Ok(()) => served = handles::keep(self.serve_requests()).await,
+                Ok(()) => {
+                    let requests = std::pin::pin!(self.serve_requests());
+                    served = handles::keep(requests).await;
+                }
             }
         };
         if let Closed::Send(error) = &closed

@@ -102,7 +102,8 @@ impl Connection {
     /// Serves requests, and runs a round whenever that cannot go on.
     async fn serve_with_rounds(&mut self, main: &Handle, socket: &OwnedFd) -> Result<(), Closed> {
         let mut rounds = OwnRounds::new(Arc::clone(self.broker.partitions().flusher()));
-        let mut work = pin!(handles::keep(self.serve_requests()));
+        let requests = pin!(self.serve_requests());
+        let mut work = pin!(handles::keep(requests));
         let (mut window, mut waits) = (Window::default(), 0);
         loop {
             let ended = poll_fn(|context| {
