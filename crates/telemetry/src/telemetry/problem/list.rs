@@ -187,7 +187,8 @@ mod tests {
                 let listed = list.iter().filter(|it| it.kind == kind).count();
                 assert_eq!(listed, count.min(PER_KIND + 1), "seed {seed}");
                 let (name, severity) = (kind.name(), kind.severity().name());
-                let series = format!("{{kind=\"{name}\",severity=\"{severity}\"}} {count}\n");
+                let series =
+                    format!("{{kind=\"{name}\",severity=\"{severity}\",subject=\"\"}} {count}\n");
                 assert!(text.contains(&series), "seed {seed}: {series}{text}");
             }
         }
