@@ -266,10 +266,10 @@ pub static APIS: &[Api] = &[
 /// The APIs that only Ottla's brokers and commands send, on the same listeners. ApiVersions tells no other client of them.
 static OWN_APIS: &[Api] = &[
     api::<ottla_events::OttlaEvents>(),
-    api::<ottla_health::OttlaHealth>(),
+    ottla_health::API,
     api::<ottla_lag::OttlaLag>(),
     api::<ottla_mirror::OttlaMirror>(),
-    api::<ottla_status::OttlaStatus>(),
+    ottla_status::API,
 ];
 
 /// Those of them that the controller listeners have too.

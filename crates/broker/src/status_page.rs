@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `/` | problems, traffic, brokers, voters, and the most important topics, groups and clients |
 //! | `/topics`, `/groups`, `/clients` | all of them; `?q=` filters, `?sort=` sorts, `?from=` continues |
+//! | `/clients/connections` | the open connections; `/clients` has the first of them below what the clients do |
 //! | `/topics/NAME`, `/groups/ID` | one of them with its partitions |
 //! | `/topics/NAME/records` | the records of a topic |
 //! | `/schemas/ID` | a schema among the versions of its subject |
@@ -15,6 +16,7 @@
 //! escapes whatever clients have named.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -29,9 +31,9 @@ use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::network::connection_slots::ConnectionSlots;
-use crate::security::tls::SslContexts;
 use crate::telemetry::events::is_of_group;
 use crate::telemetry::http::{StatusPage, StatusPages, topic_of_records};
+use crate::telemetry::problem::{Problems, Purpose};
 use cluster::Cluster;
 use event_exchange::EventExchange;
 use events::Events;
@@ -40,10 +42,12 @@ use html::Html;
 use layout::{Identity, document, not_found};
 use overview::Overview;
 use peers::Peers;
+use problems::LastScrape;
 use reader::Reader;
 use reports::Reports;
 use table::{Listing, ROWS};
 use topic::{PartitionRow, TopicDetails};
+use usage::Usage;
 use verdict::Line;
 
 mod clients;
@@ -55,6 +59,7 @@ mod figure;
 mod group;
 mod group_troubles;
 mod groups;
+mod held_offsets;
 mod history;
 mod html;
 mod indent;
@@ -75,6 +80,7 @@ mod topic;
 mod topics;
 mod units;
 mod url;
+mod usage;
 mod verdict;
 
 /// Lags are sampled at most for one part in this many of the time, so that many groups do not keep the broker busy.
@@ -91,7 +97,6 @@ pub(crate) struct Pages {
     broker: Weak<Broker>,
     runtime: Handle,
     connections: Arc<ConnectionSlots>,
-    certificates: Arc<SslContexts>,
     /// The address of a listener that needs neither encryption nor a password.
     address: Option<SocketAddr>,
     schemas: Option<Arc<dyn SchemaSource>>,
@@ -99,6 +104,9 @@ pub(crate) struct Pages {
     exchange: EventExchange,
     history: History,
     lags: Mutex<LastLags>,
+    /// Number of records in all topics at the last sample.
+    records: AtomicU64,
+    last_scrape: LastScrape,
 }
 
 /// When lags were sampled last.
@@ -118,7 +126,6 @@ impl Pages {
         broker: &Arc<Broker>,
         others: Option<Arc<Brokers>>,
         connections: Arc<ConnectionSlots>,
-        certificates: Arc<SslContexts>,
         address: Option<SocketAddr>,
         own_schemas: Option<Arc<dyn SchemaSource>>,
     ) {
@@ -126,14 +133,16 @@ impl Pages {
             broker: Arc::downgrade(broker),
             runtime: Handle::current(),
             connections,
-            certificates,
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
             peers: Peers::new(Handle::current(), others.clone()),
             exchange: EventExchange::new(Handle::current(), others),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
+            records: AtomicU64::new(0),
+            last_scrape: LastScrape::default(),
         });
+        broker.telemetry().add(Arc::clone(&pages) as _);
         let sampled = Arc::clone(&pages);
         let sample = move || sampled.sample();
         scheduler::every("history", history::PERIOD, broker.shutdown(), sample);
@@ -158,7 +167,6 @@ impl Pages {
             broker,
             runtime: &self.runtime,
             connections: &self.connections,
-            certificates: &self.certificates,
             history: &self.history,
             schemas: self.schemas.as_deref(),
         }
@@ -188,15 +196,16 @@ impl Pages {
         }
         let traffic = telemetry.topics.traffic();
         let records = traffic.total.records_in;
-        let listeners = telemetry.network.listeners();
-        let refusals = listeners
-            .iter()
-            .flat_map(|(_, metrics)| metrics.refused_clients.counts());
-        let refusals = refusals.collect();
+        let is_written = self.records.swap(records, Ordering::Relaxed) != records;
+        let written = is_written.then(|| broker.partitions().topics());
+        (broker.usage).sample(&written.unwrap_or_default(), &|name| broker.has_topic(name));
         {
             let mut samples = self.history.lock();
             samples.add_traffic(now, traffic);
-            samples.add_refusals(refusals);
+        }
+        if self.history.lock().held.is_due(now) {
+            let offsets = self.reader(&broker).held_offsets();
+            self.history.lock().held.sample(now, offsets);
         }
         let mut last = lock(&self.lags);
         // In a cluster, lags also grow by what other brokers append.
@@ -253,7 +262,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let Some(topic) = cluster.topic(name) else {
         return false;
     };
-    let asked = cluster.ask_events();
+    let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, Some(name)));
     let mut reports = cluster.ask(&OttlaStatusRequest {
         partitions_of: Some(name.to_owned()),
         groups: true,
@@ -269,7 +278,9 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
     let row = cluster.row(&topic, &figures);
     let expired_records = cluster.expired_records(&topic);
     let partitions = topic.partitions.into_iter().zip(figures.partitions);
+    let usage = Usage::of(cluster, usage);
     let partitions = partitions.map(|(known, reported)| PartitionRow {
+        rate_in: usage.rates.as_ref().map(|rates| rates.of(known.index)),
         known,
         reported: reported.unwrap_or_default(),
     });
@@ -281,7 +292,7 @@ fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut H
         has_all_groups: groups.missing_shards.is_empty(),
         groups: groups.known,
     };
-    topic::page(details, listing, !cluster.is_single_node(), html);
+    topic::page(details, &usage, listing, !cluster.is_single_node(), html);
     let events = cluster.events(asked, &|it| it.topic.as_deref() == Some(name));
     events.section(html.markup("<section id=\"events\" data-live>"));
     html.markup("</section>");
@@ -322,12 +333,19 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     let (mut groups, reports) = ask(true);
     let events = cluster.events(asked, &|it| is_of_group(it, id));
     // Without its members, the report of a group has the partitions in which it is stalled.
-    let troubled = ask(false).0.known.pop();
-    let trouble = troubled.and_then(|group| group_troubles::of_group(&group, &events));
+    let troubled = ask(false).0.known;
+    let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
+    group_troubles::find(
+        &troubled,
+        &events.all,
+        &cluster.obstacles(&troubled),
+        &mut found,
+    );
+    let troubles = found.into_list().into_iter().map(Line::of_problem);
     caveats(
         cluster,
         &reports,
-        Line::of_group(&reports).into_iter().chain(trouble),
+        Line::of_group(&reports).into_iter().chain(troubles),
         html,
     );
     match groups.known.pop() {
@@ -338,13 +356,21 @@ fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Htm
     true
 }
 
-fn clients_page(cluster: &Cluster<'_>, listing: &Listing, html: &mut Html) {
+/// Without `with_usage`, the page has only the connections.
+fn clients_page(cluster: &Cluster<'_>, with_usage: bool, listing: &Listing, html: &mut Html) {
+    let usage = with_usage.then(|| Usage::ask(cluster, None));
     let reports = cluster.ask(&OttlaStatusRequest {
         clients: true,
         ..OttlaStatusRequest::default()
     });
     caveats(cluster, &reports, None, html);
-    clients::page(reports.clients(), reports.is_complete(), listing, html);
+    let (connected, is_complete) = (reports.clients(), reports.is_complete());
+    if let Some(usage) = usage {
+        Usage::of(cluster, usage).page(listing, html.markup("<h1>Clients</h1>"));
+        clients::section(connected, is_complete, listing, html);
+    } else {
+        clients::page(connected, is_complete, listing, html);
+    }
 }
 
 fn identity(broker: &Broker) -> Identity {
@@ -446,8 +472,13 @@ impl Pages {
                 html
             }
             ("clients", None) => document(&identity, "/clients", "Clients", |html| {
-                clients_page(cluster, listing, html);
+                clients_page(cluster, true, listing, html);
             }),
+            ("clients", Some(name)) if name == "connections" => {
+                document(&identity, "/clients", "Connections", |html| {
+                    clients_page(cluster, false, listing, html);
+                })
+            }
             ("events", None) => document(&identity, "/events", "Events", |html| {
                 cluster
                     .events(cluster.ask_events(), &|_| true)

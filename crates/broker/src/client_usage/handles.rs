@@ -1,0 +1,161 @@
+//! How Produce and Fetch count their bytes. A connection keeps the counters of its rows, so that a request neither
+//! hashes names, nor allocates, nor takes the table's lock.
+//!
+//! The handles belong to the connection's task, because the contexts of requests are public types that cannot grow.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::table::{Counters, MAX_ROWS};
+use super::{Client, ClientUsage, cut};
+use crate::lock::lock;
+use crate::partition::topic::Topic;
+use crate::request::RequestContext;
+
+thread_local! {
+    /// Those of the connection that this thread is polling. A task-local value of tokio would do the same, but with more
+    /// than twice the instructions in an unoptimised build.
+    static HANDLES: Cell<Option<Box<Handles>>> = const { Cell::new(None) };
+}
+
+/// Which way records go, as an index of [`Counters::bytes`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Direction {
+    In,
+    Out,
+}
+
+/// The rows of one connection, whose principal and address never change.
+#[derive(Debug, Default)]
+struct Handles {
+    /// Each request has its own client id, but nearly always the same.
+    client_id: Box<str>,
+    /// Sorted by topic id.
+    rows: Vec<Handle>,
+    /// The index of the row that was used last.
+    last: usize,
+}
+
+#[derive(Debug)]
+struct Handle {
+    topic_id: u128,
+    topic: Arc<str>,
+    counters: Arc<Counters>,
+}
+
+/// Give the requests that `connection` handles a place for their handles.
+pub(crate) fn keep<F: Future>(mut connection: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let mut own = Some(Box::<Handles>::default());
+    poll_fn(move |context| {
+        HANDLES.with(|current| {
+            let outer = current.replace(own.take());
+            let polled = connection.as_mut().poll(context);
+            own = current.replace(outer);
+            polled
+        })
+    })
+}
+
+/// The topic in which the current connection has last counted bytes.
+pub(super) fn last_topic() -> Option<Arc<str>> {
+    let handles = HANDLES.take()?;
+    let last = handles.rows.get(handles.last);
+    let topic = last.map(|row| Arc::clone(&row.topic));
+    HANDLES.set(Some(handles));
+    topic
+}
+
+impl ClientUsage {
+    /// Count bytes of records that the client of a request has written or read.
+    #[inline]
+    pub(crate) fn count(
+        &self,
+        context: &RequestContext<'_>,
+        topic: &Topic,
+        direction: Direction,
+        bytes: u64,
+    ) {
+        if bytes == 0 || context.throttle.is_of_node() {
+            return;
+        }
+        HANDLES.with(|current| {
+            // Only tests run a handler without a connection.
+            let Some(mut handles) = current.replace(None) else {
+                return;
+            };
+            let counters = match handles.find(context, topic) {
+                Some(counters) => counters,
+                None => handles.open(self, context, topic),
+            };
+            counters.bytes[direction as usize].fetch_add(bytes, Ordering::Relaxed);
+            current.set(Some(handles));
+        });
+    }
+}
+
+impl Handles {
+    /// The counters for the client of a request in this topic, if the connection has them and the table still does.
+    #[inline]
+    fn find(&mut self, context: &RequestContext<'_>, topic: &Topic) -> Option<&Counters> {
+        let client_id = match &context.client_id {
+            Some(id) => cut(id),
+            None => "",
+        };
+        if *self.client_id != *client_id {
+            self.client_id = client_id.into();
+            self.rows.clear();
+        }
+        // A binary search that begins with the last row, which is mostly the one.
+        let (id, rows) = (topic.id.0.as_u128(), self.rows.as_slice());
+        let (mut low, mut at, mut high) = (0, self.last, rows.len());
+        while at < high {
+            let row = &rows[at];
+            if row.topic_id == id {
+                self.last = at;
+                let counters = &*row.counters;
+                return if counters.is_dropped() {
+                    None
+                } else {
+                    Some(counters)
+                };
+            } else if row.topic_id < id {
+                low = at + 1;
+            } else {
+                high = at;
+            }
+            at = low + (high - low) / 2;
+        }
+        None
+    }
+
+    /// Get the counters from the table.
+    #[cold]
+    fn open(
+        &mut self,
+        usage: &ClientUsage,
+        context: &RequestContext<'_>,
+        topic: &Topic,
+    ) -> &Counters {
+        let (client, now) = (Client::of(context), usage.clock.monotonic());
+        let handle = Handle {
+            topic_id: topic.id.0.as_u128(),
+            topic: Arc::clone(&topic.name),
+            counters: lock(&usage.table).counters(client, &topic.name, now),
+        };
+        if self.rows.len() >= MAX_ROWS {
+            self.rows.clear();
+        } else if self.rows.len() == self.rows.capacity() {
+            self.rows.retain(|row| !row.counters.is_dropped());
+        }
+        let found = (self.rows).binary_search_by_key(&handle.topic_id, |row| row.topic_id);
+        match found {
+            Ok(at) => self.rows[at] = handle,
+            Err(at) => self.rows.insert(at, handle),
+        }
+        self.last = found.unwrap_or_else(|at| at);
+        &self.rows[self.last].counters
+    }
+}
