@@ -24,6 +24,7 @@ impl Log {
         lost: &[Range<Offset>],
         now: Timestamp,
     ) -> Result<(), ReadError> {
+        self.reader.abort_check.forget();
         let (set, dir, from) = (
             self.reader.segment_set(),
             self.dir.get(),

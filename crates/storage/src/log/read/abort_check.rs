@@ -43,6 +43,11 @@ impl AbortCheck {
         self.inherited_below.store(end.0, Ordering::Release);
     }
 
+    /// A segment was repaired, so what was compared may have been other batches.
+    pub(in crate::log) fn forget(&self) {
+        lock(&self.stretches).clear();
+    }
+
     /// The batches from `end` on are being removed.
     pub(in crate::log) fn truncate(&self, end: Offset) {
         self.inherited_below.fetch_min(end.0, Ordering::AcqRel);
