@@ -32,7 +32,7 @@ const CLUSTER_AUTHORIZATION_FAILED: i16 = 31;
 const EVERY_NODE: [(&str, &str); 3] = [
     ("controller.listener.names", "CONTROLLER"),
     ("broker.heartbeat.interval.ms", "100"),
-    ("ottla.journal.bytes", "0"),
+    ("ottla.journal.bytes", "1048576"),
 ];
 
 /// Node 1, with both roles.

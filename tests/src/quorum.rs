@@ -60,7 +60,7 @@ impl Node {
             "controller.listener.names=CONTROLLER".to_owned(),
             "broker.heartbeat.interval.ms=200".to_owned(),
             "broker.session.timeout.ms=3000".to_owned(),
-            "ottla.journal.bytes=0".to_owned(),
+            "ottla.journal.bytes=1048576".to_owned(),
         ];
         Self {
             id,
