@@ -91,10 +91,7 @@ pub(crate) fn cleanable(
     let limit = [Some(log.stable), Some(active.base), too_young];
     let limit = limit.into_iter().flatten().min().unwrap_or(active.base);
     // Whole segments only.
-    let first_uncleanable = match limit >= active.base {
-        true => active.base,
-        false => inactive[segment_index(inactive, limit)].base,
-    };
+    let first_uncleanable = log.segments[segment_index(&log.segments, limit)].base;
     let below = |segment: &&SegmentState| segment.base < first_uncleanable;
     let dirty_bytes = dirty.iter().filter(below).map(|s| s.size).sum();
     let clean = inactive.iter().filter(|s| s.base < first_dirty);
@@ -186,6 +183,19 @@ mod tests {
                 "cleaned up to {cleaned_upto:?}, start {start}, stable {stable}"
             );
         }
+    }
+
+    #[test]
+    fn nothing_is_cleanable_if_the_stable_offset_is_below_the_only_segment() {
+        // The offsets were read before the log began anew at a later one.
+        let mut log = log(&[(100, 1), (100, 2)]);
+        log.segments.remove(0);
+        log.stable = Offset(5);
+        let found = cleanable(&log, None, &LogConfig::default(), Timestamp(1000));
+        assert_eq!(
+            (found.first_uncleanable, found.dirty_bytes),
+            (Offset(10), 0)
+        );
     }
 
     #[test]
