@@ -67,6 +67,25 @@ fn check(log: &Log, all: &[i64], start: i64, segment: i64) {
 }
 
 #[test]
+fn without_any_timestamp_the_first_record_has_the_largest() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path(), small_config(), Opening::UNKNOWN);
+    for _ in 0..2 {
+        let mut builder = BatchBuilder::new();
+        builder.append(Timestamp::NONE, None, Some(b"x"));
+        let batch = builder.build().unwrap();
+        log.append(batch, LeaderEpoch(0), AppendOrigin::Client, Timestamp(0))
+            .unwrap();
+        log.roll(Timestamp(0)).unwrap();
+    }
+    let found = log.reader().max_timestamp_offset(Offset(2)).unwrap();
+    assert_eq!(
+        found.map(|it| (it.timestamp, it.offset)),
+        Some((Timestamp::NONE, Offset(0)))
+    );
+}
+
+#[test]
 fn the_first_record_at_or_after_a_timestamp() {
     for seed in seeds(6) {
         let mut random = Random(seed);

@@ -165,13 +165,20 @@ impl LogReader {
         for segment in set.from(self.log_start_offset()) {
             segment.check_indexes()?;
             let max = segment.max_timestamp()?.timestamp;
-            if max > latest.map_or(Timestamp::NONE, |(_, max)| max) {
+            if latest.is_none_or(|(_, largest)| max > largest) {
                 latest = Some((segment, max));
             }
         }
         let Some((segment, max)) = latest else {
             return Ok(None);
         };
+        if max == Timestamp::NONE {
+            // Kafka gives the first record then, unless its format is too old for timestamps.
+            let first = segment.find(segment.base(), segment.size(), Source::Disk)?;
+            if first.is_none_or(|batch| batch.header.is_legacy()) {
+                return Ok(None);
+            }
+        }
         let found = first_in_segment(segment, max, segment.base())?;
         Ok(found.filter(|found| found.offset < below))
     }
