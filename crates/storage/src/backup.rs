@@ -13,7 +13,8 @@
 //! the recovery point is the end of the log, so that a start does not repair earlier segments. Recovery scans the
 //! metadata log from its start and rewrites its indexes, so these are not shared.
 //!
-//! A backup is restored by copying it ([`replace()`]). The next start recognizes that ([`restored`]).
+//! A backup is restored by copying it without these empty segments ([`replace()`]). The next start recognizes that
+//! ([`restored`]).
 
 use std::io;
 use std::path::PathBuf;

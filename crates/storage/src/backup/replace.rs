@@ -13,6 +13,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ottla_protocol::ids::Offset;
+
 use super::destination::sync_all;
 use super::files::{is_metadata, stays_behind};
 use super::finished::{Backup, segments};
@@ -20,8 +22,10 @@ use super::{invalid, manifest, restored};
 use crate::fs::{
     EntryKind, Fs, LockError, LockGuard, create_durably, read_small, write_atomically,
 };
+use crate::log::producer_state::snapshot;
 use crate::log_dir::meta_properties::{FILE_NAME as META, MetaProperties};
 use crate::log_dir::{DirName, LOCK_FILE, STRAY_SUFFIX};
+use crate::segment::{SUFFIXES, file_name};
 
 const COPY: &str = "restore-0.unfinished-stray";
 /// The directory in a data directory to which a backup may be downloaded. It stays where it is.
@@ -167,7 +171,18 @@ impl Copier<'_> {
     fn log(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.fs.create_dir(to)?;
         let mut closed = segments(self.fs, from)?;
+        let added = self.added_segment(from, &closed)?;
+        if added.is_some() {
+            closed.pop();
+        }
         closed.pop();
+        let is_added = |name: &str| {
+            added.is_some_and(|base| {
+                SUFFIXES
+                    .iter()
+                    .any(|suffix| name == file_name(base, suffix))
+            })
+        };
         for (_, path) in &closed {
             self.file(
                 path,
@@ -177,11 +192,31 @@ impl Copier<'_> {
         }
         for entry in self.fs.list(from)? {
             let copy = to.join(&entry.name);
-            if entry.kind != EntryKind::Dir && self.fs.stat(&copy)?.is_none() {
+            if entry.kind != EntryKind::Dir
+                && !is_added(&entry.name)
+                && self.fs.stat(&copy)?.is_none()
+            {
                 self.file(&from.join(&entry.name), &copy, false)?;
             }
         }
         Ok(())
+    }
+
+    /// The base offset of the empty segment that the backup has put at the end of a partition's log. It is left out, so
+    /// that the log goes on in the segment that was active: retention and compaction would otherwise take that one early.
+    /// A segment that the log has rolled itself has a producer snapshot.
+    fn added_segment(&self, log: &Path, all: &[(Offset, PathBuf)]) -> io::Result<Option<Offset>> {
+        let [.., _, (base, path)] = all else {
+            return Ok(None);
+        };
+        let name = log.file_name().unwrap_or_default().to_string_lossy();
+        let is_added = !is_metadata(&name)
+            && self.fs.stat(path)?.is_some_and(|stat| stat.len == 0)
+            && self
+                .fs
+                .stat(&log.join(snapshot::file_name(*base)))?
+                .is_none();
+        Ok(is_added.then_some(*base))
     }
 
     fn file(&mut self, from: &Path, to: &Path, may_share: bool) -> io::Result<()> {

@@ -236,6 +236,37 @@ fn a_broker_on_a_backup_changes_neither_the_data_directory_nor_other_backups() {
 }
 
 #[test]
+fn a_restored_log_goes_on_in_the_segment_that_was_active() {
+    let (home, data, backups) = home();
+    let logs = Logs::open(&data);
+    logs.append(0, 15, 100_000);
+    logs.append(1, 5, 10);
+    logs.append(2, 5, 10);
+    logs.log(2).lock().roll(NOW).unwrap();
+    drop(logs.log(3));
+    let (path, _) = logs.back_up(&backups);
+    let before = content(&path);
+    let backup = Backup::at(&OsFs, &path).unwrap().unwrap();
+    let to = DataDirs {
+        dirs: vec![home.path().join("restored")],
+        of_metadata: 0,
+        separate: None,
+    };
+    replace(&OsFs, &backup, &to, "1", &mut |_| {}).unwrap();
+    let restored = Logs::open(&to.dirs[0]);
+    for partition in 0..4 {
+        let [original, copy] = [&logs, &restored].map(|logs| {
+            logs.append(partition, 2, 10);
+            logs.log(partition).reader().segment_starts(None).unwrap()
+        });
+        assert_eq!(copy, original, "partition {partition}");
+    }
+    assert_eq!(restored.ends(), logs.ends());
+    restored.close();
+    assert!(before == content(&path));
+}
+
+#[test]
 fn recovery_after_a_kill_does_not_change_backups() {
     let (_home, data, backups) = home();
     let logs = Logs::open(&data);
