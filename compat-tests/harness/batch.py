@@ -58,13 +58,14 @@ def record(value, key=None, offset_delta=0, timestamp_delta=0, headers=()):
 
 
 def batch(values, timestamp=1_700_000_000_000, producer=(-1, -1, -1), magic=2, crc=None, count=None,
-          last_offset_delta=None, attributes=0, records=None, base_offset=0):
+          last_offset_delta=None, attributes=0, records=None, base_offset=0, max_timestamp=None):
     """A batch of `values` (bytes); the named arguments put a wrong figure in place of the right one."""
     if records is None:
         records = b"".join(record(value, offset_delta=i) for i, value in enumerate(values))
     count = len(values) if count is None else count
     last = len(values) - 1 if last_offset_delta is None else last_offset_delta
-    covered = struct.pack(">hiqqqhii", attributes, last, timestamp, timestamp, *producer, count) + records
+    max_timestamp = timestamp if max_timestamp is None else max_timestamp
+    covered = struct.pack(">hiqqqhii", attributes, last, timestamp, max_timestamp, *producer, count) + records
     crc = crc32c(covered) if crc is None else crc
     return struct.pack(">qiibI", base_offset, 9 + len(covered), -1, magic, crc) + covered
 

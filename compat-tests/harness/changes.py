@@ -29,7 +29,7 @@ RULES = {
     "crates/schema/src/* crates/broker/src/schema_registry*": f"{RUST} documentation avro-oracle schema-registry schema-values",
     "crates/tiering/src/*": f"{RUST} documentation prometheus tiered-storage*",
     "crates/quorum/src/*": f"{RUST} documentation cluster* power-cuts quorum* replication",
-    "crates/replication/src/mirror*": f"{RUST} documentation mirror",
+    "crates/replication/src/mirror*": f"{RUST} documentation histories mirror",
     "crates/broker/src/status_page*": f"{RUST} schema-registry status-page",
 }
 

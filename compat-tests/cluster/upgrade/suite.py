@@ -8,36 +8,20 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from harness import faults, tools
+from harness import faults
 from harness.broker import Ottla
 from harness.cluster import equal_replicas, launch
 from harness.context import Context
 from harness.raw_load import COUNTED, PARTITIONS, PATIENCE_S, TRANSACTED, RawLoad
+from harness.release import RELEASE, last_release
 from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters
 from harness.waiting import wait_until
 
-# The commit of the last release.
-RELEASE = "eba3a7f1288c8511f8ae363eb637fa1741eaba59"
 SUITE = Suite("upgrade", f"Ottla {RELEASE[:7]}", quick=False)
 SUITES = [SUITE]
 # So that the Raft files have a snapshot and a purged log.
 NODE = {**REPLICATED, "metadata.log.max.record.bytes.between.snapshots": "2048"}
-
-
-def last_release(context: Context) -> Path:
-    """The binary that `--last-release` names, or else one that is built from the history of this repository."""
-    if context.options.last_release:
-        return context.options.last_release.resolve()
-
-    def build(folder: Path) -> None:
-        sources = context.temp() / "sources"
-        sources.mkdir()
-        tools.run(["git", "archive", "--output", sources / "all.tar", RELEASE], "git archive of the last release", cwd=tools.ROOT.parent)
-        tools.run(["tar", "--extract", "--touch", "--file", "all.tar"], "tar", cwd=sources)
-        tools.run(["cargo", "install", "--locked", "--debug", "--path", "crates/broker", "--bin", "ottla", "--root", folder],
-                  "cargo install of the last release", cwd=sources)
-    return tools.installed(f"ottla-{RELEASE[:7]}", [], build) / "bin/ottla"
 
 
 def old_cluster(context: Context) -> tuple[Voters, Path]:

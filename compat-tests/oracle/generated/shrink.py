@@ -1,12 +1,16 @@
 """The smallest session that still fails, found by leaving out requests, then elements and fields. Pure."""
 
+import random
+from collections.abc import Callable
 from dataclasses import replace
+from typing import TypeVar
 
 from .play import Ask
 
 # Fields whose default is no simpler: it asks for no wait at all, or has no answer.
 KEPT = {"records", "timeout_ms", "max_wait_ms", "session_timeout_ms", "rebalance_timeout_ms", "acks", "replica_id", "session_epoch",
         "protocol_type"}
+Item = TypeVar("Item")
 
 
 def shrink(steps, fails, tries=200):
@@ -43,6 +47,35 @@ def fewer(steps, holds):
         if size == 1:
             return steps
         size //= 2
+
+
+def fewer_at_once(failing: dict[int, list[Item]], fail: Callable[[list[tuple[int, list[Item]]]], list[bool]],
+                  is_needed: Callable[[Item], bool]) -> dict[int, list[Item]]:
+    """As `fewer`, where an attempt takes long but can have many candidates. It shrinks several lists together: `fail` gets candidates with
+    the keys of their lists, and says which of them fail.
+
+    Each attempt leaves out every single step. The next one also leaves out random parts of the steps that were not missed."""
+    chance = random.Random(0)
+    best = dict(failing)
+    # By the places in the original lists: the steps that are left, and those of them that may not be needed.
+    left = {key: set(range(len(steps))) for key, steps in failing.items()}
+    spare = {key: {at for at, one in enumerate(steps) if not is_needed(one)} for key, steps in failing.items()}
+    while left:
+        tried = []
+        for key, places in left.items():
+            parts = [{at for at in sorted(spare[key]) if chance.random() < share} for share in (1, *[0.9, 0.75, 0.5, 0.25] * 3)]
+            singles = [{at} for at in places if not is_needed(failing[key][at])]
+            tried += [(key, part) for part in dict.fromkeys(map(frozenset, singles + parts)) if part]
+        candidates = [(key, [failing[key][at] for at in sorted(left[key] - part)]) for key, part in tried]
+        verdicts = fail(candidates) if candidates else []
+        for key in list(left):
+            if not (needless := [part for (other, part), fails in zip(tried, verdicts) if other == key and fails]):
+                del left[key]
+                continue
+            left[key] -= max(needless, key=len)
+            spare[key] = left[key] & frozenset().union(*needless)
+            best[key] = [failing[key][at] for at in sorted(left[key])]
+    return best
 
 
 def simpler_steps(step):

@@ -1,0 +1,24 @@
+"""The last release of Ottla, which upgrades begin with."""
+
+from pathlib import Path
+
+from . import tools
+from .context import Context
+
+# The commit of the last release.
+RELEASE = "eba3a7f1288c8511f8ae363eb637fa1741eaba59"
+
+
+def last_release(context: Context) -> Path:
+    """The binary that `--last-release` names, or else one that is built from the history of this repository."""
+    if context.options.last_release:
+        return context.options.last_release.resolve()
+
+    def build(folder: Path) -> None:
+        sources = context.temp() / "sources"
+        sources.mkdir()
+        tools.run(["git", "archive", "--output", sources / "all.tar", RELEASE], "git archive of the last release", cwd=tools.ROOT.parent)
+        tools.run(["tar", "--extract", "--touch", "--file", "all.tar"], "tar", cwd=sources)
+        tools.run(["cargo", "install", "--locked", "--debug", "--path", "crates/broker", "--bin", "ottla", "--root", folder],
+                  "cargo install of the last release", cwd=sources)
+    return tools.installed(f"ottla-{RELEASE[:7]}", [], build) / "bin/ottla"
