@@ -53,7 +53,7 @@ impl Copies<'_> {
         &self,
         preferred: usize,
         damage: &Damage,
-        take: &mut dyn FnMut(&BatchHeader, &[u8]) -> Result<bool, CleanError>,
+        mut take: impl FnMut(&BatchHeader, &[u8]) -> Result<bool, CleanError>,
     ) -> Result<bool, CleanError> {
         let (mut next, mut is_certain) = (damage.from, true);
         while next < damage.below {

@@ -148,7 +148,7 @@ impl Mending<'_> {
         let mut best = Err(Mended::NoCopy);
         for first in 0..self.copies.replicas.count() {
             let mut received = 0;
-            let is_certain = self.copies.fetch(first, damage, &mut |_, bytes| {
+            let is_certain = self.copies.fetch(first, damage, |_, bytes| {
                 received += bytes.len() as u64;
                 Ok(damage.kind != DamageKind::Gap)
             })?;
@@ -287,7 +287,7 @@ impl Mending<'_> {
                 }
             };
             let (mut received, mut next, mut settled) = (0, damage.from, damage.below);
-            let is_certain = self.copies.fetch(*first, &damage, &mut |header, bytes| {
+            let is_certain = self.copies.fetch(*first, &damage, |header, bytes| {
                 let size = received + bytes.len() as u64;
                 if received > 0 && size > limit && *fit == Fit::Alone {
                     settled = next;

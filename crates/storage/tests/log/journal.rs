@@ -514,7 +514,7 @@ fn entries_of_a_failed_log_are_never_overwritten_if_no_other_file_can_take_them(
 fn many_logs_are_synced_together_when_the_ring_fills_up() {
     let disk = CrashFs::default();
     let broker = warm(&disk, 100);
-    while broker.journal().stats().used <= SIZE / 2 {
+    while broker.journal().stats().used <= SIZE / 4 * 3 {
         assert_eq!(broker.round(100), 100);
     }
     assert!(broker.journal().take_due());
@@ -529,7 +529,7 @@ fn many_logs_are_synced_together_when_the_ring_fills_up() {
 fn batches_that_come_during_that_sync_cause_no_sync_of_their_own() {
     let disk = CrashFs::default();
     let broker = Arc::new(warm(&disk, 100));
-    while broker.journal().stats().used <= SIZE / 2 {
+    while broker.journal().stats().used <= SIZE / 4 * 3 {
         assert_eq!(broker.round(100), 100);
     }
     let (changes, producer) = (Arc::new(AtomicUsize::new(0)), Arc::clone(&broker));

@@ -135,6 +135,9 @@ impl Rebuild<'_> {
                 state.set_end(base);
                 snapshots.extend(self.replace_snapshot(&state)?);
             }
+            if base >= end {
+                break;
+            }
             batches += replay(segment, &mut state, end, reindex_from)?;
             if is_recovered {
                 segment.close_files();

@@ -393,7 +393,8 @@ impl Journal {
         for (done, log) in logs.iter().enumerate() {
             let (rest, used) = (&logs[done..], self.used.load(Ordering::Relaxed));
             let growth = used.saturating_sub(used_before) / done.max(MIN_SAMPLE) as u64;
-            let would_fill = used + growth * rest.len() as u64 > capacity / 8 * 7;
+            let would_fill =
+                used > capacity / 4 * 3 || used + growth * rest.len() as u64 > capacity / 8 * 7;
             // Most of them would take one sync, and not several as in a flush.
             if (would_fill || rest.len() > MAX_SEPARATE_SYNCS && self.shared.is_quick())
                 && self.shared.is_worth(rest.len() / 2)
