@@ -5,13 +5,18 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Mutex;
 
-use ottla_protocol::declared::ottla_problems::{OpenTransaction, StalledPartition};
+use ottla_protocol::declared::ottla_problems::{
+    NEXT_NOTHING, NEXT_RECORD, NEXT_UNKNOWN, OpenTransaction, StalledPartition,
+};
 use ottla_protocol::declared::ottla_status::OffsetStatus;
-use ottla_protocol::ids::PartitionIndex;
+use ottla_protocol::ids::{Offset, PartitionIndex, ProducerId, Timestamp};
+use ottla_storage::error::ReadError;
+use ottla_storage::fs::Source;
 
 use super::Broker;
 use crate::coordinator::transaction::state::TransactionState;
 use crate::lock::lock;
+use crate::partition::Partition;
 use crate::request::RequestContext;
 use crate::telemetry::problem::named;
 
@@ -21,6 +26,11 @@ pub(crate) const MAX_STALLS: usize = 1000;
 const MAX_TRANSACTIONS: usize = 1000;
 /// Maximum number of transactional ids whose client is remembered.
 const MAX_CLIENTS: usize = 10_000;
+
+/// Number of bytes of a log whose headers are read for one stalled group.
+const MAX_LOOKAHEAD: u32 = 1 << 20;
+/// A consumer has this long to commit after the transaction that it has waited for has ended, ms.
+const SETTLING_MS: i64 = 70_000;
 
 /// The clients that have initialized the latest transactional ids on this broker.
 #[derive(Debug, Default)]
@@ -65,11 +75,21 @@ impl Broker {
             let partition = topic.partition(PartitionIndex(stall.partition)).ok()?;
             let first = partition.reader().first_unstable_offset();
             // Without a producer, the marker has been written and waits for the other replicas.
+            let producers = partition.producers();
             let producer = first.and_then(|first| {
-                let mut producers = partition.producers().into_iter();
+                let mut producers = producers.iter();
                 producers.find(|(_, entry)| entry.txn_first_offset.is_some_and(|at| at <= first))
             });
+            let was_active = |id: ProducerId| {
+                let is_recent = |at: Timestamp| self.now().0.saturating_sub(at.0) < SETTLING_MS;
+                producers
+                    .iter()
+                    .any(|(of, entry)| *of == id && is_recent(entry.last_timestamp))
+            };
+            let next = next_for_consumer(partition, Offset(stall.committed), was_active);
             Some(StalledPartition {
+                committed: stall.committed,
+                next: next.unwrap_or(NEXT_UNKNOWN),
                 topic: stall.topic.clone(),
                 partition: stall.partition,
                 first_open_offset: first.map_or(-1, |offset| offset.0),
@@ -105,4 +125,41 @@ impl Broker {
         open.truncate(MAX_TRANSACTIONS);
         open
     }
+}
+
+/// What a consumer with `read_committed` gets at offset `from`. `was_active` tells whether a producer has written lately.
+fn next_for_consumer(
+    partition: &Partition,
+    from: Offset,
+    was_active: impl Fn(ProducerId) -> bool,
+) -> Result<i8, ReadError> {
+    let (reader, stable) = (partition.reader(), partition.offsets().last_stable);
+    if from > stable {
+        // It reads uncommitted records.
+        return Ok(NEXT_RECORD);
+    }
+    let slice = reader.read(from, stable, MAX_LOOKAHEAD, true)?;
+    let aborted = reader.aborted_transactions(&slice)?;
+    let mut has_waited = false;
+    for batch in slice.batches_via(Source::Disk, stable)? {
+        let (header, id) = (batch.header, batch.header.producer_id());
+        has_waited |= header.is_transactional() && was_active(id);
+        let is_aborted = aborted.iter().any(|txn| {
+            txn.producer_id == id
+                && (txn.first_offset..txn.last_offset).contains(&header.base_offset())
+        });
+        if !header.is_control() && !is_aborted && header.records_count() > 0 {
+            return Ok(if has_waited {
+                NEXT_UNKNOWN
+            } else {
+                NEXT_RECORD
+            });
+        }
+    }
+    let has_seen_all = slice.is_empty() || slice.next_offset >= stable;
+    Ok(if has_seen_all {
+        NEXT_NOTHING
+    } else {
+        NEXT_UNKNOWN
+    })
 }

@@ -113,10 +113,15 @@ impl<'a> Refusal<'a> {
             "{rule} {operation} on {}",
             named_resource(resource_type, name)
         );
-        let cause = Cause::Denied {
-            operation,
-            resource_type,
-            is_explicit,
+        // Tools ask for the configs of all that they see, and do without those that they are denied.
+        let cause = if operation == Operation::DescribeConfigs {
+            Cause::Passing
+        } else {
+            Cause::Denied {
+                operation,
+                resource_type,
+                is_explicit,
+            }
         };
         Self::new(cause, name, reason)
     }

@@ -136,7 +136,7 @@ impl Streaks {
         });
     }
 
-    /// The longest streak first.
+    /// The longest streak of each user first, so that one user cannot fill a list. Then the second longest, and so on.
     pub(super) fn lasting(&self, now: Duration) -> Vec<Lasting> {
         let lasting = self.0.iter().filter(|(_, it)| it.times.is_lasting(now));
         let lasting = lasting.map(|((cause, subject, user), streak)| {
@@ -154,7 +154,15 @@ impl Streaks {
         });
         let mut lasting: Vec<_> = lasting.collect();
         lasting.sort_by(|a, b| (b.count, &a.subject).cmp(&(a.count, &b.subject)));
-        lasting
+        let mut counts = HashMap::<String, usize>::new();
+        let ranked = lasting.into_iter().map(|it| {
+            let count = counts.entry(it.user.clone()).or_default();
+            *count += 1;
+            (*count, it)
+        });
+        let mut ranked: Vec<_> = ranked.collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, it)| it).collect()
     }
 }
 

@@ -108,10 +108,7 @@ impl Lasting {
                 );
             }
             Cause::MissingKey => {
-                return format!(
-                    "Let the producer give each record a key. If the topic is not meant to be compacted, run \
-                     `ottla topic alter {topic} --config cleanup.policy=delete`."
-                );
+                "Let the producer give each record a key, or write to a topic that is not compacted."
             }
             Cause::MissingTopic => {
                 return format!(

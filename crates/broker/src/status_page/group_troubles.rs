@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_problems::{OpenTransaction, StalledPartition};
+use ottla_protocol::declared::ottla_problems::{
+    NEXT_NOTHING, NEXT_RECORD, OpenTransaction, StalledPartition,
+};
 use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
 
 use super::table::ROWS;
@@ -19,8 +21,6 @@ const BEHIND_SAMPLES: usize = 60;
 const RECENT_MS: i64 = 30 * 60_000;
 /// Something counts as going on for at least this long after it has last happened, ms.
 const QUIET_MS: i64 = 60_000;
-/// A younger transaction is not why a group has stood still for a minute, unless the group stands at its first record.
-const LONG_TRANSACTION_MS: i64 = 30_000;
 /// Maximum number of events and of offsets in a problem.
 const EVIDENCE: usize = 20;
 
@@ -44,23 +44,19 @@ enum Obstacle<'a> {
 }
 
 impl Obstacles {
-    fn at(&self, stall: &OffsetStatus) -> Obstacle<'_> {
-        let mut partitions = self.partitions.iter();
-        let Some(led) =
-            partitions.find(|it| it.topic == stall.topic && it.partition == stall.partition)
-        else {
-            return Obstacle::Unknown;
+    /// `None` if the group has read all that it can get, and no transaction is open.
+    fn at(&self, stall: &OffsetStatus) -> Option<Obstacle<'_>> {
+        let is_it = |it: &&StalledPartition| {
+            (&it.topic, it.partition, it.committed)
+                == (&stall.topic, stall.partition, stall.committed)
         };
-        let transaction = self
-            .transactions
-            .iter()
-            .find(|it| it.producer_id == led.producer_id);
-        let is_long = transaction.is_none_or(|it| it.open_ms >= LONG_TRANSACTION_MS);
-        // Markers and aborted records can lie between the committed offset and the transaction.
-        if led.first_open_offset == stall.committed
-            || led.first_open_offset > stall.committed && is_long
-        {
-            Obstacle::Transaction(led, transaction)
+        let Some(led) = self.partitions.iter().find(is_it) else {
+            return Some(Obstacle::Unknown);
+        };
+        Some(if led.next == NEXT_NOTHING {
+            let mut transactions = self.transactions.iter();
+            let transaction = transactions.find(|it| it.producer_id == led.producer_id);
+            (led.first_open_offset >= 0).then_some(Obstacle::Transaction(led, transaction))?
         } else if led.is_damaged {
             Obstacle::Broker(
                 "The replica of the leader is damaged, so the consumer may be unable to fetch the record.",
@@ -69,9 +65,11 @@ impl Obstacles {
             Obstacle::Broker(
                 "The record is no longer on the disk of the leader. Check that the remote tier works.",
             )
-        } else {
+        } else if led.next == NEXT_RECORD {
             Obstacle::None
-        }
+        } else {
+            Obstacle::Unknown
+        })
     }
 }
 
@@ -185,6 +183,8 @@ fn trouble(
                 Kind::GroupRebalancing,
                 "keeps rebalancing",
             )
+            // Each run of a short program joins and leaves.
+            .filter(|_| group.member_count > 0)
         })?;
     found.offsets = group.offsets.iter().take(EVIDENCE).cloned().collect();
     Some(found)
@@ -195,7 +195,7 @@ fn stalled(group: &GroupStatus, obstacles: &Obstacles) -> Option<Problem> {
     let stalls = group
         .offsets
         .iter()
-        .map(|stall| (stall, obstacles.at(stall)));
+        .filter_map(|stall| Some((stall, obstacles.at(stall)?)));
     let (stall, obstacle) = stalls.min_by_key(|(_, obstacle)| match obstacle {
         Obstacle::Transaction(..) => 0,
         Obstacle::Broker(_) => 1,
@@ -296,6 +296,7 @@ fn going_on(mut events: Vec<&Event>, least: usize, now_ms: i64) -> Option<Vec<&E
 mod tests {
     use std::time::Duration;
 
+    use ottla_protocol::declared::ottla_problems::NEXT_UNKNOWN;
     use ottla_protocol::ids::Timestamp;
     use ottla_protocol::testing::{Random, seeds};
 
@@ -384,26 +385,25 @@ mod tests {
                     producer_id: partition.into(),
                     ..StalledPartition::default()
                 };
-                // The group is at offset 7. It may have passed the transaction, which may also have just begun.
-                let (first, open_ms, frees) = match random.index(8) {
-                    0 => (7, 1, false),
-                    1 => (9, 90_000, false),
-                    2 => (9, 1, true),
-                    3 => (5, 90_000, true),
-                    _ => (-1, 0, true),
+                // The group is at offset 7. A transaction may begin there, after markers, or after records.
+                let (first, next) = match random.index(8) {
+                    0 => (7, NEXT_NOTHING),
+                    1 => (9, NEXT_NOTHING),
+                    2 => (9, NEXT_RECORD),
+                    3 => (-1, NEXT_UNKNOWN),
+                    _ => (-1, NEXT_RECORD),
                 };
-                led.first_open_offset = first;
+                (led.committed, led.first_open_offset, led.next) = (7, first, next);
                 obstacles.transactions.push(OpenTransaction {
                     id: "refunds-7".to_owned(),
                     producer_id: led.producer_id,
-                    open_ms,
                     ..OpenTransaction::default()
                 });
                 let fault = random.index(10);
                 (led.is_damaged, led.local_start_offset) = (fault == 0, 7 + i64::from(fault == 1));
                 obstacles.partitions.extend((fault != 2).then_some(led));
-                is_free &= frees && fault > 2;
-                is_held |= !frees && fault != 2;
+                is_free &= next == NEXT_RECORD && fault > 2;
+                is_held |= next == NEXT_NOTHING && fault != 2;
             }
             let text = said(group(&vec![7; count]), &[], &obstacles, 0);
             assert_eq!(text.contains("--shift-by"), is_free, "seed {seed}: {text}");
@@ -413,6 +413,18 @@ mod tests {
                 "seed {seed}: {text}"
             );
         }
+    }
+
+    #[test]
+    fn a_group_with_only_aborted_records_left_is_not_stuck() {
+        let mut obstacles = Obstacles::default();
+        obstacles.partitions.push(StalledPartition {
+            topic: "t".to_owned(),
+            committed: 7,
+            next: NEXT_NOTHING,
+            ..StalledPartition::default()
+        });
+        assert_eq!(said(group(&[7]), &[], &obstacles, 0), "");
     }
 
     #[test]

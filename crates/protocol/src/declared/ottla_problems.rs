@@ -69,6 +69,10 @@ messages! {
         topic: String [1+],
         /// Partition number.
         partition: i32 [1+],
+        /// The committed offset that was asked about.
+        committed: i64 [1+],
+        /// What a consumer with `read_committed` gets there: [`NEXT_RECORD`], [`NEXT_NOTHING`] or [`NEXT_UNKNOWN`].
+        next: i8 [1+],
         /// The first offset of its oldest open transaction; -1 if there is none.
         first_open_offset: i64 [1+] = -1,
         /// The producer of that transaction.
@@ -93,6 +97,13 @@ messages! {
         timeout_ms: i32 [1+],
     }
 }
+
+/// The leader cannot tell, or the record may have been behind a transaction until a moment ago.
+pub const NEXT_UNKNOWN: i8 = 0;
+/// There is a record that the consumer could have read.
+pub const NEXT_RECORD: i8 = 1;
+/// Only markers and aborted records lie before the last stable offset.
+pub const NEXT_NOTHING: i8 = 2;
 
 apis! {
     OttlaProblemsRequest => OttlaProblemsResponse: key 20095, versions 1-1, flexible 0+;

@@ -111,15 +111,17 @@ async fn ask(
 }
 
 fn cells(row: &UsageRow, json: bool) -> [Value; 13] {
-    let unless_empty = |text: &str| json!((!text.is_empty()).then_some(text));
+    // Even a client that cannot log in chooses these texts, and a pipe often ends in a terminal.
+    let shown = |text: &str| text.replace(|c: char| c.is_control() && !json, "\u{fffd}");
+    let unless_empty = |text: &str| json!((!text.is_empty()).then(|| shown(text)));
     let age_ms = u64::try_from(row.reason_age_ms).ok();
     let reason = match age_ms.filter(|_| !json) {
         Some(ms) => format!("{} ago: {}", span((ms / 1000).max(1) * 1000), row.reason),
         None => row.reason.clone(),
     };
     [
-        json!(row.client_id),
-        json!((!row.user.is_empty()).then(|| format!("User:{}", row.user))),
+        json!(shown(&row.client_id)),
+        json!((!row.user.is_empty()).then(|| format!("User:{}", shown(&row.user)))),
         json!(row.address),
         unless_empty(&row.topic),
         json!(row.rate_in.round() as u64),

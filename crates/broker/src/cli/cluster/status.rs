@@ -10,6 +10,7 @@ use ottla_protocol::messages::{
     BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataResponse,
 };
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::layout::Layout;
 use super::throttle::Throttle;
@@ -32,6 +33,8 @@ mod output;
 
 /// How long the active controller may take to answer. Brokers hold the request while there is none.
 const QUORUM_LIMIT: Duration = Duration::from_secs(10);
+/// How long a second look at the leaders may take.
+const REFRESH_LIMIT: Duration = Duration::from_secs(2);
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 struct Status {
@@ -41,7 +44,6 @@ struct Status {
 
 pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandError> {
     let metadata = client.metadata(None, false).await?;
-    let layout = Layout::of(&metadata);
     let columns = &[
         "broker", "address", "rack", "state", "replicas", "leaders", "bytes",
     ];
@@ -53,6 +55,18 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     let reports = join_all(running.iter().map(|id| brokers::ask(client, *id)));
     let (quorum, reports) = tokio::join!(describe_quorum(client, &metadata), reports);
     let mut reports: BTreeMap<_, _> = running.into_iter().zip(reports).collect();
+    // Leaders may have moved while a broker has kept the command waiting.
+    let has_waited = reports
+        .values()
+        .any(|it| !matches!(it.standing, Standing::Running | Standing::Cordoned));
+    let later = async {
+        timeout(REFRESH_LIMIT, client.metadata(None, false))
+            .await
+            .ok()?
+            .ok()
+    };
+    let later = if has_waited { later.await } else { None };
+    let layout = Layout::of(later.as_ref().unwrap_or(&metadata));
     let refusal = quorum.as_ref().err().and_then(ClientError::code);
     status.cluster.is_hidden = refusal == Some(ResponseError::ClusterAuthorizationFailed);
     status.cluster.controllers = match status.allowed(quorum, "the controllers") {
