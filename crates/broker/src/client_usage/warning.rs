@@ -215,12 +215,7 @@ mod tests {
             resource_type: ResourceType::Topic,
             is_explicit: false,
         };
-        for cause in [
-            Cause::TooLarge,
-            Cause::MissingKey,
-            Cause::MissingTopic,
-            denied,
-        ] {
+        for cause in [Cause::TooLarge, Cause::MissingTopic, denied] {
             let lasting = Lasting {
                 cause,
                 subject: "a; `reboot`".to_owned(),

@@ -528,9 +528,11 @@ fn many_logs_are_synced_together_when_the_ring_fills_up() {
 #[test]
 fn batches_that_come_during_that_sync_cause_no_sync_of_their_own() {
     let disk = CrashFs::default();
-    let broker = Arc::new(warm(&disk, 100));
-    while broker.journal().stats().used <= SIZE / 4 * 3 {
-        assert_eq!(broker.round(100), 100);
+    // A smaller journal has no room left when three quarters are used.
+    let size = 20 << 20;
+    let broker = Arc::new(Broker::warm(disk.clone(), Path::new(DIR), 100, size));
+    while broker.journal().stats().used <= size / 4 * 3 {
+        assert_eq!(broker.round(2_000), 100);
     }
     let (changes, producer) = (Arc::new(AtomicUsize::new(0)), Arc::clone(&broker));
     let counter = Arc::clone(&changes);
