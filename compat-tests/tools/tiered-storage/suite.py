@@ -202,7 +202,7 @@ def store_is_killed(_context: Context) -> None:
         answer = session.fetch(connection, "outage", 0)
     assert answer["error_code"] != 1 and not answer["records"], answer["error_code"]
     assert topic.offset(session.EARLIEST) == 0 and topic.offset(EARLIEST_LOCAL) < local + 1024
-    assert_eventually(lambda: "Tiered storage has a problem" in status_page(), "the problem on the status page", PATIENCE_S, pause_s=0.2)
+    assert_eventually(lambda: "tiered storage has a problem" in status_page(), "the problem on the status page", PATIENCE_S, pause_s=0.2)
     assert re.search(r"Remote tier.*[1-9][^>]* to upload", status_page())
     State.store.start()
     topic.wait_for_tier(len(topic.lines) - 1100)
