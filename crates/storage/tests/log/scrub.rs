@@ -260,6 +260,36 @@ fn what_a_start_has_derived_from_a_damaged_log_is_corrected_by_its_repair() {
 }
 
 #[test]
+fn a_recovery_across_a_lost_segment_leaves_the_right_transactions() {
+    let config = LogConfig {
+        compact: true,
+        ..small_config()
+    };
+    for seed in seeds(60) {
+        let (mut one, other) = (Replica::simulated(seed), Replica::simulated(seed));
+        let (mut random, bases) = (Random(seed), one.bases());
+        one.log.save_segment_list().unwrap();
+        let lost = random.index(bases.len() - 1);
+        one.remove(bases[lost]);
+        if random.below(2) == 0 {
+            let snapshot = one.path(bases[lost + 1], "snapshot");
+            one.fs.remove_file(&snapshot).unwrap();
+        }
+        for _ in 0..=random.below(2) {
+            let Replica { fs, root, .. } = { one };
+            let points = root.join("recovery-point-offset-checkpoint");
+            write_atomically(&*fs, &points, b"0\n1\nt 0 0\n").unwrap();
+            one = Replica::open_with(fs, &root, config.clone());
+            assert_eq!(gaps_at_start(&one.log).len(), 1, "seed {seed}");
+        }
+        one.heal(&[&other]);
+        assert_eq!(one.content().1, other.content().1, "seed {seed}");
+        assert!(one.content().0 == other.content().0, "seed {seed}");
+        assert_eq!(one.log.lock().producers().open_transactions().count(), 0);
+    }
+}
+
+#[test]
 fn every_byte_of_a_batch_is_checked_on_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let replica = Replica::filled(os_fs(), dir.path(), 1);

@@ -131,9 +131,13 @@ impl Rebuild<'_> {
         for segment in &self.segments[above.saturating_sub(1)..] {
             let base = segment.base();
             let is_recovered = reindex_from.is_some_and(|from| base >= from);
-            if is_recovered && base > restored_at && !snapshots.contains(&base) {
-                state.set_end(base);
-                snapshots.extend(self.replace_snapshot(&state)?);
+            if is_recovered && base > restored_at {
+                if snapshots.contains(&base) {
+                    self.correct_by_snapshot(&mut state, base, now)?;
+                } else {
+                    state.set_end(base);
+                    snapshots.extend(self.replace_snapshot(&state)?);
+                }
             }
             if base >= end {
                 break;
@@ -145,6 +149,26 @@ impl Rebuild<'_> {
         }
         state.set_end(end);
         Ok((state, batches))
+    }
+
+    /// Go on from the snapshot at `base` if batches before it are missing, or if it has other open transactions than the
+    /// replay. It was written while the log still had these batches. A repair relies on this (`log/repaired.rs`).
+    fn correct_by_snapshot(
+        &self,
+        state: &mut ProducerState,
+        base: Offset,
+        now: Timestamp,
+    ) -> Result<(), ReadError> {
+        let Some(entries) = load_or_delete(&**self.fs, self.dir, base)? else {
+            return Ok(());
+        };
+        let saved =
+            ProducerState::restore(base, entries, self.config.producer_id_expiration_ms, now);
+        if state.end() < base || !state.reconcile(&saved) {
+            *state = saved;
+            self.recall_older_batches(state)?;
+        }
+        Ok(())
     }
 
     /// Write the snapshot of a roll again that a power cut has taken. Once the segments before it are deleted, it is all that
