@@ -35,6 +35,7 @@ pub mod retention;
 mod retention_cache;
 mod roll;
 mod shared_flush;
+pub(crate) mod split;
 pub(crate) mod truncate;
 pub(crate) mod writeback;
 
@@ -141,6 +142,8 @@ struct RollState {
     /// Subtracted from `segment.ms`.
     jitter_ms: i64,
     bytes_since_index_entry: u32,
+    /// What its earlier parts hold, if it was split.
+    split: Option<split::Split>,
 }
 
 /// Properties of a segment.

@@ -35,10 +35,10 @@ const ATTEMPTS: usize = 1000;
 const PAUSE: Duration = Duration::from_millis(10);
 /// Number of logs that are linked again while all logs are held.
 const FEW: usize = 32;
-/// The last segment of a log is rolled before a backup if it has at least this many bytes and this fraction of the log,
+/// The last segment of a log is split before a backup if it has at least this many bytes and this fraction of the log,
 /// so that the backup can link it instead of copying it. A log gets no more than about 32 segments through this.
-const MIN_ROLL: u64 = 1 << 20;
-const ROLL_RATIO: u64 = 32;
+const MIN_SPLIT: u64 = 1 << 20;
+const SPLIT_RATIO: u64 = 32;
 
 /// The metadata log, which the log manager does not know.
 #[derive(Clone)]
@@ -90,7 +90,7 @@ impl Staging {
             metadata: StagedLog::new(Arc::clone(&metadata.reader), metadata.dir.clone(), to),
         };
         staging.link_dirs(manager)?;
-        roll_large(manager, now);
+        split_large(manager, now);
         for _ in 0..ATTEMPTS {
             let logs = manager.list();
             if staging.update(&logs)?
@@ -444,20 +444,20 @@ fn placeholder() -> TopicPartition {
     }
 }
 
-/// Roll the last segments that are so large that linking them is better than copying them.
-fn roll_large(manager: &LogManager, now: Timestamp) {
+/// Split the last segments that are so large that linking them is better than copying them.
+fn split_large(manager: &LogManager, now: Timestamp) {
     for log in manager.list() {
         let reader = log.reader();
         let active = u64::from(reader.segment_set().active().size());
-        if is_worth_rolling(active, reader.size()) {
+        if is_worth_splitting(active, reader.size()) {
             // If this fails, the segment is copied.
-            let _copied = log.lock().roll(now);
+            let _copied = log.lock().split(now);
         }
     }
 }
 
-fn is_worth_rolling(active: u64, log: u64) -> bool {
-    active >= MIN_ROLL && active >= log / ROLL_RATIO
+fn is_worth_splitting(active: u64, log: u64) -> bool {
+    active >= MIN_SPLIT && active >= log / SPLIT_RATIO
 }
 
 #[cfg(test)]
@@ -520,14 +520,18 @@ mod tests {
     }
 
     #[test]
-    fn only_large_segments_are_rolled() {
+    fn only_large_segments_are_split() {
         for (active, log, expected) in [
-            (MIN_ROLL - 1, MIN_ROLL - 1, false),
-            (MIN_ROLL, MIN_ROLL, true),
-            (MIN_ROLL, 32 * MIN_ROLL, true),
-            (MIN_ROLL, 33 * MIN_ROLL, false),
+            (MIN_SPLIT - 1, MIN_SPLIT - 1, false),
+            (MIN_SPLIT, MIN_SPLIT, true),
+            (MIN_SPLIT, 32 * MIN_SPLIT, true),
+            (MIN_SPLIT, 33 * MIN_SPLIT, false),
         ] {
-            assert_eq!(is_worth_rolling(active, log), expected, "{active} of {log}");
+            assert_eq!(
+                is_worth_splitting(active, log),
+                expected,
+                "{active} of {log}"
+            );
         }
     }
 }

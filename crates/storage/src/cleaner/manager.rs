@@ -407,21 +407,21 @@ fn state_of(log: &PartitionLog, config: &LogConfig, stable: Offset) -> Result<Lo
     let reader = log.reader();
     let set = reader.segment_set();
     let mut segments = Vec::with_capacity(set.all().len());
-    for segment in set.all() {
-        let max_timestamp = match config.min_compaction_lag_ms > 0 {
-            true => {
-                segment.check_indexes()?;
-                segment.newest_timestamp()?
+    for segment in reader.whole_segments(&set) {
+        let mut max_timestamp = Timestamp::NONE;
+        if config.min_compaction_lag_ms > 0 && segment.size() > 0 {
+            for part in segment.parts {
+                part.check_indexes()?;
             }
-            false => Timestamp::NONE,
-        };
+            max_timestamp = segment.largest_timestamp()?;
+        }
         let first_timestamp = match config.max_compaction_lag_ms < i64::MAX {
-            true => first_timestamp(segment)?,
+            true => first_timestamp(&segment.parts[0])?,
             false => Timestamp::NONE,
         };
         segments.push(SegmentState {
             base: segment.base(),
-            size: segment.size().into(),
+            size: segment.size(),
             max_timestamp,
             first_timestamp,
         });

@@ -7,8 +7,8 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
@@ -18,6 +18,7 @@ use crate::fs::{File, Source};
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::position_cache::{Boundary, PositionCache};
 use crate::log::retention_cache::RetentionCache;
+use crate::log::split::Splits;
 use crate::segment::Segment;
 use crate::segment::segment_set::SegmentSet;
 
@@ -65,6 +66,7 @@ pub struct LogReader {
     pub(super) cursors: PositionCache,
     /// The first batch, cached by retention.
     pub(super) remembered: RetentionCache,
+    pub(super) splits: Mutex<Splits>,
     /// Ranges of offsets that are not read, because they are about to be mended.
     withheld: ArcSwapOption<Vec<Range<Offset>>>,
 }
@@ -132,6 +134,7 @@ impl LogReader {
             newest: PositionCache::new(),
             cursors: PositionCache::new(),
             remembered: RetentionCache::default(),
+            splits: Mutex::default(),
             withheld: ArcSwapOption::empty(),
         }
     }

@@ -179,6 +179,9 @@ impl Log {
         // A killed process may have created the directory and never synced it.
         log.new_dir = id_written || !opening.clean && opening.recovery_point == Offset(0);
         log.linked = files.linked;
+        if files.names.contains(crate::own_files::SPLITS) {
+            log.load_splits();
+        }
         log.set_tiered(is_tiered);
         Ok((log, recovered))
     }
@@ -245,6 +248,7 @@ impl Log {
                 first_timestamp: None,
                 jitter_ms: jitter_ms(loading.config, &dir, active.base()),
                 bytes_since_index_entry: 0,
+                split: None,
             },
             config: loading.config.clone(),
             reader: Arc::new(LogReader::new(set, loading.epochs.clone(), start)),

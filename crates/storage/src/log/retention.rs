@@ -21,7 +21,6 @@
 //! cached, so that the next check reads nothing.
 
 use std::cell::Cell;
-use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,6 +33,7 @@ use crate::log::Log;
 use crate::log::read::LogReader;
 use crate::log::retention_cache::FirstBatch;
 use crate::log::roll::first_timestamp;
+use crate::log::split::WholeSegment;
 use crate::segment::Segment;
 use crate::segment::batch_scan::BatchScan;
 use crate::segment::segment_set::SegmentSet;
@@ -187,16 +187,18 @@ impl LogReader {
         now: Timestamp,
     ) -> Result<Expiry, ReadError> {
         let view = self.view()?;
-        let all = view.set.all();
+        let all = self.whole_segments(&view.set);
         let end_of = |index: usize| all.get(index + 1).map_or(view.end, |next| next.base());
         let may_delete = |index: usize| {
-            let is_empty_and_active = index + 1 == all.len() && all[index].base() >= view.end;
+            let is_empty_and_active = index + 1 == all.len()
+                && all[index].base() >= view.end
+                && all[index].earlier.is_none();
             index < all.len() && end_of(index) <= below && !is_empty_and_active
         };
         let (mut kept, mut size, mut looked) = (0, view.total, false);
         while kept < all.len() {
             let is_deleted = kept + 1 < all.len() && end_of(kept) <= view.start;
-            let rest = size.saturating_sub(all[kept].size().into());
+            let rest = size.saturating_sub(all[kept].size());
             let is_excess = u64::try_from(policy.bytes).is_ok_and(|limit| rest >= limit);
             if !(is_deleted || is_excess && may_delete(kept)) {
                 break;
@@ -204,7 +206,8 @@ impl LogReader {
             (kept, size) = (kept + 1, rest);
         }
         while policy.ms >= 0 && may_delete(kept) {
-            looked |= all[kept].max_timestamp_via(Source::PageCache).is_err();
+            looked |= (all[kept].parts.iter())
+                .any(|part| part.max_timestamp_via(Source::PageCache).is_err());
             if !has_expired(&all[kept], policy, now)? {
                 break;
             }
@@ -226,12 +229,17 @@ impl LogReader {
         offset: Offset,
     ) -> Result<(Timestamp, Option<Timestamp>), ReadError> {
         self.retry_if_replaced(|set| {
-            let segment = &set.from(offset)[0];
-            let newest = expiry_time(segment)?;
-            if !Arc::ptr_eq(segment, set.active()) {
+            let all = self.whole_segments(set);
+            let above = all.partition_point(|it| it.base() <= offset).max(1);
+            let segment = &all[above - 1];
+            let newest = segment.largest_timestamp()?;
+            if above < all.len() {
                 return Ok((newest, None));
             }
-            let first = first_timestamp(segment)?;
+            let first = match segment.earlier {
+                Some(split) => split.first_timestamp,
+                None => first_timestamp(&segment.parts[0])?,
+            };
             Ok((newest, Some(if first.0 >= 0 { first } else { newest })))
         })
     }
@@ -357,20 +365,19 @@ impl View {
     }
 }
 
-/// `LogSegment.largestTimestamp`. A segment that compaction has emptied has the time of its file.
-fn expiry_time(segment: &Segment) -> io::Result<Timestamp> {
-    match segment.size() {
-        0 => segment.log.modified(),
-        _ => segment.newest_timestamp(),
-    }
-}
-
-fn has_expired(segment: &Segment, policy: &Retention, now: Timestamp) -> Result<bool, ReadError> {
-    let is_in_doubt = segment.has_unchecked_indexes() || segment.has_wrong_indexes();
-    let is_expired = || Ok(policy.is_expired(expiry_time(segment)?, now));
+fn has_expired(
+    segment: &WholeSegment<'_>,
+    policy: &Retention,
+    now: Timestamp,
+) -> Result<bool, ReadError> {
+    let is_in_doubt =
+        (segment.parts.iter()).any(|part| part.has_unchecked_indexes() || part.has_wrong_indexes());
+    let is_expired = || Ok(policy.is_expired(segment.largest_timestamp()?, now));
     // Nothing is deleted on the word of an index that a power cut may have shortened.
     if is_in_doubt && is_expired()? {
-        segment.check_indexes()?;
+        for part in segment.parts {
+            part.check_indexes()?;
+        }
     }
     is_expired()
 }

@@ -55,7 +55,10 @@ impl Log {
         if !active.can_hold(header.last_offset()) {
             return Ok(true);
         }
-        let before = active.size().saturating_add(unwritten);
+        let earlier = self.roll.split.map_or(0, |split| split.bytes);
+        let before = earlier
+            .saturating_add(active.size())
+            .saturating_add(unwritten);
         if before == 0 {
             return Ok(false);
         }
@@ -71,13 +74,7 @@ impl Log {
     /// Age of the active segment when this batch is appended: the difference between the timestamps of the first batch
     /// and this one, or the time since the segment was created if the first batch has none.
     fn segment_age_ms(&mut self, header: &BatchHeader, now: Timestamp) -> io::Result<i64> {
-        let first = match self.roll.first_timestamp {
-            Some(first) => first,
-            None => *self
-                .roll
-                .first_timestamp
-                .insert(first_timestamp(&self.active)?),
-        };
+        let first = self.first_active_timestamp()?;
         Ok(if first.0 >= 0 {
             header.max_timestamp().0.saturating_sub(first.0)
         } else {
@@ -85,9 +82,19 @@ impl Log {
         })
     }
 
+    /// The timestamp of the first batch of the active segment, which may be in an earlier part.
+    pub(super) fn first_active_timestamp(&mut self) -> io::Result<Timestamp> {
+        let earlier = self.roll.split.map(|split| split.first_timestamp);
+        match earlier.or(self.roll.first_timestamp) {
+            Some(first) => Ok(first),
+            None => Ok(*(self.roll.first_timestamp).insert(first_timestamp(&self.active)?)),
+        }
+    }
+
     /// Roll to a new segment with base offset `base`. If this fails, the old segment remains active.
     pub(crate) fn roll_for(&mut self, base: Offset, now: Timestamp) -> Result<(), AppendError> {
         if self.active.size() == 0 && self.active.base() == base {
+            self.turn_split_into_roll(now);
             return Ok(());
         }
         if u64::from(self.active.appended_from) >= RESERVE_AFTER {
@@ -155,6 +162,7 @@ impl Log {
             first_timestamp: None,
             jitter_ms: jitter_ms(&self.config, &self.dir.get(), self.active.base()),
             bytes_since_index_entry: 0,
+            split: self.active_split(),
         }
     }
 

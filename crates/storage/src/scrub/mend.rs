@@ -93,7 +93,7 @@ pub fn mend(
         return Err(CleanError::GivenUp);
     }
     if walk.is_active {
-        log.lock().roll(now)?;
+        log.lock().split(now)?;
         return Ok(Mended::Changed);
     }
     // The journal names positions in the old segment, and recovery must not take a gap for the end of the log.
