@@ -68,8 +68,7 @@ class Round:
             if away & set(ledger.replicas):
                 ledger.rebuild(is_copied=step.arguments.get("disk") == "empty" or ledger.latest != self.ends.get(one))
             elif step.action in ("crash", "restore", "upgrade"):
-                # See the end of `allowed.toml`.
-                ledger.rebuild(is_copied=step.action == "restore" and sum(entry.size for entry in ledger.entries) >= 1 << 20)
+                ledger.rebuild(is_copied=False)
         self.ends = {one: ledger.latest for one, ledger in ledgers(self.players).items()}
         self.settle(self.players)
         self.sample(self.players, f"after {step}")
@@ -118,9 +117,10 @@ class Round:
                             if name == "latest" or not ledger.is_uncertain:
                                 player.note(f"the view's {name}", where, value)
 
-    def look_at_mirrors(self, source: "Round", resume: Callable[[], object]) -> dict[int, Player]:
+    def look_at_mirrors(self, source: "Round", resume: Callable[[], set[str]]) -> dict[int, Player]:
         """The mirrors here of topics of `source` must keep the guarantees of their sources. Returns them by their place in the round.
-        A mirror stops if its source deletes records before they are copied, and goes on after `resume`."""
+        A mirror stops if its source deletes records before they are copied, and goes on after `resume`. That returns the topics
+        that say that they have too few offsets for their aborts. These are left out, if the source can have caused that."""
         mirrors = {index: Player(self.side, player.topic, self.now_ms) for index, player in enumerate(source.players)
                    if source.histories[index].is_mirrored and not player.is_stuck}
         for index, mirror in mirrors.items():
@@ -134,7 +134,9 @@ class Round:
             behind = {one: ledger for one, ledger in behind.items() if earliest.get(one, -1) < ledger.earliest or latest.get(one, -1) < ledger.latest}
             if not behind:
                 break
-            resume()
+            blocked = resume() & {topic for (topic, _), ledger in behind.items() if ledger.expirable_transactions() > 1}
+            behind = {one: ledger for one, ledger in behind.items() if one[0] not in blocked}
+            mirrors = {index: mirror for index, mirror in mirrors.items() if mirror.topic not in blocked}
         for index, mirror in mirrors.items():
             if behind.keys() & mirror.partitions().keys():
                 mirror.give_up(f"the mirror stays behind: {self.side.client.offsets(mirror.partitions().keys() & found.keys(), LATEST)}")
@@ -144,10 +146,6 @@ class Round:
                     ledger.age({"cleanup.policy": "compact"})
         self.settle(mirrors.values())
         self.look(list(mirrors.values()), lambda player: {one: {} for one in player.partitions()})
-        for mirror in mirrors.values():
-            # See the end of `allowed.toml`.
-            if any(ledger.expirable_transactions() > 1 for ledger in mirror.ledgers):
-                mirror.outcome.faults = [one for one in mirror.outcome.faults if one[1] != "the stable offset is wrong"]
         return mirrors
 
     def clear(self) -> None:

@@ -198,6 +198,12 @@ class OttlaSide(Side):
             self.launch([number])
             self.voters.wait_until_whole()
 
+    def resume_mirrors(self) -> set[str]:
+        """Returns the topics that stay stopped, because they cannot abort all their transactions."""
+        self.ask("mirror", "resume", "kafka", "--yes")
+        lines = self.ask("mirror", "status", "kafka", "--json").stdout.splitlines()
+        return {json.loads(line)["topic"] for line in lines if "cannot all be aborted" in line}
+
     def complaints(self) -> list[str]:
         """After a scrub: the reports of damage or loss in the logs, and what `ottla cluster status` says if it is not content."""
         self.scrub()

@@ -139,7 +139,7 @@ def episodes(shared: list[Step]) -> list[range]:
 
 def judged(ottla: OttlaSide, ours: Round, kafka: Round | None = None) -> tuple[list[Result], list[str]]:
     """The results, and the complaints of Ottla that belong to none of them."""
-    mirrors = ours.look_at_mirrors(kafka, lambda: ottla.ask("mirror", "resume", "kafka", "--yes")) if kafka else {}
+    mirrors = ours.look_at_mirrors(kafka, ottla.resume_mirrors) if kafka else {}
     players = [*ours.players, *mirrors.values()]
     complaints = ottla.complaints()
     for index, player in [*enumerate(ours.players), *mirrors.items()]:

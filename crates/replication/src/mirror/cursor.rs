@@ -279,7 +279,7 @@ impl Cursor {
                 new = &new[usize::from(first.header.base_offset() < self.end)..];
             }
             (Phase::Skipping(to), None) if to < source_end => return Ok(()),
-            (Phase::Skipping(to), first) => self.skip(to, first, intake),
+            (Phase::Skipping(to), first) => self.skip(to, first, intake)?,
             _ => {}
         }
         self.check_continuation(new, intake.now)?;
@@ -365,7 +365,12 @@ impl Cursor {
     }
 
     /// Prepares to go on at `to`. The source's first batch can begin below that.
-    fn skip(&self, to: Offset, first: Option<&Batch<'_>>, intake: &mut Intake<'_>) {
+    fn skip(
+        &self,
+        to: Offset,
+        first: Option<&Batch<'_>>,
+        intake: &mut Intake<'_>,
+    ) -> Result<(), Stop> {
         let is_new = self.end == Offset(0);
         if is_new {
             self.led.progress().start = to;
@@ -373,6 +378,10 @@ impl Cursor {
         if !is_new || first.is_none() {
             let to = first.map_or(to, |first| to.min(first.header.base_offset()));
             let aborts = abort_markers(&self.led.partition, intake.now);
+            // Any of them may have ended in the gap. If it stayed open, its producer's next marker would decide it.
+            if (1..aborts.len() as i64).contains(&(to.0 - self.end.0)) {
+                return Err(Stop::NoRoomForAborts(self.end));
+            }
             batches::bridge(
                 self.end,
                 to,
@@ -381,6 +390,7 @@ impl Cursor {
                 intake.buffer,
             );
         }
+        Ok(())
     }
 
     /// A source removes a tombstone or marker `delete.retention.ms` after it has removed the records that it concerns. If

@@ -31,6 +31,10 @@ pub(super) enum Stop {
         "the mirror was behind for longer than delete.retention.ms, so the marker that ends an open transaction may be gone from offset {0} on. Save what the source no longer has, delete the mirror, and start it again"
     )]
     MarkerGone(Offset),
+    #[error(
+        "more transactions are open than the source has deleted offsets from {0} on, so they cannot all be aborted there. The mirror goes on when the source has deleted more"
+    )]
+    NoRoomForAborts(Offset),
     #[error("the source has a message in the format of Kafka before 0.11 at offset {0}")]
     OldFormat(Offset),
     #[error(
@@ -189,7 +193,7 @@ impl LedPartition {
             Stop::Deleted => self.origin.topic_id.is_empty(),
             _ => false,
         };
-        progress.accepts_loss = false;
+        progress.accepts_loss &= matches!(stop, Stop::NoRoomForAborts(_));
         progress.condition = Condition::Stopped(stop);
     }
 

@@ -341,6 +341,23 @@ fn resuming_skips_once_and_ends_the_transactions_whose_markers_are_gone() {
 }
 
 #[test]
+fn a_skip_waits_until_all_open_transactions_can_be_aborted() {
+    let (_node, partition, mut leader) = mirror(&[]);
+    let open = [1, 2].map(|id| {
+        let builder = BatchBuilder::new().producer(ProducerId(id), ProducerEpoch(0), Sequence(0));
+        batch(builder.transactional(), "a")
+    });
+    leader.copy(&source_of(0, open));
+    leader.copy(&source(3, "x y"));
+    leader.led.resume();
+    let stop = Stop::NoRoomForAborts(Offset(2));
+    assert_eq!(leader.copy(&source(3, "x y")), Stopped(stop));
+    assert_eq!(partition.offsets().high_watermark, Offset(2));
+    assert_eq!(leader.copy(&source(4, "y")), Copying);
+    assert_eq!(partition.offsets().last_stable, Offset(5));
+}
+
+#[test]
 fn only_a_promotion_lets_this_cluster_write() {
     let (mut node, partition, mut leader) = mirror(&[]);
     let open = |sequence| batch(producer(sequence).transactional(), "a");
