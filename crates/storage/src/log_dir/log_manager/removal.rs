@@ -135,6 +135,8 @@ impl LogManager {
             return Ok(false);
         };
         let _names = removed.hold_names();
+        // A flush that found its directory renamed would take the log for a failed one.
+        let _no_flush = lock(&removed.flushing);
         let mut log = removed.lock();
         let dir = removed.dir_index();
         if let Some(id) = log.topic_id().filter(|id| self.trash.has_note(*id)) {
