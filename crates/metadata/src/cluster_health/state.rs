@@ -78,6 +78,13 @@ pub enum Standing {
     Down,
 }
 
+impl Standing {
+    /// Whether it runs, and answers at the address that it advertises.
+    pub fn is_reached(&self) -> bool {
+        matches!(self, Self::Running | Self::Cordoned)
+    }
+}
+
 /// The replicas of a broker that have kept truncated records of one kind in files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptTails {

@@ -56,9 +56,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     let (quorum, reports) = tokio::join!(describe_quorum(client, &metadata), reports);
     let mut reports: BTreeMap<_, _> = running.into_iter().zip(reports).collect();
     // Leaders may have moved while a broker has kept the command waiting.
-    let has_waited = reports
-        .values()
-        .any(|it| !matches!(it.standing, Standing::Running | Standing::Cordoned));
+    let has_waited = reports.values().any(|it| !it.standing.is_reached());
     let later = async {
         timeout(REFRESH_LIMIT, client.metadata(None, false))
             .await
@@ -84,8 +82,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
         .await?;
     let mut moves = Vec::new();
     if !matches!(status.cluster.controllers, Controllers::Inactive(_)) {
-        let is_reached =
-            |report: &Report| matches!(report.standing, Standing::Running | Standing::Cordoned);
+        let is_reached = |report: &Report| report.standing.is_reached();
         let are_all_reached = reports.values().all(is_reached);
         // The question goes through any one of the advertised addresses.
         if reports.values().any(is_reached) {
@@ -295,7 +292,7 @@ impl Status {
     /// Each broker knows only its own configs.
     async fn add_default_replicas(&mut self, client: &Client) -> Result<(), ClientError> {
         for broker in &self.cluster.brokers {
-            if matches!(broker.standing, Standing::Running | Standing::Cordoned) {
+            if broker.standing.is_reached() {
                 let connection = client.broker(BrokerId(broker.id)).await?;
                 let configs = configs::of(&connection, BROKER, &broker.id.to_string()).await?;
                 let value = |key| configs::value(&configs, key)?.parse().ok();
