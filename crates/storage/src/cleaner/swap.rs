@@ -51,7 +51,7 @@ pub(crate) fn replace_segments(
     let new = Arc::new(new);
     let prepared = pinned.and_then(|()| {
         if !old.are_damaged {
-            log.remove_segment_list(&**fs, &dir.get())?;
+            log.unlist_segments(&old.segments)?;
         }
         Ok(to_swap(&**fs, &dir.get(), &new)?)
     });

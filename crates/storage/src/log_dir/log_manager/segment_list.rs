@@ -1,8 +1,8 @@
 //! The list of a replica's segments, by which a start tells lost records from the gaps of compaction and mirrors.
 //!
 //! The file `ottla.segments` in the log's directory has one line `FROM BELOW BYTES` for each closed segment with batches,
-//! and one with 0 bytes for each range that is lost. It is written soon after a roll, and removed before compaction changes
-//! the segments. Apache Kafka and earlier releases leave the file alone when they compact the log, so the segments count
+//! and one with 0 bytes for each range that is lost. It is written soon after a roll. Compaction takes segments off it before it
+//! changes them. Apache Kafka and earlier releases leave the file alone when they compact the log, so the segments count
 //! only if those that exist still have their sizes. A compacted replica adds the line `current MILLISECONDS`, which earlier
 //! releases skip.
 //!
@@ -171,6 +171,13 @@ impl PartitionLog {
             return Ok(());
         }
         (list.saved, list.is_kept) = ((Arc::downgrade(&set), self.dir_index()), true);
+        drop(list);
+        self.write_segment_list(&set, &[])
+    }
+
+    /// Write the list of the segments in `set`, but for those that are `left_out`. The caller holds the names.
+    fn write_segment_list(&self, set: &SegmentSet, left_out: &[Arc<Segment>]) -> io::Result<()> {
+        let list = self.segment_list();
         // The list must not account for a doubtful gap.
         let start = self.reader.local_start_offset();
         let doubt = list.doubtful.iter().find(|gap| gap.end > start);
@@ -179,7 +186,15 @@ impl PartitionLog {
             .saved_current_at
             .map(|it| format!("current {}\n", it.0));
         drop(list);
-        let closed = set.all().windows(2);
+        let is_listed = |base| {
+            left_out
+                .binary_search_by_key(&base, |it| it.base())
+                .is_err()
+        };
+        let closed = set
+            .all()
+            .windows(2)
+            .filter(|pair| is_listed(pair[0].base()));
         let filled = closed.filter(|pair| pair[0].size() > 0 && pair[1].base() <= below);
         let segments = filled.map(|pair| (pair[0].base()..pair[1].base(), pair[0].size()));
         let lost = self.lost_ranges().into_iter().map(|offsets| (offsets, 0));
@@ -193,10 +208,16 @@ impl PartitionLog {
             .inspect_err(|_| self.segment_list().saved.0 = Weak::new())
     }
 
-    /// Remove the list, because compaction is about to replace segments. The caller holds the names, and syncs `dir`.
-    pub(crate) fn remove_segment_list(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    /// Take segments off the list that compaction is about to replace. If it cannot be written, it is removed. The caller holds
+    /// the names, and syncs the directory.
+    pub(crate) fn unlist_segments(&self, replaced: &[Arc<Segment>]) -> io::Result<()> {
         self.segment_list().saved.0 = Weak::new();
-        remove_if_exists(fs, &dir.join(FILE_NAME))
+        let (is_kept, set) = (self.segment_list().is_kept, self.reader.segment_set());
+        if is_kept && self.write_segment_list(&set, replaced).is_ok() {
+            return Ok(());
+        }
+        let (fs, dir) = self.files();
+        remove_if_exists(&*fs, &dir.join(FILE_NAME))
     }
 
     /// Write the list again now, if the log has other replicas.
