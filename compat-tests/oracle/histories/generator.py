@@ -103,6 +103,9 @@ class Generator:
             return step("alter", configs={"cleanup.policy": policy, "segment.ms": 1, "min.cleanable.dirty.ratio": 0.01})
         if turn == 1 and self.random.random() < 0.08:
             return step("overtake")
+        # A backup splits an active segment only if it is large.
+        if self.seed % 10 == 3 and step("restore") in (self.shared.get(turn + 1), self.shared.get(turn + 2)):
+            return step("fill", partition=0, age=AGES[self.age])
         if turn in TIMEOUT_TURNS and self.random.random() < 0.15:
             return step("time_out", partition=self.partition(), keys=self.keys())
         return None

@@ -147,6 +147,7 @@ class OttlaSide(Side):
         self.voters = Voters(context, dict.fromkeys(VOTERS, {**settings(interval_ms), **OF_OTTLA, **more}))
         super().__init__(self.voters.nodes)
         self.binary = self.voters.nodes[1].binary
+        self.failed_scrubs: list[str] = []
         for number, node in self.voters.nodes.items():
             node.properties["log.dirs"] = ",".join(map(str, self.directories(number)))
             node.binary = first or self.binary
@@ -172,7 +173,8 @@ class OttlaSide(Side):
         def is_over() -> bool:
             brokers = [json.loads(line) for line in self.ask("cluster", "scrub", "--json").stdout.splitlines()]
             return bool(brokers) and not any(one["bytesLeft"] is not None for one in brokers)
-        self.ask("cluster", "scrub", "--start")
+        if (started := self.ask("cluster", "scrub", "--start")).returncode:
+            self.failed_scrubs.append(f"cluster scrub: {started.stdout}{started.stderr}")
         wait_until(is_over, "the end of the scrub", PATIENCE_S, pause_s=0.3)
 
     def restore(self) -> None:
@@ -211,7 +213,7 @@ class OttlaSide(Side):
             if (status := self.ask("cluster", "status")).returncode == 0:
                 break
         logged = [line for node in self.nodes.values() for line in node.log.read_text(errors="replace").splitlines() if ALARM.search(line)]
-        return logged + ([f"cluster status: {status.stdout}{status.stderr}"] if status.returncode else [])
+        return logged + self.failed_scrubs + ([f"cluster status: {status.stdout}{status.stderr}"] if status.returncode else [])
 
     def close(self) -> None:
         self.client.close()

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::*;
+use crate::cleaner::{CleanerLimits, LogCleaner, LogToClean};
 use crate::fs::fault::{Fault, FaultFs};
 use crate::inspect::verify::dir::verify_dir;
 use crate::log_dir::log_manager::{Disposition, PartitionLog};
@@ -282,6 +283,79 @@ fn recovery_after_a_kill_does_not_change_backups() {
         logs.recovered
     );
     assert!(before == content(&path));
+}
+
+#[test]
+fn a_log_that_has_lost_its_last_segment_does_not_change_backups() {
+    let (_home, data, backups) = home();
+    let logs = Logs::open(&data);
+    logs.append(0, 3, 400_000);
+    let (path, _) = logs.back_up(&backups);
+    let before = content(&path);
+    logs.close();
+    fs::remove_file(data.join("t-0/00000000000000000002.log")).unwrap();
+    let logs = Logs::open(&data);
+    logs.append(0, 1, 10);
+    assert_eq!(logs.ends()[0].1, Offset(3));
+    logs.close();
+    assert!(before == content(&path));
+}
+
+/// A compacted log with four closed segments of two records and an active one of one, each split after its first record.
+fn split_and_compacted(logs: &Logs) -> (Arc<PartitionLog>, LogCleaner, LogToClean) {
+    let log = logs.log(0);
+    log.lock().set_config(LogConfig {
+        compact: true,
+        ..config()
+    });
+    for key in 0..9 {
+        let mut batch = BatchBuilder::new();
+        batch.append(Timestamp(100), Some(&[key]), Some(&vec![0; 300_000]));
+        let mut log = log.lock();
+        (log.append(
+            batch.build().unwrap(),
+            LeaderEpoch(3),
+            AppendOrigin::Client,
+            NOW,
+        ))
+        .unwrap();
+        (if key % 2 == 0 {
+            log.split(NOW)
+        } else {
+            log.roll(NOW)
+        })
+        .unwrap();
+    }
+    let cleaner = LogCleaner::new(&logs.manager);
+    let target = cleaner
+        .next([(Arc::clone(&log), Offset(9))].into_iter(), NOW)
+        .unwrap();
+    (log, cleaner, target)
+}
+
+#[test]
+fn compaction_takes_the_parts_of_a_split_segment_together_and_keeps_the_others_listed() {
+    let (_home, data, _) = home();
+    let logs = Logs::open(&data);
+    let (log, cleaner, target) = split_and_compacted(&logs);
+    log.save_segment_list().unwrap();
+    let is_listed = |_| {
+        fs::read_to_string(data.join("t-0/ottla.segments"))
+            .is_ok_and(|list| list.contains("\n8 9 "))
+    };
+    let limits = CleanerLimits {
+        map_bytes: 1 << 20,
+        map_load_factor: 0.9,
+        io_buffer_bytes: 1 << 20,
+        max_content: 1 << 20,
+    };
+    let cleaned = cleaner.clean(&logs.manager, &target, &limits, NOW, &is_listed);
+    assert_eq!(cleaned.unwrap().upto, Offset(8));
+    let segments = log.lock().segment_metas().unwrap();
+    assert_eq!(
+        Vec::from_iter(segments.iter().map(|it| it.base_offset.0)),
+        [0, 2, 4, 6, 8, 9]
+    );
 }
 
 #[test]

@@ -225,14 +225,21 @@ impl Run<'_> {
 
     /// Copy all segments that start below offset `upto`, group by group.
     fn copy(&mut self, map: &OffsetMap, upto: Offset) -> Result<(), CleanError> {
-        let mut sizes = Vec::new();
-        for (segment, _) in self.segments(self.start, upto) {
-            sizes.push(SegmentSizes {
+        let (mut sizes, mut bases) = (Vec::new(), Vec::new());
+        let all = self.log.reader().whole_segments(&self.set);
+        for segment in all[..all.len() - 1].iter().filter(|it| it.base() < upto) {
+            let mut size = SegmentSizes {
                 base: segment.base(),
-                log: segment.size().into(),
-                offset_index: segment.offset_index.file().len()?,
-                time_index: segment.time_index.file().len()?,
-            });
+                log: segment.size(),
+                offset_index: 0,
+                time_index: 0,
+            };
+            for part in segment.parts {
+                size.offset_index += part.offset_index.file().len()?;
+                size.time_index += part.time_index.file().len()?;
+            }
+            sizes.push(size);
+            bases.push(Vec::from_iter(segment.parts.iter().map(|part| part.base())));
         }
         let limits = SizeLimits {
             log: self.config.segment_bytes.into(),
@@ -241,8 +248,11 @@ impl Run<'_> {
         let mut transactions = Transactions::default();
         for range in group(&sizes, &limits, self.target.first_uncleanable) {
             // All files of a group are open while it is replaced: up to four for each segment.
-            for part in sizes[range].chunks((descriptor_limit() / 32).max(2)) {
-                let segments = self.segments(part[0].base, part[part.len() - 1].base.plus(1));
+            for part in bases[range]
+                .concat()
+                .chunks((descriptor_limit() / 32).max(2))
+            {
+                let segments = self.segments(part[0], part[part.len() - 1].plus(1));
                 self.copy_group(&segments, map, &mut transactions)?;
                 self.set = Arc::new(self.set.without_first(part.len()));
             }

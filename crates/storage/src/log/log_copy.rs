@@ -20,8 +20,8 @@ use super::Log;
 use crate::checkpoint::partition_metadata;
 use crate::error::ReadError;
 use crate::fs::{
-    EntryKind, File, Fs, OpenMode, Source, read_up_to, remove_if_exists, temporary, write_all_at,
-    write_atomically,
+    EntryKind, File, Fs, OpenMode, Source, read_small, read_up_to, remove_if_exists, temporary,
+    write_all_at, write_atomically,
 };
 use crate::lock::lock;
 use crate::log::leader_epoch::{self, LeaderEpochs};
@@ -29,6 +29,7 @@ use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
 use crate::log::recovery::files::{CLEANED_SUFFIX, is_removed, remove_segment};
 use crate::log::writeback::UnsyncedCopy;
+use crate::own_files;
 use crate::segment::lazy_file::LogPath;
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{
@@ -371,6 +372,13 @@ impl LogCopy {
                 write_atomically(&*self.fs, &path, partition_metadata::format(id).as_bytes())?;
             }
             names.insert(partition_metadata::FILE_NAME.to_owned());
+        }
+        for name in [own_files::SPLITS, own_files::DIRTY] {
+            if let Some(bytes) = read_small(&*self.fs, &log.dir.join(name), super::split::MAX_FILE)?
+            {
+                write_atomically(&*self.fs, &self.dir.join(name), &bytes)?;
+                names.insert(name.to_owned());
+            }
         }
         for entry in self.fs.list(&self.dir)? {
             if !names.contains(&entry.name) && !is_removed(&entry.name) {

@@ -183,6 +183,9 @@ impl Log {
             log.load_splits();
         }
         log.set_tiered(is_tiered);
+        if topic_id != Some(TopicId::METADATA) {
+            log.split_if_shared(now);
+        }
         Ok((log, recovered))
     }
 

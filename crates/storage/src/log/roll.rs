@@ -52,7 +52,8 @@ impl Log {
     ) -> io::Result<bool> {
         let active = &self.active;
         let config = &self.config;
-        if !active.can_hold(header.last_offset()) {
+        let last = header.last_offset();
+        if !active.can_hold(last) || self.roll.split.is_some_and(|split| !split.can_hold(last)) {
             return Ok(true);
         }
         let earlier = self.roll.split.map_or(0, |split| split.bytes);

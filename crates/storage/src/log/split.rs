@@ -23,7 +23,7 @@ use crate::segment::Segment;
 use crate::segment::segment_set::SegmentSet;
 
 /// Enough for 100,000 parts.
-const MAX_FILE: usize = 8 << 20;
+pub(super) const MAX_FILE: usize = 8 << 20;
 
 /// What a segment held when it was split. It still counts after DeleteRecords has removed the earlier parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,13 @@ pub(super) struct Split {
     pub(super) bytes: u32,
     pub(super) first_timestamp: Timestamp,
     max_timestamp: Timestamp,
+}
+
+impl Split {
+    /// Whether compaction could still merge the parts with this offset. Indexes have 31 bits for it.
+    pub(super) fn can_hold(&self, offset: Offset) -> bool {
+        offset.0.saturating_sub(self.first_base.0) <= i32::MAX.into()
+    }
 }
 
 /// The splits of a log, each by the base offset of the part that follows it.
@@ -77,7 +84,7 @@ impl LogReader {
         };
         let whole = |parts: &'a [Arc<Segment>]| WholeSegment {
             parts,
-            earlier: split_before(&parts[0]),
+            earlier: split_before(&parts[0]).filter(|_| Arc::ptr_eq(&parts[0], set.first())),
         };
         set.all().chunk_by(belong_together).map(whole).collect()
     }
@@ -100,6 +107,16 @@ impl Log {
         self.drop_unused_splits();
         self.save_splits();
         rolled
+    }
+
+    /// Keep appends out of a file that a backup shares. It becomes the active one again if the segment after it is lost.
+    pub(super) fn split_if_shared(&mut self, now: Timestamp) {
+        if self.active.size() > 0
+            && matches!(self.fs.has_hard_links(&self.active.log.path()), Ok(true))
+            && let Err(error) = self.split(now)
+        {
+            tracing::warn!(segment = %self.active.log.path().display(), %error, "cannot close a segment that a backup shares: new records may damage that backup");
+        }
     }
 
     fn next_split(&mut self) -> io::Result<Split> {
@@ -130,8 +147,16 @@ impl Log {
         lock(&self.reader.splits).get(&self.active.base()).copied()
     }
 
+    /// Forget the splits that a truncation has removed, because the log may roll at their offsets later.
+    pub(super) fn truncate_splits(&self) {
+        let removed = lock(&self.reader.splits).split_off(&self.end);
+        if !removed.is_empty() {
+            self.save_splits();
+        }
+    }
+
     /// Forget the splits at which no part begins any more.
-    pub(super) fn drop_unused_splits(&self) {
+    fn drop_unused_splits(&self) {
         let set = self.reader.segment_set();
         lock(&self.reader.splits).retain(|base, _| set.from(*base)[0].base() == *base);
     }

@@ -307,7 +307,7 @@ impl Log {
         self.recovery_point = self.recovery_point.min(end);
         self.flushed_start = self.flushed_start.min(end);
         self.reserved = 0;
-        self.drop_unused_splits();
+        self.truncate_splits();
         self.roll = self.fresh_roll_state(now);
         self.changed = true;
         self.epochs.truncate_from_end(end);
