@@ -32,7 +32,7 @@ pub(super) enum Stop {
     )]
     MarkerGone(Offset),
     #[error(
-        "more transactions are open than the source has deleted offsets from {0} on, so they cannot all be aborted there. The mirror goes on when the source has deleted more"
+        "more transactions are open than the source has deleted offsets from {0} on, so they cannot all be aborted there. Delete the mirror and start it again, or resume it when the source has deleted more"
     )]
     NoRoomForAborts(Offset),
     #[error("the source has a message in the format of Kafka before 0.11 at offset {0}")]
@@ -193,7 +193,7 @@ impl LedPartition {
             Stop::Deleted => self.origin.topic_id.is_empty(),
             _ => false,
         };
-        progress.accepts_loss &= matches!(stop, Stop::NoRoomForAborts(_));
+        progress.accepts_loss = false;
         progress.condition = Condition::Stopped(stop);
     }
 

@@ -351,8 +351,12 @@ fn a_skip_waits_until_all_open_transactions_can_be_aborted() {
     leader.copy(&source(3, "x y"));
     leader.led.resume();
     let stop = Stop::NoRoomForAborts(Offset(2));
-    assert_eq!(leader.copy(&source(3, "x y")), Stopped(stop));
+    (0..2).for_each(|_| step(&mut leader, &source(3, "x y")));
+    assert_eq!(leader.led.progress().condition, Stopped(stop));
+    // The operator has not accepted the larger loss.
+    leader.copy(&source(4, "y"));
     assert_eq!(partition.offsets().high_watermark, Offset(2));
+    leader.led.resume();
     assert_eq!(leader.copy(&source(4, "y")), Copying);
     assert_eq!(partition.offsets().last_stable, Offset(5));
 }
