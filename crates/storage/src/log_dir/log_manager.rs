@@ -483,13 +483,15 @@ impl LogManager {
     fn checkpoint_logs(&self) -> BTreeSet<usize> {
         let (logs, changed) = (self.list(), Mutex::new(BTreeSet::new()));
         let shares_sync = |log: &Arc<PartitionLog>| {
-            let needs_checkpoint = log.lock().needs_checkpoint();
-            needs_checkpoint && !log.is_worth_own_sync()
+            let log = log.lock();
+            log.needs_checkpoint() && !log.needs_writeback()
         };
         let (mut small, mut others): (Vec<_>, Vec<_>) = logs.into_iter().partition(shares_sync);
         for (dir, journal) in self.journals.iter().enumerate() {
             let is_here = |log: &Arc<PartitionLog>| log.dir_index() == dir;
-            if !(journal.shared).is_worth(small.iter().filter(|log| is_here(log)).count()) {
+            if !(journal.shared.file_system)
+                .is_worth(small.iter().filter(|log| is_here(log)).count())
+            {
                 others.extend(small.extract_if(.., |log| is_here(log)));
             }
         }

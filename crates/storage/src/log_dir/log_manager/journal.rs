@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::io::{self, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -166,7 +167,7 @@ impl Journal {
 
     /// Whether [`Self::commit_by_sync`] may do anything for this many logs.
     pub fn is_worth_shared_sync(&self, logs: usize) -> bool {
-        self.size.load(Ordering::Relaxed) > 0 && self.shared.is_worth(logs)
+        self.size.load(Ordering::Relaxed) > 0 && self.shared.file_system.is_worth(logs)
     }
 
     /// As [`Self::commit`], for logs that it has not taken: if they are many, one sync of the file system makes them durable,
@@ -380,7 +381,8 @@ impl Journal {
     fn sync_listed(&self, listed: &[Weak<PartitionLog>], capacity: u64) -> Vec<Weak<PartitionLog>> {
         let logs = listed.iter().filter_map(Weak::upgrade);
         let logs = logs.filter(|log| log.lock().only_in_journal().is_some());
-        let (mut logs, small): (Vec<_>, Vec<_>) = logs.partition(|log| log.is_worth_own_sync());
+        let (mut logs, small): (Vec<_>, Vec<_>) =
+            logs.partition(|log| log.lock().needs_writeback());
         logs.extend(small);
         let mut failed = Vec::new();
         let mut sync = |log: &Arc<PartitionLog>| {
@@ -392,12 +394,10 @@ impl Journal {
         // One after the other, so that a commit never waits for the disk behind much.
         for (done, log) in logs.iter().enumerate() {
             let (rest, used) = (&logs[done..], self.used.load(Ordering::Relaxed));
-            let growth = used.saturating_sub(used_before) / done.max(MIN_SAMPLE) as u64;
-            let would_fill =
-                used > capacity / 4 * 3 || used + growth * rest.len() as u64 > capacity / 8 * 7;
+            let would_fill = would_fill(capacity, used_before..used, done, rest.len());
             // Most of them would take one sync, and not several as in a flush.
             if (would_fill || rest.len() > MAX_SEPARATE_SYNCS && self.shared.is_quick())
-                && self.shared.is_worth(rest.len() / 2)
+                && self.shared.file_system.is_worth(rest.len() / 2)
             {
                 self.shared.flush_anyway(rest).iter().for_each(sync);
                 break;
@@ -565,6 +565,12 @@ impl fmt::Debug for Journal {
     }
 }
 
+/// Whether a journal would be nearly full after the syncs that are `left`, if its use has had this `growth` during those `done`.
+fn would_fill(capacity: u64, growth: Range<u64>, done: usize, left: usize) -> bool {
+    let per_sync = growth.end.saturating_sub(growth.start) / done.max(MIN_SAMPLE) as u64;
+    growth.end > capacity / 4 * 3 || growth.end + per_sync * left as u64 > capacity / 8 * 7
+}
+
 fn entry_for<'a>(
     of: &'a TopicPartition,
     topic_id: Option<TopicId>,
@@ -694,5 +700,18 @@ impl LogManager {
     /// The journals of the data directories, in the order of [`Self::dirs`].
     pub fn journals(&self) -> &[Arc<Journal>] {
         &self.journals
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_growth_of_the_journal_is_projected_onto_the_remaining_syncs() {
+        assert!(!would_fill(8000, 3000..3200, 20, 380));
+        assert!(would_fill(8000, 3000..3200, 20, 381));
+        assert!(!would_fill(8000, 3000..3160, 1, 380), "too small a sample");
+        assert!(would_fill(8000, 6001..6001, 0, 1));
     }
 }

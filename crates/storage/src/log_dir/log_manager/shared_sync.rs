@@ -54,11 +54,6 @@ impl SharedSync {
         backlog <= self.max_backlog.load(Ordering::Relaxed)
     }
 
-    /// Whether this many logs share a sync, if it is quick.
-    pub(super) fn is_worth(&self, logs: usize) -> bool {
-        self.file_system.is_worth(logs)
-    }
-
     /// Whether the log in `dir` is on this file system, as far as that can be told.
     pub(super) fn covers(&self, dir: &Path) -> bool {
         matches!(self.fs.read_link(dir), Ok(None)) && self.file_system.holds(dir)
@@ -83,7 +78,7 @@ impl SharedSync {
 
     /// Flush these logs with at most two syncs, if they are many. Returns those that are not flushed.
     pub(super) fn flush(&self, logs: &[Arc<PartitionLog>]) -> Vec<Arc<PartitionLog>> {
-        match self.is_worth(logs.len()) && self.is_quick() {
+        match self.file_system.is_worth(logs.len()) && self.is_quick() {
             true => self.flush_anyway(logs),
             false => logs.to_vec(),
         }
@@ -119,7 +114,7 @@ impl SharedSync {
         let mut done = vec![false; logs.len()];
         let is_wanted = |log: &Log| log.allows_journal() && wanted(log);
         let indexes = Vec::from_iter((0..logs.len()).filter(|at| is_wanted(&logs[*at].lock())));
-        if !self.is_worth(indexes.len()) || !self.is_quick() {
+        if !self.file_system.is_worth(indexes.len()) || !self.is_quick() {
             return done;
         }
         let logs = Vec::from_iter(indexes.iter().map(|at| Arc::clone(&logs[*at])));
@@ -138,11 +133,6 @@ impl PartitionLog {
     fn between_flushes<T>(&self, step: impl FnOnce(&mut Log) -> T) -> T {
         let _no_flush = lock(&self.flushing);
         step(&mut self.lock())
-    }
-
-    /// Whether it has so much to write that it should not share a sync in the background.
-    pub(super) fn is_worth_own_sync(&self) -> bool {
-        self.lock().needs_writeback()
     }
 }
 
