@@ -56,6 +56,8 @@ pub(crate) enum Path {
     VersusTools,
     /// Apache Kafka's producer against the least that a durable broker can do; only with `--kafka`.
     Floor,
+    /// Apache Kafka's producer while the disk has other work; only with `--kafka`, and if it is named.
+    BusyDisk,
     /// The same requests to another broker; only with `--kafka` or `--other`.
     Versus,
     /// Share groups and streams groups compared with Apache Kafka; only with `--kafka` and version 4.2 or later.

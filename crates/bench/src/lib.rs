@@ -116,7 +116,8 @@ struct RunArgs {
     /// the end of the label, and | separates alternatives
     #[arg(long)]
     case: Option<String>,
-    /// Duration of each timed measurement in ms, 200 by default or 100 with --quick; use more for profiling
+    /// Duration of each timed measurement in ms, 200 by default or 100 with --quick; use more for profiling. For
+    /// `busy-disk` it is 30,000 or 10,000
     #[arg(long)]
     slice_ms: Option<u64>,
     /// CPUs of server and clients; by default `none` beside other brokers and for the journal, otherwise `one`
@@ -143,7 +144,7 @@ struct RunArgs {
     /// Directory with Apache Kafka's jars: run the comparison with Apache Kafka, and only that unless --only is set
     #[arg(long, value_name = "JARS", conflicts_with = "bootstrap")]
     kafka: Option<PathBuf>,
-    /// With `--only floor` or `versus-tools`: use Apache Kafka's tools, but leave out its broker and the warm-up of that
+    /// With `--only floor`, `busy-disk` or `versus-tools`: use Apache Kafka's tools, but leave out its broker and the warm-up of that
     #[arg(long, requires_all = ["kafka", "only"])]
     no_kafka_broker: bool,
     /// The program `weed` of SeaweedFS, for the cases of `--only tiering` that need S3
@@ -217,6 +218,7 @@ impl RunArgs {
             Path::Journal => true,
             Path::Scale
             | Path::Costs
+            | Path::BusyDisk
             | Path::Scrape
             | Path::Operators
             | Path::Tiering
@@ -253,9 +255,9 @@ fn run(args: &RunArgs) -> Result<usize> {
     if let Some(jars) = &args.kafka {
         print_kafka_version(jars, args.readme.is_some())?;
     }
-    if args.wants(Path::Floor) && args.kafka.is_none() {
+    if (args.wants(Path::Floor) || args.wants(Path::BusyDisk)) && args.kafka.is_none() {
         return Err(BenchError::Usage(
-            "the floor needs Apache Kafka's tools: --kafka JARS".into(),
+            "these loads need Apache Kafka's tools: --kafka JARS".into(),
         ));
     }
     let own_network = !args.host_network && args.bootstrap.is_none();
@@ -475,6 +477,7 @@ fn settings(args: &RunArgs) -> Settings {
     };
     if let Some(slice_ms) = args.slice_ms {
         settings.slice = Duration::from_millis(slice_ms);
+        settings.long_slice = settings.slice;
     }
     settings.repeats = args.repeats.unwrap_or(settings.repeats).max(1);
     settings

@@ -92,8 +92,10 @@ impl<'a> Plan<'a> {
         let tiers = program.map(|it| Tiers::start(testbed, it, subject.jars, subject.weed));
         let program = subject.program.filter(|_| wanted(Path::Validation));
         let by_header = program.map(|program| validation::start(testbed, program));
-        let has_tools =
-            subject.tools.is_some() && (wanted(Path::Floor) || wanted(Path::VersusTools));
+        let has_tools = subject.tools.is_some()
+            && [Path::Floor, Path::VersusTools, Path::BusyDisk]
+                .into_iter()
+                .any(&wanted);
         let sides = match subject.program.filter(|_| has_tools) {
             Some(program) => {
                 Side::start_all(testbed, program, subject.baseline, wanted(Path::Floor))?
@@ -141,6 +143,9 @@ impl<'a> Plan<'a> {
         let kafka = |name| self.subject.kafka.map(|kafka| (name, kafka));
         let mut sides = Vec::from_iter(kafka(versus::KAFKA));
         sides.extend(self.sides.iter().map(|side| (side.name, &side.testbed)));
+        if path == Path::BusyDisk {
+            return tools::busy_disk::cases(host, &sides);
+        }
         if self.wanted.contains(&Path::VersusTools) {
             sides.extend(kafka(versus::KAFKA_FLUSHING));
         }
@@ -165,7 +170,7 @@ impl<'a> Plan<'a> {
                 None => Vec::new(),
             },
             (Path::Scrape, Some(program)) => scrape::cases(program, testbed),
-            (Path::VersusTools | Path::Floor, _) => self.tool_cases(path),
+            (Path::VersusTools | Path::Floor | Path::BusyDisk, _) => self.tool_cases(path),
             (Path::Transactions, _) => transactions::cases(testbed)?,
             (Path::Latency, _) => latency::cases(testbed, name)?,
             (Path::Sessions, _) => sessions::cases(testbed)?,

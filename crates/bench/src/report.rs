@@ -120,7 +120,7 @@ fn target_text(target: &Target) -> String {
         Target::AtLeastTimes(.., limit) => format!("rate >= {limit}x"),
         Target::AtMostTimes(_, Metric::P999, limit) => format!("p99.9 <= {limit}x"),
         Target::AtMostTimes(.., limit) => format!("CPU <= {limit}x"),
-        Target::P99NotAbove(_) => "p99 <= +0 ms".to_owned(),
+        Target::P99Within(_, limit) => format!("p99 <= +{limit} ms"),
         Target::ThroughputTimesRaw(limit) | Target::ThroughputTimesThird(limit) => {
             format!("MB/s >= {limit}x")
         }

@@ -125,8 +125,8 @@ pub(crate) enum Target {
     RequestTimesRaw(f64),
     /// Maximum additional CPU time per request compared with the raw side, microseconds.
     MicrosAboveRaw(f64),
-    /// The 99th percentile of latency of one named side is not above that of another; the measure is the difference in ms.
-    P99NotAbove([&'static str; 2]),
+    /// The 99th percentile of latency of one named side is at most this many ms above that of another.
+    P99Within([&'static str; 2], f64),
     /// Minimum quotient of the medians of two named sides.
     AtLeastTimes([&'static str; 2], Metric, f64),
     /// Maximum quotient of the medians of two named sides.
@@ -152,8 +152,8 @@ impl Target {
             | Self::AtMostTimesFirst(_, limit)
             | Self::AtLeastTimes(.., limit)
             | Self::AtMostTimes(.., limit)
+            | Self::P99Within(_, limit)
             | Self::AtMost(_, limit) => *limit,
-            Self::P99NotAbove(_) => 0.0,
         }
     }
 
@@ -161,7 +161,7 @@ impl Target {
     pub(crate) fn sides(&self, names: &[&str]) -> Option<(usize, usize)> {
         let find = |name| names.iter().position(|it| it == name);
         match self {
-            Self::P99NotAbove([side, other])
+            Self::P99Within([side, other], _)
             | Self::AtLeastTimes([side, other], ..)
             | Self::AtMostTimes([side, other], ..) => find(side).zip(find(other)),
             Self::ThroughputTimesThird(_) => (names.len() > 2).then_some((1, 2)),
@@ -187,7 +187,7 @@ impl Target {
             Self::MicrosAboveRaw(_) => {
                 median(pairs(raw, side, Metric::CpuPerRequest).map(|(raw, side)| side - raw))
             }
-            Self::P99NotAbove(_) => (middle(side, Metric::P99) - middle(raw, Metric::P99)) / 1e3,
+            Self::P99Within(..) => (middle(side, Metric::P99) - middle(raw, Metric::P99)) / 1e3,
             Self::AtLeastTimes(_, metric, _) | Self::AtMostTimes(_, metric, _) => {
                 middle(side, *metric) / middle(raw, *metric)
             }

@@ -22,6 +22,7 @@ impl Stage {
         match path {
             Path::VersusTools
             | Path::Floor
+            | Path::BusyDisk
             | Path::Journal
             | Path::Versus
             | Path::VersusGroups

@@ -56,6 +56,8 @@ pub(crate) struct Settings {
     pub(crate) repeats: usize,
     /// Duration of a timed measurement.
     pub(crate) slice: Duration,
+    /// The same for a measurement that has to last while segments are written back.
+    pub(crate) long_slice: Duration,
     /// Size of a consume data set over all partitions, bytes.
     pub(crate) stored: usize,
     /// Bytes sent in a produce measurement.
@@ -79,6 +81,7 @@ impl Settings {
             quick: false,
             repeats: 7,
             slice: Duration::from_millis(200),
+            long_slice: Duration::from_secs(30),
             stored: 128 << 20,
             produced: 128 << 20,
             stock: 256 << 20,
@@ -124,6 +127,7 @@ impl Settings {
             quick: true,
             repeats: 5,
             slice: Duration::from_millis(100),
+            long_slice: Duration::from_secs(10),
             stored: 64 << 20,
             produced: 64 << 20,
             stock: 128 << 20,

@@ -17,6 +17,7 @@ use crate::testbed::{Configs, Testbed, timestamp_ms};
 use crate::versus::{FLUSHING, KAFKA, KAFKA_FLUSHING};
 use crate::{counts, librdkafka, produce};
 
+pub(crate) mod busy_disk;
 mod host;
 mod output;
 mod sides;
@@ -77,7 +78,12 @@ const fn load(name: &'static str, tool: Tool, partitions: usize) -> Load {
 const DEFAULTS: Tool = Tool::Producer(None);
 /// The producer with its defaults, to several partitions.
 pub(crate) const SEVERAL: Load = load("producer, 24 partitions", DEFAULTS, 24);
-/// The same with three replicas.
+/// The same at the fixed rate.
+pub(crate) const STEADY: Load = Load {
+    has_fixed_rate: true,
+    ..SEVERAL
+};
+/// The producer with three replicas.
 pub(crate) const REPLICATED: Load = Load {
     path: Path::VersusReplicas,
     ..load("producer, 24 partitions, 3 replicas", DEFAULTS, 24)
@@ -248,7 +254,7 @@ impl Load {
                 if self.has_fixed_rate { SUSTAINED } else { 1.0 },
                 0.5,
             ));
-            targets.extend(self.has_latency().then_some(Target::P99NotAbove(sides)));
+            targets.extend(self.has_latency().then_some(Target::P99Within(sides, 0.0)));
         }
         // A twentieth is noise.
         targets.extend(both([DURABLE, BASELINE], 0.95, 1.05));
@@ -277,7 +283,8 @@ impl Load {
             };
             match self.tool {
                 Tool::Producer(property) if self.has_fixed_rate => {
-                    in_topic(&|topic| run.produce_at_rate(topic, property))
+                    let records = (full / 10).min(RATE * 3 / 2);
+                    in_topic(&|topic| run.produce_at_rate(topic, property, records))
                 }
                 Tool::Producer(property) => {
                     in_topic(&|topic| run.produce(topic, property, records))
@@ -304,7 +311,11 @@ impl Load {
                 Tool::Consumer => {
                     let (topic, records): &(String, usize) = match &mut filled {
                         Some(filled) => filled,
-                        none => none.insert(run.fill(self.partitions, CONSUMED_TIMES * full)?),
+                        none => none.insert(run.fill(
+                            "bench-tools-consumed",
+                            self.partitions,
+                            CONSUMED_TIMES * full,
+                        )?),
                     };
                     testbed.sync()?;
                     testbed.load_into_page_cache(topic, self.partitions)?;
@@ -393,9 +404,13 @@ impl Run<'_> {
         self.producer(topic, property, &arguments, records)
     }
 
-    fn produce_at_rate(self, topic: &str, property: Option<&str>) -> Result<Sample> {
-        let records = (self.testbed.settings.records / 10).min(RATE * 3 / 2);
-        let warm_up = records / 3;
+    fn produce_at_rate(
+        self,
+        topic: &str,
+        property: Option<&str>,
+        records: usize,
+    ) -> Result<Sample> {
+        let warm_up = (records / 3).min(RATE);
         let all = warm_up + records;
         let arguments =
             format!("--num-records {all} --warmup-records {warm_up} --throughput {RATE}");
@@ -417,14 +432,12 @@ impl Run<'_> {
     }
 
     /// Creates a topic with about `records` in batches as the producer sends them. Returns it with their number.
-    fn fill(self, partitions: usize, records: usize) -> Result<(String, usize)> {
+    fn fill(self, name: &str, partitions: usize, records: usize) -> Result<(String, usize)> {
         const BATCH_LEN: usize = 16 << 10;
         let batch = batch::sized(BATCH_LEN, timestamp_ms())?;
         let per_round = partitions * batch::records_in(&batch);
         let rounds = records.div_ceil(per_round);
-        let topic = self
-            .testbed
-            .create_topic("bench-tools-consumed", partitions)?;
+        let topic = self.testbed.create_topic(name, partitions)?;
         produce::fill(self.testbed, &topic, partitions, &batch, rounds)?;
         Ok((topic, rounds * per_round))
     }

@@ -56,7 +56,7 @@ pub(crate) fn warm_up(
     for case in cases {
         let has_tool = matches!(
             case.path,
-            Path::Floor | Path::VersusTools | Path::VersusReplicas
+            Path::Floor | Path::VersusTools | Path::VersusReplicas | Path::BusyDisk
         );
         if has_tool && other_broker(case).is_none() {
             let start = now();
@@ -85,7 +85,7 @@ fn other_broker(case: &Case<'_>) -> Option<usize> {
             .sides
             .iter()
             .position(|(name, _)| *name == crate::versus::KAFKA_FLUSHING),
-        Path::Tiering | Path::Floor | Path::VersusTools => {
+        Path::Tiering | Path::BusyDisk | Path::Floor | Path::VersusTools => {
             (case.sides[0].0 == crate::versus::KAFKA).then_some(0)
         }
         Path::Mirroring => (case.sides[0].0 == crate::mirroring::MIRROR_MAKER).then_some(0),

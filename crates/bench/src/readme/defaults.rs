@@ -24,6 +24,12 @@ struct Comparison {
 
 const WITH_KAFKA: [Comparison; 3] = [
     Comparison {
+        title: "The defaults: Ottla on disk, Apache Kafka in the page cache",
+        conditions: "Only Ottla waits for the disk here.",
+        sides: |load| load.has_side(CACHED).then_some([DURABLE, KAFKA]),
+        main: &[tools::SEVERAL, tools::STEADY],
+    },
+    Comparison {
         title: "Both in the page cache",
         conditions: "Neither broker waits for the disk. That is Apache Kafka's default. For acks=all, Ottla has \
                      `ottla.flush.on.acks.all=false`.",
@@ -38,12 +44,6 @@ const WITH_KAFKA: [Comparison; 3] = [
             load.has_side(KAFKA_FLUSHING)
                 .then_some([DURABLE, KAFKA_FLUSHING])
         },
-        main: &[tools::SEVERAL],
-    },
-    Comparison {
-        title: "The defaults: Ottla on disk, Apache Kafka in the page cache",
-        conditions: "Only Ottla waits for the disk here.",
-        sides: |load| load.has_side(CACHED).then_some([DURABLE, KAFKA]),
         main: &[tools::SEVERAL],
     },
 ];
@@ -123,18 +123,24 @@ impl Row<'_> {
                 ratio(self.sides[1], self.sides[0], metric),
             ]);
         }
-        for (metric, decimals) in [(Metric::P99, 0), (Metric::Mean, 2)] {
-            let millis = |side| format!("{:.decimals$}", middle(side, metric) / 1e3);
-            cells.push(match self.load.has_latency() && self.is_measured() {
-                true => self.sides.map(millis).join(" / "),
-                false => String::new(),
-            });
-        }
+        cells.extend([
+            self.latencies(Metric::P99, 0),
+            self.latencies(Metric::Mean, 2),
+        ]);
         cells
+    }
+
+    /// Those of both sides in ms, if they say something about the brokers.
+    fn latencies(&self, metric: Metric, decimals: usize) -> String {
+        if !self.load.has_latency() || !self.is_measured() {
+            return String::new();
+        }
+        let millis = |side| format!("{:.decimals$}", middle(side, metric) / 1e3);
+        self.sides.map(millis).join(" / ")
     }
 }
 
-/// The comparisons with Apache Kafka, those with equal durability first.
+/// The comparisons with Apache Kafka, that of the defaults first.
 pub(super) fn tables(outcomes: &[Outcome]) -> Result<String> {
     let texts = WITH_KAFKA.iter().map(|it| it.text("###", CORNER, outcomes));
     Ok(texts.collect::<Result<Vec<_>>>()?.join("\n\n"))
@@ -163,7 +169,14 @@ pub(super) fn floor(outcomes: &[Outcome]) -> Result<String> {
 
 /// The main loads of each comparison, and the rows of all comparisons with Ottla's worst rate and worst CPU time.
 pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
-    let head = [CORNER, "records a second", "ratio", "CPU s/GiB", "ratio"];
+    let head = [
+        CORNER,
+        "records a second",
+        "ratio",
+        "CPU s/GiB",
+        "ratio",
+        "p99 ms",
+    ];
     let mut tables = Vec::new();
     for comparison in &WITH_KAFKA {
         let mut rows = comparison.rows(outcomes)?;
@@ -198,6 +211,7 @@ pub(super) fn headline(outcomes: &[Outcome]) -> Result<String> {
             for metric in [Metric::RequestRate, Metric::CpuPerGib] {
                 cells.extend([row.figures(metric).join(" / "), short(row.times(metric))]);
             }
+            cells.push(row.latencies(Metric::P99, 0));
             lines.push(cells);
         }
     }
@@ -214,11 +228,12 @@ mod tests {
     fn the_headline_has_the_worst_loads() {
         let mut outcomes = crate::readme::tests::outcomes();
         for outcome in &mut outcomes {
-            let sample = |wall_ms, cpu_ms| Sample {
+            let sample = |wall_ms, cpu_ms: u64| Sample {
                 wall: Duration::from_millis(wall_ms),
                 cpu: Duration::from_millis(cpu_ms),
                 requests: 123_456,
                 bytes: 1 << 30,
+                p99: cpu_ms as u32 * 10_000,
                 ..Sample::default()
             };
             let ottla = match outcome.label.as_str() {
@@ -245,11 +260,13 @@ mod tests {
             .collect();
         assert_eq!(
             rates,
-            ["247,000 / 123,000", "154,000 / 15,400", "154,000 / 123,000"]
+            ["154,000 / 123,000", "247,000 / 123,000", "154,000 / 15,400"]
         );
         let slowest =
             "| producer, 1 partition (worst rate) | 61,700 / 123,000 | 0.50 | 0.30 / 1.00 | 0.30 |";
         assert!(text.contains(slowest), "{text}");
+        let steady = text.lines().find(|line| line.contains("10,000 a second"));
+        assert!(steady.unwrap().ends_with("| 4 / 10 |"), "{text}");
         assert!(text.contains("1,000 partitions (worst CPU)"), "{text}");
         assert_eq!(text.matches("(worst").count(), 2, "{text}");
     }

@@ -126,8 +126,9 @@ pub(super) fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
-        Path::VersusTools | Path::VersusReplicas => (
+        Path::VersusTools | Path::VersusReplicas | Path::BusyDisk => (
             match path {
+                Path::BusyDisk => "THE PRODUCER'S DEFAULTS ON A BUSY DISK",
                 Path::VersusTools => "THE CLIENTS' DEFAULTS COMPARED WITH APACHE KAFKA",
                 _ => {
                     "THREE REPLICAS COMPARED WITH APACHE KAFKA (CPU of all three brokers, RSS of the leader)"
@@ -323,7 +324,7 @@ pub(super) fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec
             cells.extend(counts.cells());
             cells
         }
-        Path::VersusTools | Path::VersusReplicas => {
+        Path::VersusTools | Path::VersusReplicas | Path::BusyDisk => {
             let compared = |text: String| if side == 0 { String::new() } else { text };
             let times = |metric| compared(format!("{:.2}", figure(metric) / middle(first, metric)));
             vec![
