@@ -288,7 +288,12 @@ impl LogManager {
             return Ok(());
         }
         let start = start.max(opening.log_start_offset);
-        tracing::warn!(%partition, %start, below = %first, "the first segments of the log are missing, although their records were not deleted");
+        if *opening == Opening::UNKNOWN {
+            // After a kill, the leader epochs can be behind a deletion.
+            tracing::info!(%partition, %start, below = %first, "no checkpoint tells whether the records before the first segment were deleted: the other replicas decide");
+        } else {
+            tracing::warn!(%partition, %start, below = %first, "the first segments of the log are missing, although their records were not deleted");
+        }
         create_empty_files(&*self.fs, dir, start)
     }
 
