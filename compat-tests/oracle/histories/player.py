@@ -147,8 +147,9 @@ class Player:
                                for index, (time, key, value) in enumerate(content)]
             producer.last[where[1]] = ledger.entries[-1]
             if by == "idempotent":
-                # A broker forgets a producer by the timestamps of its records.
-                self.last_batch = (where[1], records, ledger.entries[-len(content)]) if content[0][0] >= self.now_ms else None
+                # A broker forgets a producer by the timestamps of its records. Once a topic is compacted, it refuses records without a key.
+                can_repeat = content[0][0] >= self.now_ms and all(key for _, key, _ in content)
+                self.last_batch = (where[1], records, ledger.entries[-len(content)]) if can_repeat else None
         elif error == OUT_OF_ORDER_SEQUENCE and last in ledger.entries:
             self.blame(f"partition {where[1]}", [("a producer is forgotten", f"{by} cannot go on after {last.record}")])
         return error, offset
@@ -293,7 +294,9 @@ class Player:
         return error
 
     def grow(self, replicas: list[int]) -> object:
-        """The new partition has as many replicas as the first one."""
+        """The new partition has as many replicas as the others. See the end of `allowed.toml` for why they must agree."""
+        if len({len(one.replicas) for one in self.ledgers}) > 1:
+            return None
         replicas = list(dict.fromkeys(replicas + self.ledgers[0].replicas))[:len(self.ledgers[0].replicas)]
         error = code(self.side.client.to_any(schema.CREATE_PARTITIONS, 2, {"timeout_ms": TIMEOUT_MS, "topics": [
             {"name": self.topic, "count": len(self.ledgers) + 1, "assignments": [{"broker_ids": replicas}]}]}))

@@ -60,13 +60,15 @@ class Round:
         self.look(self.players)
 
     def operate(self, step: Step) -> None:
-        away = set(self.side.down)
+        away, disk = set(self.side.down), step.arguments.get("disk")
         getattr(self.side, step.action)(**step.arguments)
         self.side.reconnect()
         assert not await_replicas(self.side.client, self.sentinels.replicas), f"{self.side.name} is not whole after {step}"
         for one, ledger in ledgers(self.players).items():
             if away & set(ledger.replicas):
-                ledger.rebuild(is_copied=step.arguments.get("disk") == "empty" or ledger.latest != self.ends.get(one))
+                # Without its checkpoints, Apache Kafka can begin a log anew whose records are all trimmed.
+                is_new = disk == "empty" or disk == "without checkpoints" and ledger.earliest == ledger.latest
+                ledger.rebuild(is_copied=is_new or ledger.latest != self.ends.get(one))
             elif step.action in ("crash", "restore", "upgrade"):
                 ledger.rebuild(is_copied=False)
         self.ends = {one: ledger.latest for one, ledger in ledgers(self.players).items()}
