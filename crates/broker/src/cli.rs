@@ -22,6 +22,7 @@ mod data_owner;
 mod ephemeral;
 mod escapes;
 mod exit;
+mod fault;
 mod format;
 mod group;
 mod habits;
@@ -141,6 +142,8 @@ enum Command {
     /// Check the remote tier of tiered storage, take it over after a restore, or discard a topic's segments
     #[command(subcommand)]
     Remote(remote::RemoteCommand),
+    /// Make a broker of `serve --ephemeral --faults` refuse requests, lose responses or lose a node
+    Fault(fault::FaultArgs),
     /// Create certificates to try out TLS: one each for a CA, a broker and a client
     Certificates(certificates::CertificatesArgs),
     /// Check whether a running broker is ready; exits with 0 if it is, 1 if not
@@ -223,9 +226,20 @@ struct ServeArgs {
     #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(3..=9))]
     nodes: Option<u8>,
     /// With --ephemeral: listen on this port of the loopback address, and not on a free one. Further nodes take the
-    /// ports after it
+    /// ports after it. With 9092, the status page is on its usual port 9404 if that is free
     #[arg(long, requires = "ephemeral", conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     port: Option<u16>,
+    /// With --ephemeral: let a test kill nodes and make requests fail. See `ottla fault`
+    #[arg(long, requires = "ephemeral")]
+    faults: bool,
+    /// Run as one of the processes that --nodes and --faults start, in this directory of theirs
+    #[arg(
+        long,
+        requires = "ephemeral",
+        conflicts_with = "stop_with_stdin",
+        hide = true
+    )]
+    node_dir: Option<PathBuf>,
     /// Also run a schema registry, on 127.0.0.1:8081, in a container on :8081, or with --ephemeral on a free port.
     /// For another address, set ottla.schema.registry.listener instead
     #[arg(long)]
@@ -271,9 +285,9 @@ fn execute(cli: Cli) -> Exit {
                 (args.config.overrides)
                     .insert(0, format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
             }
-            match args.nodes {
-                Some(nodes) => local_cluster::run(&args, nodes),
-                None => serve::run(&args),
+            match (args.nodes.is_some() || args.faults) && args.node_dir.is_none() {
+                true => local_cluster::run(&args),
+                false => serve::run(&args),
             }
         }
         Command::Format {
@@ -313,6 +327,7 @@ fn execute(cli: Cli) -> Exit {
         Command::Backup(args) => backup::run(&args),
         Command::Restore(args) => restore::run(&args),
         Command::Remote(command) => remote::run(&command),
+        Command::Fault(args) => fault::run(&args),
         Command::Certificates(args) => certificates::run(&args),
         Command::Healthcheck { config, wait } => healthcheck::run(&config, wait),
         Command::Completions { shell } => print(&completions(shell)),

@@ -24,6 +24,7 @@
 //! | `network` | accepts connections, reads frames, sends responses in order |
 //! | `handlers` | one file per API or small family of APIs, and the tables of all APIs; `controller_apis` has those of the controller listeners |
 //! | `housekeeping` | periodic jobs: retention, compaction, checkpoints, flushes, tiered storage, and those of a controller |
+//! | `faults` | the faults on demand of `--ephemeral --faults` |
 //! | `broker` | the state that all handlers share |
 //! | `client_usage` | what each client writes and reads, and why it is refused or throttled |
 //! | `request` | the context of a request, and what a handler returns |
@@ -71,6 +72,7 @@ mod banner;
 pub mod broker;
 pub mod cli;
 mod client_usage;
+mod faults;
 #[doc(hidden)]
 pub mod handlers;
 #[doc(hidden)]

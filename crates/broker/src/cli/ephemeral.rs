@@ -2,23 +2,23 @@
 
 use std::fs;
 use std::io;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
-use ottla_storage::log_dir::in_use;
+use ottla_storage::fs::{Fs, LockGuard, OsFs};
+use ottla_storage::log_dir::{LOCK_FILE, in_use};
 use tempfile::TempDir;
 
+use super::ServeArgs;
+use crate::faults::link;
 use crate::platform;
 use crate::telemetry::disk::Space;
 
-/// Settings that a file, `KAFKA_*` variables and `--override` can replace.
-pub(super) const DEFAULTS: [(&str, &str); 4] = [
-    ("OTTLA_DEFAULT_LISTENERS", "PLAINTEXT://127.0.0.1:0"),
-    ("OTTLA_DEFAULT_OTTLA_HTTP_LISTENER", "127.0.0.1:0"),
-    ("OTTLA_DEFAULT_OTTLA_LOG_LEVEL", "warn"),
-    ("OTTLA_DEFAULT_GROUP_INITIAL_REBALANCE_DELAY_MS", "0"),
-];
+/// Where the clients and the status page of a broker without settings are.
+const USUAL_PORT: u16 = 9092;
+const USUAL_PAGE: &str = "127.0.0.1:9404";
 
 /// Free space that a file system in memory must have. Containers often get 64 MiB.
 const MIN_FREE: u64 = 1 << 30;
@@ -28,6 +28,33 @@ const PREFIX: &str = "ottla-ephemeral-";
 const MARK: &str = ottla_storage::own_files::EPHEMERAL;
 /// A younger directory may belong to a broker that has not locked it yet.
 const MIN_AGE: Duration = Duration::from_secs(60);
+
+/// Settings that a file, `KAFKA_*` variables and `--override` can replace, as `OTTLA_DEFAULT_*` variables.
+pub(super) fn defaults(args: &ServeArgs) -> Vec<(String, String)> {
+    let mut defaults = Vec::new();
+    let mut set =
+        |key: &str, value: &str| defaults.push((format!("OTTLA_DEFAULT_{key}"), value.to_owned()));
+    let is_usual = args.port == Some(USUAL_PORT) && TcpListener::bind(USUAL_PAGE).is_ok();
+    set("LISTENERS", "PLAINTEXT://127.0.0.1:0");
+    set(
+        "OTTLA_HTTP_LISTENER",
+        if is_usual { USUAL_PAGE } else { "127.0.0.1:0" },
+    );
+    set("OTTLA_LOG_LEVEL", "warn");
+    set("GROUP_INITIAL_REBALANCE_DELAY_MS", "0");
+    set("GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS", "0");
+    // Members of these groups learn of their partitions by their heartbeats.
+    for kind in ["CONSUMER", "SHARE", "STREAMS"] {
+        set(&format!("GROUP_{kind}_HEARTBEAT_INTERVAL_MS"), "100");
+        set(&format!("GROUP_{kind}_MIN_HEARTBEAT_INTERVAL_MS"), "100");
+        set(&format!("GROUP_{kind}_ASSIGNMENT_INTERVAL_MS"), "0");
+    }
+    if args.nodes.is_some() {
+        set("DEFAULT_REPLICATION_FACTOR", "3");
+        set("MIN_INSYNC_REPLICAS", "2");
+    }
+    defaults
+}
 
 /// Create a data directory, in memory if there is room. It is removed when the result is dropped.
 pub(super) fn data_dir() -> io::Result<TempDir> {
@@ -39,6 +66,15 @@ pub(super) fn data_dir() -> io::Result<TempDir> {
     let dir = create(&parent).or_else(|_| create(&std::env::temp_dir()))?;
     fs::write(dir.path().join(MARK), mark_of(dir.path()))?;
     Ok(dir)
+}
+
+/// Keep other ephemeral brokers from removing a directory in which no node runs.
+pub(super) fn lock(dir: &Path) -> io::Result<Box<dyn LockGuard>> {
+    OsFs.lock(&dir.join(LOCK_FILE)).map_err(io::Error::other)
+}
+
+fn is_marked(dir: &Path) -> bool {
+    fs::read(dir.join(MARK)).is_ok_and(|mark| mark == mark_of(dir))
 }
 
 /// The content of the [`MARK`] of a directory.
@@ -53,7 +89,7 @@ fn remove_abandoned(parent: &Path) {
         let age = modified.ok().and_then(|modified| modified.elapsed().ok());
         entry.file_name().to_string_lossy().starts_with(PREFIX)
             && age.is_some_and(|age| age > MIN_AGE)
-            && fs::read(entry.path().join(MARK)).is_ok_and(|mark| mark == mark_of(&entry.path()))
+            && is_marked(&entry.path())
             && matches!(in_use(&entry.path()), Ok(None))
     };
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
@@ -75,6 +111,30 @@ pub(super) fn stop_with_stdin() -> io::Result<()> {
     };
     let thread = std::thread::Builder::new().name("stdin".to_owned());
     thread.spawn(wait).map(drop)
+}
+
+/// In a node of a local cluster: listen to the process that has started it. If that is killed, end too, and remove the
+/// cluster's directory in its place.
+pub(super) fn follow_parent(node_dir: &Path, has_faults: bool) -> io::Result<()> {
+    let cluster_dir = node_dir
+        .parent()
+        .filter(|it| is_marked(it) && node_dir.file_name().is_some());
+    let refusal =
+        || io::Error::other("--node-dir is only for the nodes that --nodes and --faults start");
+    let cluster_dir = cluster_dir.ok_or_else(refusal)?.to_owned();
+    if has_faults {
+        link::turn_on();
+    }
+    let follow = move || {
+        for line in io::stdin().lines().map_while(Result::ok) {
+            link::receive(&line);
+        }
+        // The nodes may still create files.
+        let _ = (0..3).any(|_| fs::remove_dir_all(&cluster_dir).is_ok());
+        let _ = raise(Signal::SIGKILL);
+    };
+    let thread = std::thread::Builder::new().name("stdin".to_owned());
+    thread.spawn(follow).map(drop)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{ConfigArgs, container, ephemeral};
+use super::{ConfigArgs, ServeArgs, container, ephemeral};
 pub(super) use crate::config::input::read_file as read;
 use crate::config::load::{Input, load};
 use crate::config::report::Report;
@@ -69,9 +69,9 @@ fn mounted_file(dir: &Path) -> Option<PathBuf> {
 
 /// Reads the sources for an ephemeral broker with its data in `dir`: default files and the defaults of an image do not
 /// count.
-pub(super) fn for_ephemeral(args: &ConfigArgs, dir: &Path) -> Result<LoadedConfig, String> {
+pub(super) fn for_ephemeral(args: &ServeArgs, dir: &Path) -> Result<LoadedConfig, String> {
     let is_default = |name: &str| name.starts_with("OTTLA_DEFAULT_");
-    let defaults = ephemeral::DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let (defaults, args) = (ephemeral::defaults(args), &args.config);
     let variables = environment()
         .into_iter()
         .filter(|(name, _)| !is_default(name));

@@ -1,173 +1,145 @@
-//! `ottla serve --ephemeral --nodes N`: a cluster on loopback for a trial or a test. Each node is a process of its own, so
-//! that it can be killed.
+//! `ottla serve --ephemeral` with `--nodes` or `--faults`: nodes on loopback for a trial or a test. Each node is a
+//! process of its own, so that it can be killed. This process owns their directories and ports, so that they can return.
 
-use std::io::{self, BufRead, BufReader, IsTerminal, Write};
-use std::net::{TcpListener, TcpStream};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+use std::sync::Arc;
 
+use futures_util::future::{join_all, try_join_all};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 
-use super::exit::{Exit, fail};
-use super::{ServeArgs, ephemeral};
+use super::connect::{CommandError, conclude};
+use super::exit::Exit;
+use super::{ServeArgs, ephemeral, fault, load};
 use crate::computation::spawn;
+use crate::faults::rules::Rules;
 use crate::shutdown::{Shutdown, Signals};
+use control::Control;
+use node::Node;
 
-/// Runs the nodes until a signal arrives or all of them have ended.
-pub(super) fn run(args: &ServeArgs, nodes: u8) -> Exit {
-    let mut children = Vec::new();
+mod control;
+mod node;
+mod ports;
+
+/// Runs the nodes until a signal arrives. Without faults, it also ends when all of them have ended.
+pub(super) fn run(args: &ServeArgs) -> Exit {
+    conclude(run_nodes(args).map(|()| Exit::Success))
+}
+
+fn run_nodes(args: &ServeArgs) -> Result<(), CommandError> {
+    let failed = |error| CommandError::Failed(format!("the cluster does not run: {error}"));
+    let dir = ephemeral::data_dir().map_err(failed)?;
+    let _in_use = ephemeral::lock(dir.path()).map_err(failed)?;
+    let rules = watch::Sender::new(Rules::default());
+    let nodes = plan(args, dir.path(), &rules)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
-        .build();
-    let served = runtime.and_then(|runtime| {
-        let served = spawn::block_on(runtime.handle(), serve(args, nodes, &mut children));
-        runtime.shutdown_background();
-        served
-    });
-    // A node stops when its input is closed, as it does if this process is killed.
-    children
-        .iter_mut()
-        .for_each(|child| drop(child.stdin.take()));
-    children.iter_mut().for_each(|child| drop(child.wait()));
-    match served {
-        Ok(()) => Exit::Success,
-        Err(error) => fail(Exit::Failure, &format!("the cluster does not run: {error}")),
+        .build()?;
+    let served = spawn::block_on(runtime.handle(), serve(args, &nodes, rules));
+    drop(runtime);
+    // The data is thrown away, so nothing is handed over. Paused nodes cannot warn that the others are gone.
+    for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
+        nodes.iter().for_each(|node| node.signal(signal));
     }
+    nodes.iter().for_each(|node| node.reap());
+    served.map_err(failed)
 }
 
-async fn serve(args: &ServeArgs, nodes: u8, children: &mut Vec<Child>) -> io::Result<()> {
+/// The nodes with their settings, which are checked once here instead of by each node.
+fn plan(
+    args: &ServeArgs,
+    dir: &Path,
+    rules: &watch::Sender<Rules>,
+) -> Result<Vec<Arc<Node>>, CommandError> {
+    let controllers = ports::free_addresses(args.nodes.unwrap_or(0))?;
+    let voters = (1..).zip(&controllers).map(|(id, it)| format!("{id}@{it}"));
+    let voters = voters.collect::<Vec<_>>().join(",");
+    let node = |number: u8| {
+        let (mut args, dir) = (args.clone(), dir.join(number.to_string()));
+        args.port = args.port.map(|first| first + u16::from(number - 1));
+        if let Some(address) = controllers.get(usize::from(number - 1)) {
+            let port = args.port.unwrap_or(0);
+            args.config.overrides.extend([
+                format!("node.id={number}"),
+                "process.roles=broker,controller".to_owned(),
+                format!("controller.quorum.voters={voters}"),
+                "controller.listener.names=CONTROLLER".to_owned(),
+                format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{address}"),
+            ]);
+        }
+        let loaded = load::for_ephemeral(&args, &dir).map_err(CommandError::Config)?;
+        let config = (loaded.config).map_err(|it| CommandError::Config(it.to_string()))?;
+        if args.nodes.is_none() && !config.is_single_node() {
+            return Err(CommandError::Config(
+                "a broker with --faults cannot join other controllers. For a cluster, add --nodes 3".to_owned(),
+            ));
+        }
+        Ok(Node::new(number, args, dir, config, rules.clone()))
+    };
+    (1..=args.nodes.unwrap_or(1)).map(node).collect()
+}
+
+async fn serve(
+    args: &ServeArgs,
+    nodes: &[Arc<Node>],
+    rules: watch::Sender<Rules>,
+) -> io::Result<()> {
     let stop = Shutdown::new();
     let _signals = Signals::install(stop.clone())?;
     if args.stop_with_stdin {
         ephemeral::stop_with_stdin()?;
     }
-    let addresses = free_addresses(nodes)?;
-    let (lines, mut printed) = mpsc::channel(1);
-    for (index, address) in addresses.iter().enumerate() {
-        let mut child = command(args, index + 1, address, &addresses)?.spawn()?;
-        let (output, lines) = (child.stdout.take(), lines.clone());
-        children.push(child);
-        spawn::blocking(move || {
-            let output = output.map(|output| BufReader::new(output).lines());
-            for line in output.into_iter().flatten().map_while(Result::ok) {
-                drop(lines.blocking_send((index, Some(line))));
-            }
-            drop(lines.blocking_send((index, None)));
-        });
-    }
-    drop(lines);
-    let mut ready = vec![Value::Null; addresses.len()];
-    loop {
-        let (index, line) = tokio::select! {
-            () = stop.requested() => return Ok(()),
-            line = printed.recv() => line.ok_or_else(|| io::Error::other("all nodes have ended"))?,
-        };
-        match line {
-            _ if !ready.contains(&Value::Null) => continue,
-            Some(line) => ready[index] = serde_json::from_str(&line)?,
-            None => return Err(io::Error::other(format!("node {} has ended", index + 1))),
+    let running = async {
+        nodes.iter().try_for_each(Node::start)?;
+        try_join_all(nodes.iter().map(|node| node.ready())).await?;
+        let mut line = ready_line(nodes.iter().map(|node| node.describe()).collect());
+        if args.faults {
+            let (url, requests) = Control::bind(nodes.to_vec(), rules).await?;
+            line["faults"] = url.into();
+            announce(&line);
+            return requests.await;
         }
-        ready[index]["pid"] = children[index].id().into();
-        if !ready.contains(&Value::Null) {
-            let servers = ready
-                .iter()
-                .filter_map(|node| node["bootstrap_servers"].as_str());
-            let mut cluster = json!({
-                "bootstrap_servers": servers.collect::<Vec<_>>().join(","),
-                "cluster_id": ready[0]["cluster_id"],
-                "nodes": ready,
-            });
-            let urls: Vec<_> = ready
-                .iter()
-                .filter_map(|node| node["schema_registry"].as_str())
-                .collect();
-            if !urls.is_empty() {
-                cluster["schema_registry"] = urls.join(",").into();
-            }
-            drop(writeln!(io::stdout().lock(), "{cluster}"));
-            if io::stdout().is_terminal() {
-                let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-                eprintln!(
-                    "\nThe status page is {}/. To use this cluster in another terminal:\n  export OTTLA_BOOTSTRAP_SERVER={}",
-                    text(&ready[0]["http"]),
-                    text(&cluster["bootstrap_servers"])
-                );
-            }
+        announce(&line);
+        join_all(nodes.iter().map(|node| node.ended())).await;
+        Err(io::Error::other("all nodes have ended"))
+    };
+    tokio::select! {
+        () = stop.requested() => Ok(()),
+        ended = running => ended,
+    }
+}
+
+/// The line of the whole cluster, from those of its nodes.
+fn ready_line(nodes: Vec<Value>) -> Value {
+    let mut line = json!({"cluster_id": nodes[0]["cluster_id"], "http": nodes[0]["http"]});
+    for field in ["bootstrap_servers", "schema_registry"] {
+        let of_nodes: Vec<_> = nodes.iter().filter_map(|it| it[field].as_str()).collect();
+        if !of_nodes.is_empty() {
+            line[field] = of_nodes.join(",").into();
         }
     }
+    line["nodes"] = nodes.into();
+    line
 }
 
-/// The voters have to know each other's ports before they start.
-fn free_addresses(count: u8) -> io::Result<Vec<String>> {
-    let sockets = (0..count).map(|_| TcpListener::bind("127.0.0.1:0"));
-    let sockets = sockets.collect::<io::Result<Vec<_>>>()?;
-    sockets.iter().map(reserve).collect()
-}
-
-/// Leaves a closed connection on the port of `listener`. For a minute, the system then gives that port only to a process
-/// that asks for it by its number, so no other program gets it before the node listens.
-fn reserve(listener: &TcpListener) -> io::Result<String> {
-    let address = listener.local_addr()?;
-    let _client = TcpStream::connect(address)?;
-    // The side that closes first stays in TIME_WAIT.
-    drop(listener.accept()?);
-    Ok(address.to_string())
-}
-
-fn command(args: &ServeArgs, id: usize, address: &str, all: &[String]) -> io::Result<Command> {
-    let voters = (1..)
-        .zip(all)
-        .map(|(id, address)| format!("{id}@{address}"));
-    let defaults = [
-        "default.replication.factor=3".to_owned(),
-        "min.insync.replicas=2".to_owned(),
-    ];
-    let port = args.port.map_or(0, |first| usize::from(first) + id - 1);
-    let fixed = [
-        format!("node.id={id}"),
-        "process.roles=broker,controller".to_owned(),
-        format!(
-            "controller.quorum.voters={}",
-            voters.collect::<Vec<_>>().join(",")
-        ),
-        "controller.listener.names=CONTROLLER".to_owned(),
-        format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{address}"),
-    ];
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args(["serve", "--ephemeral", "--stop-with-stdin"]);
-    if let Some(file) = &args.config.config {
-        command.arg("--config").arg(file);
+fn announce(line: &Value) {
+    drop(writeln!(io::stdout().lock(), "{line}"));
+    if !io::stdout().is_terminal() {
+        return;
     }
-    command.args(args.config.strict.then_some("--strict"));
-    for setting in defaults.iter().chain(&args.config.overrides).chain(&fixed) {
-        command.args(["--override", setting]);
+    if let Some(page) = line["http"].as_str() {
+        eprintln!("\nThe status page is {page}/.");
     }
-    // Ctrl-C reaches only this process, so that each node gets one signal and stops in order.
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .process_group(0);
-    Ok(command)
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::net::TcpSocket;
-
-    use super::*;
-
-    #[test]
-    fn the_ports_of_the_voters_stay_reserved() {
-        for address in free_addresses(3).unwrap() {
-            let bind = |reuse| {
-                let socket = TcpSocket::new_v4().unwrap();
-                socket.set_reuseaddr(reuse).unwrap();
-                socket.bind(address.parse().unwrap())
-            };
-            assert_eq!(bind(false).unwrap_err().kind(), io::ErrorKind::AddrInUse);
-            bind(true).unwrap();
+    eprintln!("To use this cluster in another terminal:");
+    for (variable, field) in [
+        ("OTTLA_BOOTSTRAP_SERVER", "bootstrap_servers"),
+        (fault::URL_VARIABLE, "faults"),
+    ] {
+        if let Some(value) = line[field].as_str() {
+            eprintln!("  export {variable}={value}");
         }
     }
 }

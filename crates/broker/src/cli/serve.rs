@@ -41,7 +41,13 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
         at: SystemClock.monotonic(),
         ephemeral: args.ephemeral,
     };
-    let data_dir = match args.ephemeral.then(ephemeral::data_dir).transpose() {
+    if let Some(dir) = &args.node_dir
+        && let Err(error) = ephemeral::follow_parent(dir, args.faults)
+    {
+        return fail(Exit::Config, &error.to_string());
+    }
+    let needs_dir = args.ephemeral && args.node_dir.is_none();
+    let data_dir = match needs_dir.then(ephemeral::data_dir).transpose() {
         Ok(data_dir) => data_dir,
         Err(error) => {
             return fail(
@@ -51,11 +57,11 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
         }
     };
     let load = {
-        let config = args.config.clone();
+        let args = args.clone();
         let data_dir = data_dir.as_ref().map(|dir| dir.path().to_owned());
-        move || match &data_dir {
-            Some(data_dir) => load::for_ephemeral(&config, data_dir),
-            None => load::from_args(&config),
+        move || match data_dir.as_ref().or(args.node_dir.as_ref()) {
+            Some(data_dir) => load::for_ephemeral(&args, data_dir),
+            None => load::from_args(&args.config),
         }
     };
     let mut loaded = match load() {

@@ -14,6 +14,7 @@ use ottla_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use super::transaction_request::{TRANSACTIONS_V1, TRANSACTIONS_V2, fenced_before, producer};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
+use crate::faults;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -59,10 +60,23 @@ impl Handler for EndTxn {
             true => TRANSACTIONS_V1,
             false => TRANSACTIONS_V2,
         };
-        let ended = broker
-            .transactions()
-            .end(producer, request.committed, client_version);
-        match ended.await {
+        let end = |producer| {
+            broker
+                .transactions()
+                .end(producer, request.committed, client_version)
+        };
+        let ended = match faults::are_on() {
+            true => {
+                Box::pin(faults::end_transaction(
+                    broker,
+                    producer.clone(),
+                    end(producer),
+                ))
+                .await
+            }
+            false => end(producer).await,
+        };
+        match ended {
             Ok(_) if version < BUMPS_FROM => response,
             Ok((id, epoch)) => response
                 .with_producer_id(ProducerId(id.0))

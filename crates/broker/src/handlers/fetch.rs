@@ -31,6 +31,7 @@ use ottla_protocol::messages::{ApiKey, FetchRequest};
 use super::current_leader::CurrentLeaders;
 use super::{Api, Reply, ResponseFuture};
 use crate::broker::Broker;
+use crate::faults;
 use crate::partition::Isolation;
 use crate::partition::delayed_fetch::DelayedFetch;
 use crate::partition::fetch_session::FetchSession;
@@ -163,8 +164,11 @@ impl<'a> Fetch<'a> {
     async fn full(&self, topics: Vec<FetchTopic>, update: SessionUpdate) -> Fetched {
         let asked = RequestedPartitions::new(self, topics);
         let delayed = self.delayed();
-        let (read, time) = (delayed.run(|| self.read(&asked), |_| asked.watch())).await;
+        let (mut read, time) = (delayed.run(|| self.read(&asked), |_| asked.watch())).await;
         self.context.waited.add(time);
+        if faults::are_on() {
+            Box::pin(self.meet_faults(&asked, &mut read)).await;
+        }
         Fetched::new(asked, read, update)
     }
 
@@ -174,8 +178,11 @@ impl<'a> Fetch<'a> {
         let delayed = self.delayed();
         let read = || self.read_marked(&session, epoch);
         let watch = |found: &MarkedRead| session.watch(found.partitions());
-        let (found, time) = delayed.run(read, watch).await;
+        let (mut found, time) = delayed.run(read, watch).await;
         self.context.waited.add(time);
+        if faults::are_on() {
+            Box::pin(self.meet_faults(&found.asked, &mut found.read)).await;
+        }
         Fetched::new(found.asked, found.read, SessionUpdate::next(session, epoch))
     }
 

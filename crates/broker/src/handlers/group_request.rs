@@ -1,14 +1,20 @@
 //! Shared by the handlers of the group APIs: the origin of a request, and sending it to the group's coordinator.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 
 use crate::broker::Broker;
 use crate::computation::in_order::InOrder;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
+use crate::faults;
 use crate::metadata::controller::restore::was_restored;
 use crate::request::RequestContext;
+
+/// How long a new member waits for its coordinator to start, and how often it looks.
+const START_WAIT: Duration = Duration::from_millis(500);
+const START_POLL: Duration = Duration::from_millis(5);
 
 /// The client that sent the request, as recorded by the coordinator.
 pub(super) fn origin(context: &RequestContext<'_>, version: i16) -> Origin {
@@ -44,17 +50,32 @@ pub(super) async fn ask<T>(
     request: GroupRequest,
     take: impl FnOnce(GroupResponse) -> Option<T>,
 ) -> Result<T, ResponseError> {
-    let is_member = match &request {
-        GroupRequest::ConsumerGroupHeartbeat(_, request) => request.member_epoch > 0,
-        GroupRequest::ShareGroupHeartbeat(_, request) => request.member_epoch > 0,
-        GroupRequest::StreamsGroupHeartbeat(_, request) => request.member_epoch > 0,
-        _ => false,
+    let member_epoch = match &request {
+        GroupRequest::ConsumerGroupHeartbeat(_, request) => Some(request.member_epoch),
+        GroupRequest::ShareGroupHeartbeat(_, request) => Some(request.member_epoch),
+        GroupRequest::StreamsGroupHeartbeat(_, request) => Some(request.member_epoch),
+        _ => None,
     };
-    let mut response = broker.groups().ask(group, request).await?;
-    if is_member {
+    if member_epoch == Some(0) || matches!(request, GroupRequest::JoinGroup(..)) {
+        Box::pin(await_coordinator(broker, group)).await;
+    }
+    let mut response = match faults::are_on() {
+        true => Box::pin(faults::ask_group(broker, group, request)).await?,
+        false => broker.groups().ask(group, request).await?,
+    };
+    if member_epoch > Some(0) {
         rejoin_lost_group(broker, &mut response);
     }
     take(response).ok_or(ResponseError::UnknownServerError)
+}
+
+/// Wait a moment for a coordinator that is starting, as each is after FindCoordinator has created its topic. After an
+/// error, librdkafka would pause for up to three seconds.
+async fn await_coordinator(broker: &Broker, group: &str) {
+    let deadline = tokio::time::Instant::now() + START_WAIT;
+    while broker.groups().is_starting(group) && tokio::time::Instant::now() < deadline {
+        tokio::time::sleep(START_POLL).await;
+    }
 }
 
 /// Have a member join again whose group is younger than a restored backup. GROUP_ID_NOT_FOUND would end the client.

@@ -39,6 +39,7 @@ use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
 use crate::error_code;
+use crate::faults;
 use crate::partition::topic::Topic;
 use crate::partition::{NotAppended, Partition, Produced};
 use crate::quota::QuotaKind;
@@ -316,7 +317,12 @@ impl TopicProduce<'_> {
             let bytes = data.records.as_ref().map_or(0, Bytes::len);
             let position = (self.in_request, responses.len());
             let header = header_of(&data);
-            responses.push(match self.append(data, header, position) {
+            let append = || self.append(data, header, position);
+            let appended = match faults::are_on() {
+                true => Box::pin(faults::produce(self.topic, index, append)).await,
+                false => append(),
+            };
+            responses.push(match appended {
                 Ok((partition, Produced { info, commit_upto })) => {
                     if !info.duplicate {
                         written += bytes as u64;

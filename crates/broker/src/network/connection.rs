@@ -28,6 +28,7 @@ use crate::broker::Broker;
 use crate::client_usage::refusal::{Cause, Refusal};
 use crate::client_usage::{Client, handles};
 use crate::computation::relay;
+use crate::faults;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
 use crate::network::connection_handle::{ConnectionHandle, Eviction, LentSocket};
@@ -78,6 +79,8 @@ enum Closed {
     Shutdown,
     #[error("the broker has stepped aside, because a disk hangs")]
     SteppedAside,
+    #[error("a fault has lost the response")]
+    Fault,
     #[error(transparent)]
     Evicted(#[from] Eviction),
     #[error(transparent)]
@@ -99,9 +102,12 @@ impl Closed {
     /// another reason.
     fn refusal(&self) -> Option<&'static str> {
         match self {
-            Self::ByClient | Self::Idle | Self::Shutdown | Self::SteppedAside | Self::Send(_) => {
-                None
-            }
+            Self::ByClient
+            | Self::Idle
+            | Self::Shutdown
+            | Self::SteppedAside
+            | Self::Fault
+            | Self::Send(_) => None,
             Self::Frame(FrameError::Io(_) | FrameError::Truncated { .. }) => None,
             Self::Frame(FrameError::Foreign(_)) => Some("foreign_protocol"),
             Self::Frame(FrameError::Stalled { .. }) | Self::Evicted(Eviction::SlowRequest) => {
@@ -615,7 +621,7 @@ impl Connection {
         api: &Api,
         prefix: RequestPrefix,
         frame: &Frame,
-    ) -> Result<Handled, RequestError> {
+    ) -> Result<Handled, Closed> {
         relay::assert_not_guest();
         let mut body = frame.bytes.clone();
         let claims_to_be_node = &self.claims_to_be_node;
@@ -654,10 +660,15 @@ impl Connection {
         }
         let quotas = self.broker.quotas();
         let answer = (api.run)(&self.broker, &context, prefix.api_version, body);
-        let reply = match quotas.is_set(QuotaKind::Request) {
-            true => context.thread_time.measure(answer).await,
-            false => answer.await,
-        }?;
+        let reply = if faults::are_on() {
+            let answer =
+                faults::answer(&self.broker, &context, context.thread_time.measure(answer));
+            Box::pin(answer).await?.ok_or(Closed::Fault)?
+        } else if quotas.is_set(QuotaKind::Request) {
+            context.thread_time.measure(answer).await?
+        } else {
+            answer.await?
+        };
         if api.serves(prefix.api_version) {
             let software = self.context.software.get().map(String::as_str);
             self.handle.name(context.client_id.as_deref(), software);

@@ -21,7 +21,7 @@ const PARTS: [&str; 9] = [
 ];
 
 /// The modules of all these crates by layer, the lowest first. Modules of the same layer do not import each other.
-const LAYERS: [&[&str]; 20] = [
+const LAYERS: [&[&str]; 21] = [
     &["lock", "logging"],
     &["clock", "computation", "platform"],
     &[
@@ -44,6 +44,7 @@ const LAYERS: [&[&str]; 20] = [
     &["share"],
     &["mirror"],
     &["broker"],
+    &["faults"],
     &["handlers", "housekeeping"],
     &["network"],
     &["schema_registry", "status_page"],

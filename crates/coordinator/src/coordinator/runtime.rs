@@ -258,6 +258,11 @@ impl<S: Shard> CoordinatorRuntime<S> {
         counts
     }
 
+    /// Whether the shard is on this broker, and no longer loading.
+    pub(crate) fn has_loaded(&self, shard: usize) -> bool {
+        (self.running_shard(shard)).is_some_and(|handle| handle.status.stage() != LOADING)
+    }
+
     /// Whether this broker leads the partition of the shard, but cannot run it.
     pub fn has_failed(&self, shard: usize) -> bool {
         (self.running_shard(shard)).is_some_and(|handle| handle.status.stage() == FAILED)

@@ -12,6 +12,7 @@ use super::fetcher::Fetcher;
 use super::partition_status::PartitionStatus;
 use crate::computation::relay;
 use crate::error_code;
+use crate::faults;
 use crate::partition::Partition;
 use crate::partition::delayed_fetch::{FetchParams, FetchedRecords, Found};
 use crate::partition::delivery_delay::Visible;
@@ -265,6 +266,25 @@ impl Fetch<'_> {
         // Partitions that do not exist make a request only urgent if there are no others.
         read.is_urgent |= refused == asked.total;
         read
+    }
+
+    /// Replace a consumer's records by an error where a fault refuses them.
+    pub(super) async fn meet_faults(&self, asked: &RequestedPartitions, read: &mut Read) {
+        let mut partitions = read.partitions.iter_mut();
+        for topic in &asked.topics {
+            for (wanted, read) in topic.wanted.partitions.iter().zip(&mut partitions) {
+                let (index, from) = (wanted.partition, Offset(wanted.fetch_offset));
+                if let (Fetcher::Consumer, Ok(found), 1..) =
+                    (self.fetcher, &topic.found, read.records.len)
+                    && let Err(error) = faults::fetch(&found.name, index, from).await
+                {
+                    *read = PartitionRead {
+                        marked: read.marked,
+                        ..refuse(index, error)
+                    };
+                }
+            }
+        }
     }
 
     async fn read_partition(

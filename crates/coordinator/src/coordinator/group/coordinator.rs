@@ -139,6 +139,18 @@ impl GroupCoordinator {
         self.ask_shard(shard, request).await
     }
 
+    /// Whether this broker may be about to coordinate `group`, but cannot answer for it yet.
+    #[doc(hidden)]
+    pub fn is_starting(&self, group: &str) -> bool {
+        let (Some(shards), Some(shard)) = (self.shards.active(), self.shard_of(group)) else {
+            // Another broker may have learned of the offsets topic first.
+            return !self.view.config.is_single_node();
+        };
+        !shards.has_loaded(shard)
+            && self.coordinator_of(&self.view.image.load(), group)
+                == Some(self.view.config.node_id())
+    }
+
     /// The shard that owns `group`; `None` if the offsets topic does not exist.
     pub fn shard_of(&self, group: &str) -> Option<usize> {
         Some(partition_for(group, self.shards.active()?.shard_count()))
