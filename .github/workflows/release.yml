@@ -27,6 +27,7 @@ jobs:
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install --yes --no-install-recommends default-jdk-headless maven npm
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - run: cargo install --locked --debug cargo-deb@3.8.0
@@ -46,6 +47,7 @@ jobs:
       options: --privileged
     steps:
       - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install --yes --no-install-recommends default-jdk-headless maven npm
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup target add aarch64-unknown-linux-musl
       - run: .ci/arm64

@@ -21,7 +21,7 @@ RULES = {
     "docs/helm.md": "documentation helm",
     "*.md docs/*": "documentation",
     ".github/* tests/ktls/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
-    "deploy/python/*": "scripts in-tests",
+    "deploy/python/* deploy/java/* deploy/node/* examples/*": "scripts in-tests",
     "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus*",
     "grafana/*": "scripts tests documentation prometheus*",
     "crates/broker/tests/*": f"{RUST} jar-tests prometheus",

@@ -1,10 +1,14 @@
-"""The programs in `docs/testing.md` run as they stand there, each with a broker that it starts for itself; and that in
-`docs/delay-topics.md`."""
+"""The packages for tests are built and installed into new projects, in which the programs of `examples/testing` run.
+The programs of `docs/testing.md` and `docs/delay-topics.md` run too."""
 
 import os
 import platform
 import re
+import shlex
+import shutil
+import socket
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
@@ -14,9 +18,16 @@ from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
 SUITE = Suite("in-tests", "ottla serve --ephemeral")
-SUITES = [SUITE]
+LONG = Suite("in-tests-long", "ottla serve --ephemeral", quick=False)
+SUITES = [SUITE, LONG]
 HERE = Path(__file__).resolve().parent
-DOCS = tools.ROOT.parent / "docs"
+DOCS, DEPLOY, EXAMPLES = (tools.ROOT.parent / name for name in ("docs", "deploy", "examples/testing"))
+VERSION = "0.1.0"
+REPEATS = 20
+# A debug build takes a minute to compress, so a script stands in for it. `.ci/long shipped-build` packs the real binary.
+MAX_PACKED = 100 << 20
+# Five faults, each with an application and its twin, with the fault and without it.
+FAULT_TESTS = 20
 # What the program in docs/delay-topics.md leaves to its reader: each order fails once.
 ORDERS = """
 class TemporaryError(Exception):
@@ -32,29 +43,6 @@ def process(order):
 
 """
 
-# What the page says about the rest of the Python package.
-MORE_TESTS = """
-import ottla
-import pytest
-from confluent_kafka.admin import AdminClient
-
-
-def test_fresh_broker(kafka, fresh_kafka):
-    assert fresh_kafka != kafka
-    assert not AdminClient({"bootstrap.servers": fresh_kafka}).list_topics(timeout=60).topics
-
-
-def test_cluster_with_settings():
-    with ottla.Broker({"ottla.create.topics": "orders:1:3"}, nodes=3) as cluster:
-        topics = AdminClient({"bootstrap.servers": cluster.bootstrap_servers}).list_topics(timeout=60).topics
-    assert len(topics["orders"].partitions[0].replicas) == 3
-
-
-def test_wrong_setting():
-    with pytest.raises(RuntimeError, match="exited with 78"):
-        ottla.Broker({"num.partitions": "many"})
-"""
-
 
 def program(page: str, language: str) -> str:
     """The program in `language` of a page. The lines for Testcontainers have a suite of their own."""
@@ -63,72 +51,174 @@ def program(page: str, language: str) -> str:
     return text
 
 
-def example(context: Context, language: str, name: str) -> Path:
-    """The program in `language` of docs/testing.md, as the file `name`."""
-    text = program("testing.md", language)
-    folder = context.temp() / language
-    folder.mkdir()
-    (folder / name).write_text(text)
-    return folder / name
-
-
-def run(context: Context, *command: str | Path, cwd: Path, environment: dict[str, str] | None = None) -> None:
-    """The program finds `ottla` in its PATH, and has to end well. On a new machine, its compiler takes minutes."""
-    binary = getattr(context.broker(), "binary", None)
-    if not binary:
+def binary(context: Context) -> Path:
+    found = getattr(context.broker(), "binary", None)
+    if not found:
         raise Skip("starts this repository's broker")
-    path = f"{binary.parent}{os.pathsep}{os.environ['PATH']}"
-    done = subprocess.run(command, cwd=cwd, env={**os.environ, **(environment or {}), "PATH": path}, capture_output=True,
-                          text=True, timeout=600, check=False)
-    assert done.returncode == 0, (done.stdout + done.stderr)[-2000:]
+    return found
+
+
+def project(context: Context, name: str) -> Path:
+    """A copy of an example outside the checkout."""
+    return shutil.copytree(EXAMPLES / name, context.temp() / name, dirs_exist_ok=True)
+
+
+def run(*command: str | Path, cwd: Path, status: int = 0, **variables: str) -> str:
+    """The output of a program that has to end with `status`. On a new machine, a compiler takes minutes."""
+    environment = {**os.environ, **variables}
+    done = subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, timeout=900, check=False)
+    assert done.returncode == status, done.stdout[-3000:] + done.stderr[-1000:]
+    return done.stdout
+
+
+def package(context: Context, language: str) -> Path:
+    """Builds the jar or the npm package."""
+    folder = context.temp() / "binaries" / f"linux-{platform.machine()}"
+    folder.mkdir(parents=True, exist_ok=True)
+    if binary(context).stat().st_size < MAX_PACKED:
+        shutil.copy(binary(context), folder / "ottla")
+    else:
+        (folder / "ottla").write_text(f'#!/bin/sh\nexec {shlex.quote(str(binary(context)))} "$@"\n')
+        (folder / "ottla").chmod(0o755)
+    return Path(run(DEPLOY / language / "build", folder.parent, VERSION, context.temp(), cwd=context.temp()).splitlines()[-1])
+
+
+def ends_with_its_test(*command: str | Path, cwd: Path) -> None:
+    """The program starts three nodes, pauses one, prints their addresses and waits. It is then killed."""
+    def is_closed(address: str) -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) != 0
+
+    with subprocess.Popen(command, cwd=cwd, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as test:
+        addresses = test.stdout.readline().strip().split(",")
+        assert len(addresses) == 3 and not any(map(is_closed, addresses)), addresses
+        test.kill()
+        wait_until(lambda: all(map(is_closed, addresses)), "the end of the nodes")
+
+
+def with_wheel(context: Context) -> Path:
+    """The interpreter of a new environment, into which the wheel is installed from its file."""
+    packages, environment = tools.python(HERE), context.temp() / "environment"
+    wheel = tools.run([DEPLOY / "python/build", binary(context), VERSION, platform.machine(), context.temp()], "the wheel").strip()
+    tools.run([packages, "-m", "venv", "--without-pip", environment], "python -m venv")
+    tools.run([packages, "-m", "pip", "--python", environment, "install", "--no-index", wheel], "pip install of the wheel")
+    [others], [own] = (list(it.glob("lib/*/site-packages")) for it in (packages.parent.parent, environment))
+    (own / "others.pth").write_text(str(others))
+    return environment / "bin/python"
+
+
+def pytest(python: Path, folder: Path, *files: str | Path, nodes: int = 1, status: int = 0) -> str:
+    return run(python, "-B", "-m", "pytest", "-p", "no:cacheprovider", *files, cwd=folder, status=status,
+               NODES=str(nodes), KAFKA_SASL_USERNAME="of the application")
+
+
+def python_faults(python: Path, folder: Path, nodes: int) -> None:
+    output = pytest(python, folder, nodes=nodes)
+    assert " 15 passed, 5 xfailed in " in output, output
 
 
 @SUITE.case
 def python(context: Context) -> None:
-    """pytest, confluent-kafka, and the wheel, which is installed from its file into a new environment."""
-    file = example(context, "python", "test_greeting.py")
-    file.with_name("test_package.py").write_text(MORE_TESTS)
-    binary, packages, environment = getattr(context.broker(), "binary", None), tools.python(HERE), context.temp() / "environment"
-    if not binary:
-        raise Skip("starts this repository's broker")
-    wheel = tools.run([DOCS.parent / "deploy/python/build", binary, "0.1.0", platform.machine(), context.temp()], "the wheel").strip()
-    tools.run([packages, "-m", "venv", "--without-pip", environment], "python -m venv")
-    tools.run([packages, "-m", "pip", "--python", environment, "install", "--no-index", wheel], "pip install of the wheel")
-    [others] = packages.parent.parent.glob("lib/*/site-packages")
-    variables = {"PATH": os.defpath, "PYTHONPATH": str(others), "KAFKA_SASL_USERNAME": "of the application"}
-    done = subprocess.run([environment / "bin/python", "-m", "pytest", "-p", "no:cacheprovider"], cwd=file.parent, env=variables,
-                          capture_output=True, text=True, timeout=240, check=False)
-    assert done.returncode == 0 and " 4 passed" in done.stdout, (done.stdout + done.stderr)[-2000:]
+    """pytest and confluent-kafka. The first program of the manual finds its bug."""
+    python, folder = with_wheel(context), project(context, "python")
+    python_faults(python, folder, 1)
+    pytest(python, context.temp(), shutil.copy(HERE / "test_package.py", context.temp()))
+    (folder / "test_manual.py").write_text(program("testing.md", "python"))
+    assert "assert not True" in pytest(python, folder, "test_manual.py", status=1)
+    # A forked process stays behind.
+    waits = "b = ottla.FaultyBroker(nodes=3); b.pause_node(2); os.fork() and print(b.bootstrap_servers, flush=True); os.read(0, 1)"
+    ends_with_its_test(python, "-c", f"import os, ottla; {waits}", cwd=folder)
+
+
+def jar(context: Context) -> Path:
+    tools.java()
+    tools.program("mvn", "maven")
+    with tools.installing("maven"):
+        return package(context, "java")
+
+
+def with_jar(context: Context) -> tuple[str, Path]:
+    """The class path and the folder of the compiled examples for Java."""
+    folder = project(context, "java")
+    class_path = f"{tools.maven(tools.ROOT / 'apache-kafka')}:{tools.maven(HERE)}:{jar(context)}:{folder}"
+    run("javac", *tools.LINTS, "-cp", class_path, "-d", folder, *folder.glob("*.java"), HERE / "PackageTest.java", cwd=folder)
+    return class_path, folder
+
+
+def junit(class_path: str, folder: Path, name: str) -> int:
+    """Runs a class, and returns the number of its tests."""
+    output = run(tools.java(), "-cp", class_path, "org.junit.platform.console.ConsoleLauncher", "execute", "--select-class", name,
+                 "--details=summary", "--fail-if-no-tests", cwd=folder, KAFKA_SASL_USERNAME="of the application")
+    return int(re.findall(r"(\d+) tests successful", output)[0])
+
+
+@SUITE.case
+def java(context: Context) -> None:
+    """JUnit and kafka-clients."""
+    class_path, folder = with_jar(context)
+    assert junit(class_path, folder, "FaultsTest") == FAULT_TESTS
+    junit(class_path, folder, "PackageTest")
+    ends_with_its_test(tools.java(), f"-Djava.io.tmpdir={folder}", "-cp", class_path, "PackageTest", cwd=folder)
+    assert program("testing.md", "java") in (EXAMPLES / "spring/src/test/java/shop/ShopTest.java").read_text()
+
+
+@SUITE.case
+def node(context: Context) -> None:
+    """node --test and KafkaJS."""
+    kafkajs, folder = tools.npm(tools.ROOT / "clients/kafkajs") / "kafkajs", project(context, "node")
+    (folder / "package.json").write_text("{}")
+    run("npm", "install", "--offline", "--ignore-scripts", "--no-audit", "--cache=cache", package(context, "node"), cwd=folder)
+    (folder / "node_modules/kafkajs").symlink_to(kafkajs)
+    run("node", "--test", "greeting.test.mjs", cwd=folder, KAFKA_SASL_USERNAME="of the application")
+    waits = "async b => { await b.pauseNode(2); console.log(b.bootstrapServers); process.stdin.resume() }"
+    ends_with_its_test("node", "-e", f"require('ottla').Broker.start({{ nodes: 3, faults: true }}).then({waits})", cwd=folder)
+    assert program("testing.md", "js") in (folder / "greeting.test.mjs").read_text()
+
+
+def path_with_ottla(context: Context) -> str:
+    return f"{binary(context).parent}{os.pathsep}{os.environ['PATH']}"
 
 
 @SUITE.case
 def go(context: Context, *flags: str) -> None:
     """go test, franz-go. It has the options of `tools.go`, so that both use the same compiled packages."""
-    file = example(context, "go", "greeting_test.go")
-    run(context, tools.program("go", "golang-go"), "test", "-mod=readonly", "-trimpath", *flags, file, cwd=tools.ROOT / "clients/go",
-        environment={"CGO_ENABLED": "0"})
+    run(tools.program("go", "golang-go"), "test", "-mod=readonly", "-trimpath", *flags, project(context, "go") / "greeting_test.go",
+        cwd=tools.ROOT / "clients/go", CGO_ENABLED="0", PATH=path_with_ottla(context))
 
 
 SUITE.build = lambda context: go(context, "-c", "-o", os.devnull)
 
 
-@SUITE.case
-def java(context: Context) -> None:
-    """JUnit, kafka-clients."""
-    file = example(context, "java", "GreetingTest.java")
-    [junit] = Path(tools.maven(HERE)).parent.glob("*.jar")
-    class_path = f"{file.parent}:{junit}:{tools.maven(tools.ROOT / 'apache-kafka')}"
-    run(context, tools.program("javac", "openjdk-17-jdk-headless"), "-cp", class_path, file, cwd=file.parent)
-    run(context, tools.java(), "-cp", class_path, "org.junit.platform.console.ConsoleLauncher", "execute",
-        "--select-class", "GreetingTest", "--fail-if-no-tests", cwd=file.parent)
+@LONG.case
+def rust(context: Context) -> None:
+    """cargo test, rskafka."""
+    folder = project(context, "rust")
+    for words in ("fmt --check", "clippy --tests -- -D warnings", "test"):
+        run("cargo", *words.split(), cwd=folder, PATH=path_with_ottla(context))
 
 
-@SUITE.case
-def node(context: Context) -> None:
-    """node --test, KafkaJS."""
-    file = example(context, "js", "greeting.test.js")
-    modules = {"NODE_PATH": str(tools.npm(tools.ROOT / "clients/kafkajs"))}
-    run(context, tools.program("node", "nodejs"), "--test", file, cwd=file.parent, environment=modules)
+@LONG.case
+def spring(context: Context) -> None:
+    """Maven installs the jar as the manual says, and runs the tests of a Spring Boot application."""
+    built, folder = jar(context), project(context, "spring")
+    with tools.installing("maven"):
+        run("mvn", "-q", "-B", "install:3.1.4:install-file", f"-Dfile={built}", cwd=built.parent)
+        assert "Tests run: 2, Failures: 0" in run("mvn", "-B", "test", cwd=folder)
+
+
+@LONG.case
+def python_twenty_times(context: Context) -> None:
+    """The examples of faults have the same result each time, on one node and on three."""
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(partial(python_faults, with_wheel(context), project(context, "python")), [1, 3] * REPEATS))
+
+
+@LONG.case
+def java_twenty_times(context: Context) -> None:
+    """The same for Java."""
+    with ThreadPoolExecutor(3) as pool:
+        counts = pool.map(partial(junit, *with_jar(context)), ["FaultsTest", "FaultsTest$OnThreeNodes"] * REPEATS)
+        assert set(counts) == {FAULT_TESTS}
 
 
 def is_committed(connection: wire.Connection, commit: dict[str, object]) -> bool:
