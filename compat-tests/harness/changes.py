@@ -30,7 +30,7 @@ RULES = {
     "crates/tiering/src/*": f"{RUST} documentation prometheus tiered-storage*",
     "crates/quorum/src/*": f"{RUST} documentation cluster* power-cuts quorum* replication",
     "crates/replication/src/mirror*": f"{RUST} documentation histories mirror",
-    "crates/broker/src/status_page*": f"{RUST} schema-registry status-page",
+    "crates/broker/src/status_page*": f"{RUST} schema-registry console status-page",
 }
 
 

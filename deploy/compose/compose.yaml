@@ -1,5 +1,6 @@
 # A broker with Prometheus and Grafana: docker compose -f deploy/compose/compose.yaml up --build
 # Kafka is on localhost:9092, Grafana on http://localhost:3000 (admin / admin).
+# The status page is http://localhost:9404. Export KAFKA_OTTLA_HTTP_CONSOLE_PASSWORD to use it as a console, as the user ottla.
 services:
   ottla:
     build:
@@ -10,6 +11,7 @@ services:
       KAFKA_LISTENERS: "PLAINTEXT://0.0.0.0:9092,INTERNAL://0.0.0.0:29092"
       KAFKA_ADVERTISED_LISTENERS: "PLAINTEXT://localhost:9092,INTERNAL://ottla:29092"
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT"
+      KAFKA_OTTLA_HTTP_CONSOLE_PASSWORD:
     volumes: ["data:/var/lib/kafka/data"]
     stop_grace_period: 60s
     ulimits:

@@ -169,7 +169,8 @@ def compose_files_are_valid(context: Context) -> None:
         empty = context.temp() / "empty.properties"
         empty.touch()
         for environment in brokers:
-            settings = run(binary(context), "config", "print", "--config", empty, "--strict", **environment)
+            given = {name: value for name, value in environment.items() if value is not None}
+            settings = run(binary(context), "config", "print", "--config", empty, "--strict", **given)
             listeners = environment["KAFKA_ADVERTISED_LISTENERS"]
             assert f"\nadvertised.listeners={listeners}\n" in settings, settings
         assert len(brokers) == (1 if file.name == "compose.yaml" else 3), brokers

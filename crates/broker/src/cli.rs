@@ -23,6 +23,7 @@ mod ephemeral;
 mod escapes;
 mod exit;
 mod fault;
+pub(crate) mod for_console;
 mod format;
 mod group;
 mod habits;
@@ -49,6 +50,7 @@ mod schema;
 mod serve;
 mod signals;
 mod stand_in;
+mod surroundings;
 mod table;
 mod topic;
 mod transaction;
@@ -244,6 +246,10 @@ struct ServeArgs {
     /// For another address, set ottla.schema.registry.listener instead
     #[arg(long)]
     schema_registry: bool,
+    /// Let visitors of the status page write records, and change topics and groups. It is the same as
+    /// ottla.http.console.enable=true, and the default with --ephemeral
+    #[arg(long)]
+    console: bool,
     /// Stop when standard input is closed, so that the broker does not outlive the program that started it
     #[arg(long)]
     stop_with_stdin: bool,
@@ -280,6 +286,11 @@ fn execute(cli: Cli) -> Exit {
                     0,
                     format!("{}={address}", crate::config::schema_registry::KEY),
                 );
+            }
+            if args.console {
+                args.config
+                    .overrides
+                    .insert(0, format!("{}=true", crate::config::console::KEY));
             }
             if let Some(port) = args.port {
                 (args.config.overrides)

@@ -19,7 +19,7 @@
 //! |---|---|
 //! | `cli` | the command line; `cli/log` inspects files without a broker, `habits.rs` knows the command lines of other tools, and `stand_in` acts as Kafka's tools in the drop-in image |
 //! | `server` | starts the parts of a broker in order and stops them in reverse order; `startup.rs` has the steps, `voter.rs` those of the controller of a voter |
-//! | `status_page` | the status pages of the HTTP listener: this broker's report with the history of the last minutes, its merge with the reports of the other brokers, and the records of topics |
+//! | `status_page` | the status pages of the HTTP listener: this broker's report with the history of the last minutes, its merge with the reports of the other brokers, the records of topics, and the console |
 //! | `schema_registry` | the listener of the schema registry, and the reading and writing of the topic `_schemas` |
 //! | `network` | accepts connections, reads frames, sends responses in order |
 //! | `handlers` | one file per API or small family of APIs, and the tables of all APIs; `controller_apis` has those of the controller listeners |

@@ -29,6 +29,7 @@ pub(crate) mod samples;
 pub mod send;
 mod socket_memory;
 pub mod transport;
+pub(crate) mod user_login;
 
 /// Resources shared by the connections of all listeners.
 #[derive(Debug)]

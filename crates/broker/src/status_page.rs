@@ -9,49 +9,42 @@
 //! | `/topics/NAME/records` | the records of a topic |
 //! | `/schemas/ID` | a schema among the versions of its subject |
 //! | `/events` | the recent events |
+//! | `/console/...` | the forms and lists of [`console`], if that is on |
 //!
 //! Every node shows the whole cluster. `reader` makes the report of one broker, `cluster` gets those of all through `peers`,
-//! `reports` merges them, `verdict` decides what is wrong, and the other modules turn data into HTML. The pages change
-//! nothing and need no JavaScript; with it, `telemetry/http/status.js` updates them. Only [`html::Html`] writes markup, and
-//! escapes whatever clients have named.
+//! `reports` merges them, `verdict` decides what is wrong, `routes` puts a page together, and the other modules turn data
+//! into HTML. The pages need no JavaScript; with it, `telemetry/http/status.js` updates them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
 use tokio::runtime::Handle;
 
 use crate::broker::Broker;
 use crate::client::Brokers;
 use crate::client::schema_decoder::SchemaSource;
-use crate::coordinator::group::partition_for;
 use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use crate::network::NetworkResources;
 use crate::network::connection_slots::ConnectionSlots;
-use crate::telemetry::events::is_of_group;
-use crate::telemetry::http::{StatusPage, StatusPages, topic_of_records};
-use crate::telemetry::problem::{Problems, Purpose};
+use crate::telemetry::http::html::under;
+use crate::telemetry::http::{StatusPage, StatusPages};
 use cluster::Cluster;
+use console::Console;
 use event_exchange::EventExchange;
-use events::Events;
 use history::History;
-use html::Html;
-use layout::{Identity, document, not_found};
-use overview::Overview;
 use peers::Peers;
 use problems::LastScrape;
 use reader::Reader;
-use reports::Reports;
-use table::{Listing, ROWS};
-use topic::{PartitionRow, TopicDetails};
-use usage::Usage;
-use verdict::Line;
+use visitor::Visitor;
 
+mod action_links;
 mod clients;
 mod cluster;
+pub(crate) mod console;
 mod curve;
 mod event_exchange;
 mod events;
@@ -61,7 +54,6 @@ mod group_troubles;
 mod groups;
 mod held_offsets;
 mod history;
-mod html;
 mod indent;
 mod layout;
 mod mirrors;
@@ -73,6 +65,7 @@ mod reader;
 mod records;
 mod remote_tier;
 mod reports;
+mod routes;
 mod schema;
 mod stalls;
 mod table;
@@ -82,14 +75,12 @@ mod units;
 mod url;
 mod usage;
 mod verdict;
+mod visitor;
 
 /// Lags are sampled at most for one part in this many of the time, so that many groups do not keep the broker busy.
 const REST: u32 = 100;
 /// Lags are sampled at least this often even if nothing is appended, because retention also changes them.
 const MAX_LAG_AGE: Duration = Duration::from_secs(60);
-
-/// Stands for the pages of records. It has a slash, so that no path has it as its section.
-const RECORDS: &str = "topics/records";
 
 /// The pages of a broker, and the history that they show.
 pub(crate) struct Pages {
@@ -125,18 +116,18 @@ impl Pages {
     pub(crate) fn start(
         broker: &Arc<Broker>,
         others: Option<Arc<Brokers>>,
-        connections: Arc<ConnectionSlots>,
+        network: &Arc<NetworkResources>,
         address: Option<SocketAddr>,
         own_schemas: Option<Arc<dyn SchemaSource>>,
     ) {
         let pages = Arc::new(Self {
             broker: Arc::downgrade(broker),
             runtime: Handle::current(),
-            connections,
+            connections: Arc::clone(&network.slots),
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
             peers: Peers::new(Handle::current(), others.clone()),
-            exchange: EventExchange::new(Handle::current(), others),
+            exchange: EventExchange::new(Handle::current(), others.clone()),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
             records: AtomicU64::new(0),
@@ -158,6 +149,7 @@ impl Pages {
             let broker = asked.broker.upgrade()?;
             Some(asked.reader(&broker).report(request))
         }));
+        Console::start(broker, &pages, others, network);
         // Already set if the telemetry is shared with another broker, as in some tests.
         let _ = broker.telemetry().status_pages.set(pages);
     }
@@ -178,6 +170,7 @@ impl Pages {
             peers: &self.peers,
             exchange: &self.exchange,
             may_see_records,
+            visitor: None,
             image: broker.metadata().cache.image(),
         }
     }
@@ -227,265 +220,36 @@ impl Pages {
     }
 }
 
-/// Write what a page other than the overview lacks, or may have wrong.
-fn caveats(
-    cluster: &Cluster<'_>,
-    reports: &Reports,
-    more: impl IntoIterator<Item = Line>,
-    html: &mut Html,
-) {
-    let cut_off = cluster
-        .is_cut_off()
-        .then(|| Line::cut_off(cluster.own_id()));
-    let lines = cut_off.into_iter().chain(verdict::of_absences(reports));
-    html.markup("<div id=\"caveats\" data-live>");
-    verdict::list(&lines.chain(more).collect::<Vec<_>>(), html);
-    html.markup("</div>");
-}
-
-fn topics_page(cluster: &Cluster<'_>, listing: &Listing, html: &mut Html) {
-    let reports = cluster.ask(&OttlaStatusRequest {
-        topics: true,
-        ..OttlaStatusRequest::default()
-    });
-    let mut rows = cluster.rows(&cluster.topics(), &reports);
-    let uncounted = rows.iter().filter(|row| row.traffic.is_none()).count();
-    rows.retain(|row| listing.matches(&row.name));
-    let mut selection = listing.select(rows, topics::COLUMNS);
-    cluster.add_details(&mut selection.rows, &mut [], None);
-    caveats(cluster, &reports, None, html);
-    topics::page(&selection, uncounted, listing, html);
-}
-
-/// Returns whether the topic exists.
-fn topic_page(cluster: &Cluster<'_>, name: &str, listing: &Listing, html: &mut Html) -> bool {
-    let Some(topic) = cluster.topic(name) else {
-        return false;
-    };
-    let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, Some(name)));
-    let mut reports = cluster.ask(&OttlaStatusRequest {
-        partitions_of: Some(name.to_owned()),
-        groups: true,
-        lag_in: Some(name.to_owned()),
-        ..OttlaStatusRequest::default()
-    });
-    let mut groups = cluster.groups(&mut reports);
-    (groups.known).sort_by_key(|group| std::cmp::Reverse(group.lag));
-    groups.known.truncate(ROWS);
-    cluster.add_details(&mut [], &mut groups.known, Some(name));
-    caveats(cluster, &reports, Line::of_missing(&groups), html);
-    let figures = reports.topics(std::slice::from_ref(&topic)).remove(0);
-    let row = cluster.row(&topic, &figures);
-    let expired_records = cluster.expired_records(&topic);
-    let partitions = topic.partitions.into_iter().zip(figures.partitions);
-    let usage = Usage::of(cluster, usage);
-    let partitions = partitions.map(|(known, reported)| PartitionRow {
-        rate_in: usage.rates.as_ref().map(|rates| rates.of(known.index)),
-        known,
-        reported: reported.unwrap_or_default(),
-    });
-    let details = TopicDetails {
-        row,
-        expired_records,
-        partitions: partitions.collect(),
-        configs: Vec::from_iter(cluster.image.configs.topic(name).clone()),
-        has_all_groups: groups.missing_shards.is_empty(),
-        groups: groups.known,
-    };
-    topic::page(details, &usage, listing, !cluster.is_single_node(), html);
-    let events = cluster.events(asked, &|it| it.topic.as_deref() == Some(name));
-    events.section(html.markup("<section id=\"events\" data-live>"));
-    html.markup("</section>");
-    true
-}
-
-fn groups_page(cluster: &Cluster<'_>, listing: &Listing, html: &mut Html) {
-    let mut reports = cluster.ask(&OttlaStatusRequest {
-        groups: true,
-        ..OttlaStatusRequest::default()
-    });
-    let mut all = cluster.groups(&mut reports);
-    caveats(cluster, &reports, Line::of_missing(&all), html);
-    all.known.retain(|group| listing.matches(&group.id));
-    let mut selection = listing.select(all.known, groups::COLUMNS);
-    cluster.add_details(&mut [], &mut selection.rows, None);
-    groups::page(&selection, listing, all.missing_shards.is_empty(), html);
-}
-
-/// Returns false if the group is known not to exist.
-fn group_page(cluster: &Cluster<'_>, id: &str, listing: &Listing, html: &mut Html) -> bool {
-    let shards = cluster.shards();
-    if shards.is_empty() {
-        return false;
-    }
-    let (asked, shard) = (
-        cluster.ask_events(),
-        &shards[partition_for(id, shards.len())],
-    );
-    let ask = |members| {
-        let mut reports = cluster.ask(&OttlaStatusRequest {
-            detailed_groups: vec![id.to_owned()],
-            members,
-            ..OttlaStatusRequest::default()
-        });
-        (reports.take_groups(std::slice::from_ref(shard)), reports)
-    };
-    let (mut groups, reports) = ask(true);
-    let events = cluster.events(asked, &|it| is_of_group(it, id));
-    // Without its members, the report of a group has the partitions in which it is stalled.
-    let troubled = ask(false).0.known;
-    let mut found = Problems::new(Purpose::Report, events.now, Duration::ZERO);
-    group_troubles::find(
-        &troubled,
-        &events.all,
-        &cluster.obstacles(&troubled),
-        &mut found,
-    );
-    let troubles = found.into_list().into_iter().map(Line::of_problem);
-    caveats(
-        cluster,
-        &reports,
-        Line::of_group(&reports).into_iter().chain(troubles),
-        html,
-    );
-    match groups.known.pop() {
-        Some(group) => group::page(group, &events, listing, html),
-        None if groups.missing_shards.is_empty() => return false,
-        None => group::unknown(id, html),
-    }
-    true
-}
-
-/// Without `with_usage`, the page has only the connections.
-fn clients_page(cluster: &Cluster<'_>, with_usage: bool, listing: &Listing, html: &mut Html) {
-    let usage = with_usage.then(|| Usage::ask(cluster, None));
-    let reports = cluster.ask(&OttlaStatusRequest {
-        clients: true,
-        ..OttlaStatusRequest::default()
-    });
-    caveats(cluster, &reports, None, html);
-    let (connected, is_complete) = (reports.clients(), reports.is_complete());
-    if let Some(usage) = usage {
-        Usage::of(cluster, usage).page(listing, html.markup("<h1>Clients</h1>"));
-        clients::section(connected, is_complete, listing, html);
-    } else {
-        clients::page(connected, is_complete, listing, html);
-    }
-}
-
-fn identity(broker: &Broker) -> Identity {
-    Identity {
-        node_id: broker.metadata().node_id().0,
-        cluster_id: broker.metadata().cluster_id.to_string(),
-    }
-}
-
 impl StatusPages for Pages {
     fn render(&self, path: &str, query: &str) -> Option<StatusPage> {
-        self.page(path, query, false)
+        self.page(path, query, false, None)
     }
 
     fn render_records(&self, topic: &str, query: &str) -> Option<StatusPage> {
-        self.page(&format!("/topics/{topic}/records"), query, true)
+        self.page(&format!("/topics/{topic}/records"), query, true, None)
     }
 
     fn render_in_full(&self, path: &str, query: &str) -> Option<StatusPage> {
-        self.page(path, query, true)
+        self.page(path, query, true, None)
     }
 }
 
 impl Pages {
-    fn page(&self, path: &str, query: &str, may_see_records: bool) -> Option<StatusPage> {
+    fn page(
+        &self,
+        path: &str,
+        query: &str,
+        may_see_records: bool,
+        visitor: Option<&Visitor>,
+    ) -> Option<StatusPage> {
         let broker = self.broker.upgrade()?;
-        let cluster = &self.cluster(&broker, may_see_records);
-        let identity = identity(&broker);
-        let listing = &Listing::of(query);
-        let missing = |section, what, name: &str| {
-            let events = match what {
-                "topic" => cluster.events(cluster.ask_events(), &|it| {
-                    it.topic.as_deref() == Some(name)
-                }),
-                "consumer group" => {
-                    cluster.events(cluster.ask_events(), &|it| is_of_group(it, name))
-                }
-                _ => Events::default(),
-            };
-            StatusPage {
-                is_found: false,
-                html: not_found(&identity, section, what, name, &events),
-            }
+        let cluster = Cluster {
+            visitor,
+            ..self.cluster(&broker, may_see_records)
         };
-        let (section, name) = match topic_of_records(path).filter(|_| may_see_records) {
-            Some(topic) => (RECORDS, Some(topic)),
-            None => (path[1..].split_once('/'))
-                .map_or((&path[1..], None), |(section, name)| (section, Some(name))),
-        };
-        let name = match name.map(url::decode) {
-            Some(name) if name.is_empty() => Some(url::parameter(query, "id").unwrap_or(name)),
-            name => name,
-        };
-        let mut is_found = true;
-        let html = match (section, name) {
-            ("", None) => document(&identity, "/", "Overview", |html| {
-                overview::page(&Overview::of(cluster, self.address), html);
-            }),
-            ("topics", None) => document(&identity, "/topics", "Topics", |html| {
-                topics_page(cluster, listing, html);
-            }),
-            ("topics", Some(name)) => {
-                let html = document(&identity, "/topics", &name, |html| {
-                    is_found = topic_page(cluster, &name, listing, html);
-                });
-                if !is_found {
-                    return Some(missing("/topics", "topic", &name));
-                }
-                html
-            }
-            (RECORDS, Some(name)) => {
-                let Some(topic) = broker.partitions().topic(&name) else {
-                    return Some(missing("/topics", "topic", &name));
-                };
-                document(
-                    &identity,
-                    "/topics",
-                    &format!("Records of {name}"),
-                    |html| {
-                        is_found = records::page(cluster, &topic, query, html);
-                    },
-                )
-            }
-            ("schemas", Some(id)) if may_see_records => {
-                document(&identity, "/topics", &format!("Schema {id}"), |html| {
-                    is_found = schema::page(cluster.reader.schemas, &id, query, html);
-                })
-            }
-            ("groups", None) => document(&identity, "/groups", "Groups", |html| {
-                groups_page(cluster, listing, html);
-            }),
-            ("groups", Some(id)) => {
-                let html = document(&identity, "/groups", &id, |html| {
-                    is_found = group_page(cluster, &id, listing, html);
-                });
-                if !is_found {
-                    return Some(missing("/groups", "consumer group", &id));
-                }
-                html
-            }
-            ("clients", None) => document(&identity, "/clients", "Clients", |html| {
-                clients_page(cluster, true, listing, html);
-            }),
-            ("clients", Some(name)) if name == "connections" => {
-                document(&identity, "/clients", "Connections", |html| {
-                    clients_page(cluster, false, listing, html);
-                })
-            }
-            ("events", None) => document(&identity, "/events", "Events", |html| {
-                cluster
-                    .events(cluster.ask_events(), &|_| true)
-                    .page(listing, html);
-            }),
-            _ => return Some(missing("", "page", path)),
-        };
-        Some(StatusPage { is_found, html })
+        let prefix = broker.config().http_path_prefix();
+        Some(under(&prefix, || {
+            routes::page(&cluster, self.address, path, query)
+        }))
     }
 }

@@ -27,6 +27,8 @@ pub mod membership;
 mod notices;
 mod offsets;
 #[doc(hidden)]
+pub mod on_behalf;
+#[doc(hidden)]
 pub mod place;
 pub mod producer;
 mod reassignments;

@@ -27,6 +27,8 @@ pub mod client_metrics;
 mod cluster;
 mod connection_limits;
 mod connection_overrides;
+#[doc(hidden)]
+pub mod console;
 mod control_group;
 mod default_listeners;
 pub mod docs;
@@ -337,6 +339,7 @@ impl BrokerConfig {
                 }
                 errors.extend(config.bootstrap_server_fault());
                 errors.extend(config.registry_listener().err());
+                errors.extend(config.console().err());
             }
             Err(error) => errors.push(error),
         }

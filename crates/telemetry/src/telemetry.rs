@@ -116,6 +116,9 @@ pub struct Telemetry {
     pub recent_problems: RecentProblems,
     /// The pages for people; set once the broker has started.
     pub status_pages: OnceLock<Arc<dyn http::StatusPages>>,
+    /// Set before the pages, if the console is on.
+    #[doc(hidden)]
+    pub console: OnceLock<Arc<dyn http::console::Console>>,
     /// Makes this broker's part of the pages of other brokers.
     #[doc(hidden)]
     pub status_reporter: status_reporter::StatusReporter,
@@ -145,6 +148,7 @@ impl Telemetry {
             events: Arc::new(events::EventLog::new(config.node_id(), Arc::clone(&clock))),
             recent_problems: RecentProblems::default(),
             status_pages: OnceLock::new(),
+            console: OnceLock::new(),
             status_reporter: status_reporter::StatusReporter::default(),
             http_port: OnceLock::new(),
             state: AtomicU8::new(BrokerState::NotRunning as u8),

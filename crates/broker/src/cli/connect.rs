@@ -9,12 +9,13 @@ use std::time::Duration;
 use clap::Args;
 use thiserror::Error;
 
-use super::container;
 use super::exit::{Exit, fail};
 use super::load::read;
 use super::printable::printable;
+use super::{container, surroundings};
 use crate::client::address::Address;
 use crate::client::{Client, ClientConfig, ClientError, Retry};
+use crate::computation::spawn;
 use crate::config::Endpoint;
 
 /// The address without flag, variable and file.
@@ -117,6 +118,20 @@ type Running<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>
 
 /// [`run`], compiled once for all commands.
 fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<'a> + 'a>) -> Exit {
+    if let Some((config, stop)) =
+        surroundings::console(|it, _| (it.client.clone(), it.stop.clone()))
+    {
+        let outcome = spawn::block_on(&tokio::runtime::Handle::current(), async {
+            tokio::select! {
+                outcome = async { command(Client::connect(config).await?).await } => outcome,
+                () = stop.requested() => Err(CommandError::Interrupted("the broker is stopping".to_owned())),
+            }
+        });
+        return outcome.unwrap_or_else(|error| {
+            notice(&error.to_string());
+            error.exit()
+        });
+    }
     let outcome = config(args).and_then(|config| {
         // Responses are read on the worker while this thread formats and writes.
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -178,7 +193,9 @@ async fn connect(config: ClientConfig, wait: Option<Duration>) -> Result<Client,
 
 /// Prints a line on standard error about a command that goes on.
 pub(super) fn notice(text: &str) {
-    eprintln!("ottla: {}", printable(text));
+    if surroundings::console(|_, printed| printed.notices.push(text.to_owned())).is_none() {
+        eprintln!("ottla: {}", printable(text));
+    }
 }
 
 fn addresses(text: &str) -> Result<Addresses, String> {

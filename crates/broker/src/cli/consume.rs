@@ -1,7 +1,7 @@
 //! `ottla consume`: prints the records of topics, like `cat`, or with `--follow` like `tail -f`.
 
 use std::collections::BTreeMap;
-use std::io::{BufWriter, IsTerminal, StdoutLock, Write, stdout};
+use std::io::{BufWriter, Write, stdout};
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use super::place::{self, Place, Readers};
 use super::progress::Progress;
 use super::registry::RegistryArgs;
 use super::signals;
+use super::surroundings;
 use crate::client::Client;
 use crate::client::consumer::{Consumer, Fetched, Position};
 use crate::client::filter::Filter;
@@ -143,6 +144,9 @@ pub(super) struct ConsumeArgs {
     /// Print and search keys and values that have a schema as JSON. --schema-registry implies this option
     #[arg(long)]
     decode: bool,
+    /// Search keys and values that have a schema as JSON, but print them as they are stored
+    #[arg(long, conflicts_with = "decode")]
+    search_decoded: bool,
     #[command(flatten)]
     registry: RegistryArgs,
 }
@@ -202,15 +206,15 @@ async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit, CommandErr
         return Err(CommandError::Config("--until is before --from".to_owned()));
     }
     let shutdown = signals::listen()?;
-    let to_terminal = stdout().is_terminal();
+    let to_terminal = surroundings::is_terminal(&stdout());
     let follows = can_wait && !args.exit && (args.follow || from == Place::End);
     let first = signals::or_interrupted(&shutdown, subscription.resolve(client)).await?;
     if !follows {
         subscription.require(&first)?;
     }
-    let decodes = args.decode || args.registry.schema_registry.is_some();
+    let decodes = args.decode || args.search_decoded || args.registry.schema_registry.is_some();
     let registry = decodes
-        .then(|| args.registry.client(args.connect.command_config()))
+        .then(|| args.registry.source(args.connect.command_config()))
         .transpose()?;
     let mut reading = Reading {
         client,
@@ -227,13 +231,13 @@ async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit, CommandErr
         reached: BTreeMap::new(),
         uncommitted: BTreeMap::new(),
         filter,
-        decoder: (decodes || to_terminal)
-            .then(|| Decoder::new(registry.as_ref().map(|it| it as _))),
+        decoder: (decodes || to_terminal).then(|| Decoder::new(registry.as_deref())),
+        prints_decoded: !args.search_decoded,
         has_warned: false,
         max: args.max_messages.unwrap_or(u64::MAX),
         progress: Progress::new(!to_terminal && !args.quiet),
         printer: Printer {
-            out: BufWriter::with_capacity(BUFFER, stdout().lock()),
+            out: BufWriter::with_capacity(BUFFER, surroundings::output()),
             format: format(args),
             null: args.null.clone().into_bytes(),
             to_terminal,
@@ -294,12 +298,13 @@ struct Reading<'a> {
     filter: Filter,
     /// Without a registry, it only finds the ids of schemas for a terminal.
     decoder: Option<Decoder<'a>>,
+    prints_decoded: bool,
     /// Whether the user has been told of a record that is not decoded.
     has_warned: bool,
     /// Number of records to print.
     max: u64,
     progress: Progress,
-    printer: Printer<BufWriter<StdoutLock<'static>>>,
+    printer: Printer<BufWriter<Box<dyn Write>>>,
     records: u64,
     bytes: u64,
 }
@@ -432,7 +437,11 @@ impl Reading<'_> {
                         if is_idle {
                             continue;
                         }
-                        self.report_held_back(&held).await;
+                        if !held.is_empty() {
+                            self.report_gap(held_back::notice(self.client, &held).await);
+                        } else if consumer.has_skipped() && membership.is_none() {
+                            self.report_gap("some were deleted in the meantime".to_owned());
+                        }
                         return Ok(Turn::End(Ok(Exit::Success)));
                     };
                     let printed = self.records;
@@ -452,12 +461,10 @@ impl Reading<'_> {
         }
     }
 
-    async fn report_held_back(&mut self, held: &HeldBack) {
-        if !held.is_empty() {
-            let notice = held_back::notice(self.client, held).await;
-            self.progress.clear();
-            connect::notice(&format!("not all records were read: {notice}"));
-        }
+    fn report_gap(&mut self, reason: String) {
+        self.progress.clear();
+        connect::notice(&format!("not all records were read: {reason}"));
+        surroundings::console(|_, printed| printed.gap = Some(reason));
     }
 
     fn reach(&mut self, partition: &TopicPartition, next: Offset) {
@@ -571,6 +578,7 @@ impl Reading<'_> {
             let Self {
                 filter,
                 decoder,
+                prints_decoded,
                 has_warned,
                 printer,
                 records,
@@ -588,6 +596,11 @@ impl Reading<'_> {
                 if !decoded.matches(filter, record) {
                     return ControlFlow::Continue(());
                 }
+                let decoded = if *prints_decoded {
+                    decoded
+                } else {
+                    Decoded::default()
+                };
                 if let Err(error) =
                     printer.print(&part.partition, offset, timestamp, record, &decoded)
                 {

@@ -40,6 +40,7 @@ pub(super) fn defaults(args: &ServeArgs) -> Vec<(String, String)> {
         "OTTLA_HTTP_LISTENER",
         if is_usual { USUAL_PAGE } else { "127.0.0.1:0" },
     );
+    set("OTTLA_HTTP_CONSOLE_ENABLE", "true");
     set("OTTLA_LOG_LEVEL", "warn");
     set("GROUP_INITIAL_REBALANCE_DELAY_MS", "0");
     set("GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS", "0");

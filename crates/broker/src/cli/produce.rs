@@ -1,7 +1,7 @@
 //! `ottla produce`: writes each line of standard input to a topic.
 
 use std::cell::Cell;
-use std::io::{self, IsTerminal, Read, stdin};
+use std::io::{self, Read, stdin};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -16,6 +16,7 @@ use super::json::{self, Documents};
 use super::progress::Progress;
 use super::record_json;
 use super::signals;
+use super::surroundings::{self, is_terminal};
 use crate::client::Client;
 use crate::client::producer::{Producer, ProducerError, ProducerRecord};
 use crate::client::schema_decoder::Side;
@@ -76,6 +77,9 @@ pub(super) struct ProduceArgs {
     /// With --json: ignore the partition numbers in the input, and choose each record's partition by its key
     #[arg(long, requires = "json", conflicts_with = "partition")]
     repartition: bool,
+    /// With --json: ignore the timestamps in the input, and give each record the present time
+    #[arg(long, requires = "json")]
+    now: bool,
     /// Compression of the batches
     #[arg(
         short = 'z',
@@ -132,10 +136,10 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
     let shutdown = signals::listen()?;
     let producer = Producer::new(client, topic, args.compression.into());
     let mut producer = signals::or_interrupted(&shutdown, producer).await?;
-    if stdin().is_terminal() {
+    if is_terminal(&stdin()) {
         eprintln!("Each line is a record. Ctrl-D ends the input.");
     }
-    let mut progress = Progress::new(!stdin().is_terminal());
+    let mut progress = Progress::new(!is_terminal(&stdin()));
     let mut written = write(&mut producer, &format, &shutdown, &mut progress).await;
     // What was read before a faulty line is written; after an error of the cluster nothing more can be.
     if !matches!(written, Err(Stop::Cluster(_))) {
@@ -254,8 +258,8 @@ async fn write(
 /// Reads standard input on a thread of its own, as reading may block for ever.
 fn read_ahead() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(PIECES);
+    let mut input = surroundings::input();
     std::thread::spawn(move || {
-        let mut input = stdin().lock();
         let mut buffer = vec![0; PIECE];
         loop {
             let piece = match input.read(&mut buffer) {
@@ -281,6 +285,7 @@ struct Format {
     null: Option<Vec<u8>>,
     partition: Option<i32>,
     repartition: bool,
+    keeps_timestamps: bool,
     /// Whether the user has been told that records of the input lose their partition.
     has_warned: Cell<bool>,
     headers: Vec<(Vec<u8>, Vec<u8>)>,
@@ -312,6 +317,7 @@ impl Format {
             null: args.null.as_ref().map(|text| text.as_bytes().to_vec()),
             partition: args.partition,
             repartition: args.repartition,
+            keeps_timestamps: !args.now,
             has_warned: Cell::new(false),
             headers: headers.collect::<Result<_, CommandError>>()?,
             schemas: args.schemas.fetch(topic, args.connect.command_config())?,
@@ -386,7 +392,10 @@ impl Format {
                     partition: self
                         .partition
                         .or_else(|| self.kept(parsed.partition?, plain_key, count)),
-                    timestamp: parsed.timestamp.unwrap_or(now),
+                    timestamp: parsed
+                        .timestamp
+                        .filter(|_| self.keeps_timestamps)
+                        .unwrap_or(now),
                     key: parsed.key.as_deref(),
                     value: parsed.value.as_deref(),
                     headers: &own.chain(headers).collect::<Vec<_>>(),

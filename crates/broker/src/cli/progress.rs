@@ -2,9 +2,10 @@
 //!
 //! `indicatif` is not used, because this is a single line of output.
 
-use std::io::{IsTerminal, Write, stderr};
+use std::io::{Write, stderr};
 use std::time::Duration;
 
+use super::surroundings::is_terminal;
 use crate::clock::{Clock, SystemClock};
 
 /// Work that ends sooner needs no line.
@@ -25,7 +26,7 @@ impl Progress {
     pub(super) fn new(wanted: bool) -> Self {
         let start = SystemClock.monotonic();
         Self {
-            is_enabled: wanted && stderr().is_terminal(),
+            is_enabled: wanted && is_terminal(&stderr()),
             is_shown: false,
             start,
             next: start + FIRST,

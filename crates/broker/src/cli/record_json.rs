@@ -58,12 +58,8 @@ pub(super) fn write(
     if !record.headers.is_empty() {
         out.write_all(b",\"headers\":[")?;
         for (index, (key, value)) in record.headers.enumerate() {
-            out.write_all(if index == 0 {
-                b"{\"key\":"
-            } else {
-                b",{\"key\":"
-            })?;
-            text(out, &String::from_utf8_lossy(key))?;
+            out.write_all(if index == 0 { b"{" } else { b",{" })?;
+            field(out, "key", Some(key))?;
             out.write_all(b",")?;
             field(out, "value", value)?;
             out.write_all(b"}")?;
@@ -138,6 +134,14 @@ fn record(
         b"topic" | b"offset" | b"broker" | b"tstype" => reader.skip(),
         b"partition" => partition(reader).map(|index| record.partition = index),
         b"timestamp" | b"ts" => timestamp(reader).map(|time| record.timestamp = time),
+        // The last line of a download from the console.
+        b"incomplete" => {
+            let reason = bytes(reader)?.unwrap_or_default();
+            Err(reader.fault(format!(
+                "the download is incomplete: {}",
+                String::from_utf8_lossy(&reason)
+            )))
+        }
         b"headers" => headers(reader, &mut record.headers),
         b"keySchemaId" if is_key_json => reader.skip(),
         b"valueSchemaId" if is_value_json => reader.skip(),

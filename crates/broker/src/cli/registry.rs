@@ -1,11 +1,14 @@
 //! How the commands reach a schema registry.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 
 use super::connect::{CommandError, config_file, variable};
 use super::load::read;
+use super::surroundings;
+use crate::client::schema_decoder::SchemaSource;
 use crate::client::schema_registry::{DEFAULT_URL, RegistryClient, RegistryError};
 use crate::config::schema_registry::KEY;
 
@@ -21,6 +24,19 @@ pub(super) struct RegistryArgs {
 }
 
 impl RegistryArgs {
+    /// The registry for encoding and decoding records. In the console it is that of the status page.
+    pub(super) fn source(
+        &self,
+        file: Option<&Path>,
+    ) -> Result<Arc<dyn SchemaSource>, CommandError> {
+        match surroundings::console(|it, _| it.schemas.clone()) {
+            Some(of_page) => of_page.ok_or_else(|| {
+                CommandError::Config("this broker has no schema registry".to_owned())
+            }),
+            None => Ok(Arc::new(self.client(file)?)),
+        }
+    }
+
     /// `file` is the value of `--command-config`.
     pub(super) fn client(&self, file: Option<&Path>) -> Result<RegistryClient, CommandError> {
         let urls = self
@@ -44,20 +60,23 @@ pub(super) fn client(
 
 impl From<RegistryError> for CommandError {
     fn from(error: RegistryError) -> Self {
-        // Whoever has not named a registry expects that of the broker.
-        let is_off = error.is_unanswered() && error.to_string().contains(DEFAULT_URL);
-        Self::Failed(match is_off {
-            true => format!(
-                "{error}. A broker's registry is off unless it runs with --schema-registry or {KEY}; name another \
-                 registry with --schema-registry URL"
-            ),
-            false => error.to_string(),
-        })
+        failed(error.to_string(), error.is_unanswered())
     }
 }
 
 impl From<ottla_schema::Error> for CommandError {
     fn from(error: ottla_schema::Error) -> Self {
-        Self::Failed(error.message)
+        failed(error.message, error.code == ottla_schema::Code::Store)
     }
+}
+
+/// Whoever has not named a registry expects that of the broker.
+fn failed(reason: String, may_be_off: bool) -> CommandError {
+    CommandError::Failed(match may_be_off && reason.contains(DEFAULT_URL) {
+        true => format!(
+            "{reason}. A broker's registry is off unless it runs with --schema-registry or {KEY}; name another \
+             registry with --schema-registry URL"
+        ),
+        false => reason,
+    })
 }

@@ -11,7 +11,7 @@ use ottla_storage::log_dir::in_use;
 
 use super::exit::{Exit, fail};
 use super::load::LoadedConfig;
-use super::{ServeArgs, ephemeral, load};
+use super::{ServeArgs, ephemeral, for_console, load};
 use crate::banner::Started;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
@@ -25,6 +25,7 @@ use crate::preflight;
 use crate::security::tls::SslContexts;
 use crate::server::{DataDirError, RunningBroker, StartError};
 use crate::shutdown::{Shutdown, Signals};
+use crate::status_page::console::invocation;
 use crate::supervisor;
 use crate::telemetry::http::{HttpContext, HttpServer};
 use crate::telemetry::{BrokerState, Telemetry, log};
@@ -82,6 +83,7 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     if let Some(line) = config.memory_summary() {
         tracing::info!("{line}");
     }
+    invocation::provide(for_console::run);
     raise_file_limit();
     descriptors::grow_table();
     if let Err(reason) = preflight::check_image_data(&config) {

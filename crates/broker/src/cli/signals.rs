@@ -4,11 +4,15 @@ use std::future::Future;
 use std::io;
 
 use super::connect::CommandError;
+use super::surroundings;
 use crate::computation::spawn;
 use crate::shutdown::{Shutdown, Signals};
 
 /// Resolves when the command has to end.
 pub(super) fn listen() -> io::Result<Shutdown> {
+    if let Some(stop) = surroundings::console(|it, _| it.stop.clone()) {
+        return Ok(stop);
+    }
     let shutdown = Shutdown::new();
     let signals = Signals::install(shutdown.clone())?;
     spawn::task(async move {

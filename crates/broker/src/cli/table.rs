@@ -10,6 +10,7 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 use super::printable::printable;
+use super::surroundings;
 
 /// Rows with the same columns. The names of the columns are the fields of the JSON objects.
 pub(super) struct Table {
@@ -45,6 +46,13 @@ impl Table {
 
     /// Writes the table to standard output.
     pub(super) fn print(self) -> io::Result<()> {
+        let rows = self
+            .rows
+            .iter()
+            .map(|row| row.iter().map(|it| cell(it, false)).collect());
+        if surroundings::console(|_, printed| printed.rows.extend(rows)).is_some() {
+            return Ok(());
+        }
         let text = match self.json {
             true => self.json_lines(),
             false => self.text(stdout().is_terminal()),
@@ -107,8 +115,8 @@ impl Table {
 /// Prints what a command has done, as a JSON object or as a line.
 pub(super) fn report(json: bool, object: &Value, line: &str) -> io::Result<()> {
     match json {
-        true => writeln!(stdout(), "{object}"),
-        false => writeln!(stdout(), "{line}"),
+        true => writeln!(surroundings::output(), "{object}"),
+        false => writeln!(surroundings::output(), "{line}"),
     }
 }
 

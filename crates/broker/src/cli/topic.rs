@@ -31,6 +31,7 @@ use crate::partition::trash::ONLY;
 
 mod deleted;
 mod expired;
+mod id;
 mod replicas;
 mod trim;
 
@@ -133,6 +134,9 @@ pub(super) enum TopicCommand {
         /// Trim only this partition; repeatable
         #[arg(short, long = "partition", value_name = "INDEX")]
         partitions: Vec<i32>,
+        /// Fail unless the topic has this id, which `describe --json` shows. A topic that is created again gets another
+        #[arg(long, allow_hyphen_values = true)]
+        id: Option<String>,
         /// Delete the records. You can get them back only from a backup
         #[arg(long)]
         execute: bool,
@@ -143,6 +147,9 @@ pub(super) enum TopicCommand {
     Delete {
         #[command(flatten)]
         common: Common,
+        /// Fail unless the topic has this id, which `describe --json` shows. A topic that is created again gets another
+        #[arg(long, allow_hyphen_values = true, conflicts_with = "if_exists")]
+        id: Option<String>,
         /// Succeed if a topic does not exist
         #[arg(long)]
         if_exists: bool,
@@ -167,10 +174,21 @@ pub(super) fn run(command: TopicCommand) -> Exit {
             common,
             before,
             partitions,
+            id,
             execute,
             topic,
         } => connect::run(&common.connect, async |client| {
-            trim::run(&client, &topic, &partitions, before, execute, common.json).await
+            let id = id::expect(&client, &topic, id.as_deref()).await?;
+            trim::run(
+                &client,
+                &topic,
+                id,
+                &partitions,
+                before,
+                execute,
+                common.json,
+            )
+            .await
         }),
         TopicCommand::Describe {
             common,
@@ -244,11 +262,22 @@ pub(super) fn run(command: TopicCommand) -> Exit {
         }),
         TopicCommand::Delete {
             common,
+            id,
             if_exists,
             topics,
         } => connect::run(&common.connect, async |client| {
             let report = |result: &str, name: &str| done(result, name, common.json);
-            delete(&client, &topics, if_exists, &report).await
+            match (id, &topics[..]) {
+                (None, _) => delete(&client, &topics, if_exists, &report).await,
+                (Some(id), [topic]) => {
+                    let state = DeleteTopicState::default()
+                        .with_name(None)
+                        .with_topic_id(id::expect(&client, topic, Some(&id)).await?);
+                    let request = DeleteTopicsRequest::default().with_topics(vec![state]);
+                    send_deletion(&client, request, false, &report).await
+                }
+                (Some(_), _) => Err(CommandError::Config("--id is for one topic".to_owned())),
+            }
         }),
     }
 }
@@ -589,11 +618,21 @@ pub(super) async fn delete(
     let states = names
         .clone()
         .map(|name| DeleteTopicState::default().with_name(Some(name)));
-    let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
+    let request = DeleteTopicsRequest::default();
     let request = match client.any().await?.version::<DeleteTopicsRequest>(6)? {
         6.. => request.with_topics(states.collect()),
         _ => request.with_topic_names(names.collect()),
     };
+    send_deletion(client, request, if_exists, report).await
+}
+
+async fn send_deletion(
+    client: &Client,
+    request: DeleteTopicsRequest,
+    if_exists: bool,
+    report: Report<'_>,
+) -> Result<Exit, CommandError> {
+    let request = request.with_timeout_ms(TIMEOUT_MS);
     let mut outcome = Ok(Exit::Success);
     let mut responses = client.to_controller(&request, 6).await?.responses;
     responses.sort_by(|one, other| one.name.cmp(&other.name));

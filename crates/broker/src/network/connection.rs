@@ -53,6 +53,7 @@ use authentication::{OpenSession, claimed_user};
 use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
 mod authentication;
+mod on_behalf;
 mod own_thread;
 mod sole_producer;
 
@@ -144,6 +145,8 @@ pub struct Connection {
     flush_share: FlushShare,
     /// Its peer has said that it is a node of the cluster.
     claims_to_be_node: AtomicBool,
+    /// Its principal is that of a visitor of the console, who has logged in there.
+    is_of_visitor: bool,
     has_own_thread: bool,
     /// No request is read before this time.
     muted_until: Option<Instant>,
@@ -227,6 +230,7 @@ impl Connection {
             parked: VecDeque::new(),
             flush_share: FlushShare::default(),
             claims_to_be_node: AtomicBool::new(false),
+            is_of_visitor: false,
             has_own_thread: false,
             muted_until: None,
             just_answered: None,
@@ -445,6 +449,11 @@ impl Connection {
         if api.key != ApiKey::Produce as i16 {
             self.answer_all_parked().await?;
             relay::return_to_runtime().await;
+        }
+        if api.key == ApiKey::ApiVersions as i16
+            && let Some(reply) = self.take_visitor(prefix, &frame.bytes)?
+        {
+            return Box::pin(self.send(reply)).await.map_err(Closed::Send);
         }
         if api.key == ApiKey::JoinGroup as i16 && frame.bytes.len() <= USUAL_JOIN_BYTES {
             // It waits for the requests of the other members, which need memory too. Members have a limit of their own.

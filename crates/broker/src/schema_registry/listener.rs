@@ -21,7 +21,7 @@ use ottla_schema::limits::MAX_BODY_BYTES;
 use ottla_schema::{Code, Error, api};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::access::Caller;
 use super::service::Service;
@@ -29,14 +29,13 @@ use crate::client::schema_registry::{MEDIA_TYPE, OWN_SERVER};
 use crate::computation::spawn;
 use crate::config::schema_registry::RegistryListener;
 use crate::network::descriptors;
+use crate::network::user_login::{self, UserLogin};
 use crate::security::Principal;
-use crate::security::sasl::http_login::{Effort, HttpLogin};
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::{SslContext, SslContexts};
 use crate::telemetry::http::connections::{Connections, Place};
 use crate::telemetry::http::record_access::names_this_machine;
-use crate::telemetry::http::{self, HttpServer, Stream, WRONG_LOGIN_DELAY};
-use crate::telemetry::log::Repeats;
+use crate::telemetry::http::{self, HttpServer, Stream};
 
 const MAX_CONNECTIONS: usize = 256;
 /// Larger bodies of requests and responses share a limit.
@@ -46,8 +45,6 @@ const MAX_LARGE_BODIES: usize = 128 << 20;
 const BODY_LIMIT: Duration = Duration::from_secs(30);
 /// A connection is closed this long after its last request, also if the client is still reading the response.
 const SILENCE_LIMIT: Duration = Duration::from_secs(120);
-/// Passwords that are salted at the same time.
-const MAX_LOGINS: usize = 2;
 
 /// The listener before it accepts connections.
 pub(crate) struct BoundRegistry {
@@ -65,8 +62,7 @@ struct Listener {
     bound: BoundRegistry,
     service: Service,
     tls: Option<Arc<SslContext>>,
-    login: Option<Arc<HttpLogin>>,
-    logins: Arc<Semaphore>,
+    login: Option<UserLogin>,
     /// A permit for each byte.
     bodies: Arc<Semaphore>,
 }
@@ -123,14 +119,11 @@ impl BoundRegistry {
         certificates: &SslContexts,
         keys: &SigningKeys,
     ) -> impl Future<Output = ()> + use<> {
-        let sasl = service.broker.config.sasl_listener(&self.model).cloned();
         let listener = Arc::new(Listener {
             tls: certificates
                 .of_listener(&self.model)
                 .filter(|_| self.is_https),
-            login: sasl
-                .map(|it| Arc::new(HttpLogin::new(it, keys.of_listener(&self.model).cloned()))),
-            logins: Arc::new(Semaphore::new(MAX_LOGINS)),
+            login: UserLogin::of(&service.broker.config, &self.model, keys),
             bodies: Arc::new(Semaphore::new(MAX_LARGE_BODIES)),
             bound: self,
             service,
@@ -338,7 +331,6 @@ impl Listener {
     }
 
     async fn authenticate(&self, head: &Parts, peer: &Peer) -> Result<Principal, Error> {
-        static WARNINGS: Repeats = Repeats::new(10_000);
         let Some(login) = &self.login else {
             return Ok(peer.certified.clone().unwrap_or_else(Principal::anonymous));
         };
@@ -351,27 +343,10 @@ impl Listener {
                 .because("Log in with a user and password of the broker, or with a token")
         })?;
         let broker = &self.service.broker;
-        if let Some(principal) = login.principal(
-            header,
-            Effort::Quick,
-            &broker.metadata.image(),
-            broker.now(),
-        ) {
+        if let Some(principal) = login.principal(broker, header).await {
             return Ok(principal);
         }
-        let permit = Arc::clone(&self.logins).acquire_owned().await;
-        let (login, header, owned) = (Arc::clone(login), header.to_owned(), Arc::clone(broker));
-        let checked = spawn::blocking(move || {
-            let _held_to_the_end = permit;
-            login.principal(&header, Effort::Full, &owned.metadata.image(), owned.now())
-        });
-        if let Ok(Some(principal)) = checked.await {
-            return Ok(principal);
-        }
-        if let Some(suppressed) = WARNINGS.pass(broker.now()) {
-            tracing::warn!(peer = %peer.host, suppressed, "the schema registry has refused a login");
-        }
-        sleep(WRONG_LOGIN_DELAY).await;
+        user_login::refuse(broker, "the schema registry", peer.host).await;
         Err(Code::Unauthorized.because("The user, the password or the token is wrong"))
     }
 }

@@ -324,7 +324,7 @@ pub(super) fn start_monitoring(
     Pages::start(
         broker,
         others,
-        Arc::clone(&network.slots),
+        network,
         local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
         schemas,
     );

@@ -2,11 +2,13 @@
 
 use std::net::IpAddr;
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::ClientStatus;
 
-use super::html::Html;
-use super::table::{self, Column, Listing, ROWS, Row};
+use super::layout::name_or_dash;
+use super::table::{self, Column, Listing, ROWS, cells};
 use super::units::{count, duration, signed};
+use crate::telemetry::http::html::link;
 
 /// The columns of the list.
 pub(super) const COLUMNS: &[Column<ClientStatus>] = &[
@@ -23,32 +25,24 @@ fn address(client: &ClientStatus) -> Option<IpAddr> {
     client.address.parse().ok()
 }
 
-/// Write that there are no clients. Unless `is_complete`, some brokers have not told theirs.
-pub(super) fn none(is_complete: bool, html: &mut Html) {
-    html.markup(match is_complete {
-        true => "<p>No client is connected.</p>",
-        false => "<p>No client is connected to the brokers that have answered.</p>",
-    });
+/// Says that there are no clients. Unless `is_complete`, some brokers have not told theirs.
+pub(super) fn none(is_complete: bool) -> Markup {
+    html! { p { "No client is connected" @if !is_complete { " to the brokers that have answered" } "." } }
 }
 
-/// Write the rows of the list.
-pub(super) fn table(rows: &[ClientStatus], listing: Option<&Listing>, html: &mut Html) {
-    table::open(COLUMNS, listing, html);
-    for client in rows {
-        let named = |name: &str, html: &mut Html| match name {
-            "" => _ = html.markup("–"),
-            name => _ = html.name(name),
-        };
-        Row::new(COLUMNS, html)
-            .cell(|html| named(&client.id, html))
-            .cell(|html| named(&client.software, html))
-            .value(&client.address)
-            .value(&client.listener)
-            .value(&signed(client.connections))
-            .value(&duration(client.age_ms))
-            .value(&format!("{} ago", duration(client.idle_ms)));
-    }
-    table::close(html);
+pub(super) fn table(rows: &[ClientStatus], listing: Option<&Listing>) -> Markup {
+    let row = |client: &ClientStatus| {
+        cells![
+            name_or_dash(&client.id),
+            name_or_dash(&client.software),
+            client.address,
+            client.listener,
+            signed(client.connections),
+            duration(client.age_ms),
+            format!("{} ago", duration(client.idle_ms)),
+        ]
+    };
+    table::of(COLUMNS, listing, rows.iter().map(row))
 }
 
 fn matching(mut rows: Vec<ClientStatus>, listing: &Listing) -> Vec<ClientStatus> {
@@ -60,47 +54,38 @@ fn matching(mut rows: Vec<ClientStatus>, listing: &Listing) -> Vec<ClientStatus>
 }
 
 /// The table of `rows`, or why there are none.
-fn list(rows: &[ClientStatus], is_complete: bool, listing: &Listing, sorts: bool, html: &mut Html) {
+fn list(rows: &[ClientStatus], is_complete: bool, listing: &Listing, sorts: bool) -> Markup {
     if !rows.is_empty() {
-        table(rows, sorts.then_some(listing), html);
+        table(rows, sorts.then_some(listing))
     } else if listing.filter.is_empty() {
-        none(is_complete, html);
+        none(is_complete)
     } else {
-        html.markup("<p>No connected client is called this.</p>");
+        html! { p { "No connected client is called this." } }
     }
 }
 
 /// The first connections, below the table of what the clients do.
-pub(super) fn section(
-    rows: Vec<ClientStatus>,
-    is_complete: bool,
-    listing: &Listing,
-    html: &mut Html,
-) {
+pub(super) fn section(rows: Vec<ClientStatus>, is_complete: bool, listing: &Listing) -> Markup {
     let rows = matching(rows, listing);
-    html.markup("<section id=\"rows\" data-live><h2>Connections <a href=\"/clients/connections?q=")
-        .url_part(&listing.filter)
-        .markup("\">all ")
-        .text(count(rows.len() as u64))
-        .markup("</a></h2>");
-    list(
-        &rows[..rows.len().min(ROWS)],
-        is_complete,
-        listing,
-        false,
-        html,
-    );
-    html.markup("</section>");
+    let all = link("/clients/connections").with("q", &listing.filter);
+    html! {
+        section #rows data-live {
+            h2 { "Connections " a href=(all) { "all " (count(rows.len() as u64)) } }
+            (list(&rows[..rows.len().min(ROWS)], is_complete, listing, false))
+        }
+    }
 }
 
 /// The page with all connections.
-pub(super) fn page(rows: Vec<ClientStatus>, is_complete: bool, listing: &Listing, html: &mut Html) {
-    html.markup("<h1>Connections</h1>");
-    listing.form("client id, library or address", COLUMNS, html);
-    html.markup("<section id=\"rows\" data-live>");
+pub(super) fn page(rows: Vec<ClientStatus>, is_complete: bool, listing: &Listing) -> Markup {
     let selection = listing.select(matching(rows, listing), COLUMNS);
-    selection.pages(listing, html);
-    list(&selection.rows, is_complete, listing, true, html);
-    selection.pages(listing, html);
-    html.markup("</section>");
+    html! {
+        h1 { "Connections" }
+        (listing.form("client id, library or address", COLUMNS))
+        section #rows data-live {
+            (selection.pages(listing))
+            (list(&selection.rows, is_complete, listing, true))
+            (selection.pages(listing))
+        }
+    }
 }

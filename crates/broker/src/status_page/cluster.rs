@@ -18,6 +18,7 @@ use super::peers::{Absence, Peers, Pending};
 use super::reader::Reader;
 use super::reports::{Groups, Reports, TopicFigures};
 use super::topics::{Retention, TopicRow};
+use super::visitor::Visitor;
 use crate::broker::open_transactions::MAX_STALLS;
 use crate::cluster_health::{
     BrokerState, ClusterState, Controllers, ExpiredRecords, PartitionState, Standing, TopicState,
@@ -27,6 +28,7 @@ use crate::computation::in_order::InOrder;
 use crate::computation::spawn;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
+use crate::security::{Operation, Resource};
 use crate::telemetry::events::Event;
 use crate::telemetry::problem::{Problem, Purpose};
 
@@ -38,9 +40,25 @@ pub(super) struct Cluster<'a> {
     pub(super) image: Arc<MetadataImage>,
     /// Whether the reader of the page may see records, and so principals.
     pub(super) may_see_records: bool,
+    /// Who uses the console. No ACLs apply to other readers.
+    pub(super) visitor: Option<&'a Visitor>,
 }
 
 impl Cluster<'_> {
+    /// Whether the reader has this permission.
+    pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.visitor.is_none_or(|it| it.may(operation, resource))
+    }
+
+    pub(super) fn shows_topic(&self, name: &str) -> bool {
+        self.allows(Operation::Describe, Resource::Topic(name))
+    }
+
+    /// See [`Visitor::oversees`].
+    pub(super) fn oversees(&self) -> bool {
+        self.visitor.is_none_or(Visitor::oversees)
+    }
+
     /// The id of this node.
     pub(super) fn own_id(&self) -> i32 {
         self.reader.broker.metadata().node_id().0
@@ -225,7 +243,11 @@ impl Cluster<'_> {
     pub(super) fn events(&self, asked: Asked, is_wanted: &dyn Fn(&Event) -> bool) -> Events {
         let broker = self.reader.broker;
         asked.keep(broker);
-        let events = broker.telemetry().events.list(is_wanted);
+        let oversees = self.oversees();
+        let events = broker
+            .telemetry()
+            .events
+            .list(&|it| oversees && is_wanted(it));
         Events::new(events, broker.now(), self.may_see_records)
     }
 
@@ -306,7 +328,8 @@ impl Cluster<'_> {
             partitions: topic.partitions.len(),
             offline: offline.count(),
             size: figures.size(),
-            retention: retention.unwrap_or_default(),
+            retention: retention
+                .filter(|_| self.allows(Operation::DescribeConfigs, Resource::Topic(&topic.name))),
             traffic: figures.traffic.clone(),
         }
     }
@@ -315,6 +338,7 @@ impl Cluster<'_> {
     pub(super) fn rows(&self, topics: &[TopicState], reports: &Reports) -> Vec<TopicRow> {
         let rows = topics.iter().zip(reports.topics(topics));
         let mut rows: Vec<_> = rows
+            .filter(|(topic, _)| self.shows_topic(&topic.name))
             .map(|(topic, figures)| self.row(topic, &figures))
             .collect();
         rows.sort_by_key(|row| row.is_internal);
@@ -328,7 +352,11 @@ impl Cluster<'_> {
 
     /// Take the groups out of `reports`.
     pub(super) fn groups(&self, reports: &mut Reports) -> Groups {
-        reports.take_groups(&self.shards())
+        let mut groups = reports.take_groups(&self.shards());
+        groups
+            .known
+            .retain(|it| self.allows(Operation::Describe, Resource::Group(&it.id)));
+        groups
     }
 
     /// The second request: add the curves and ages of these rows. With `lag_in`, the ages are those in that topic.

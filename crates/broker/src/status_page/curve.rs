@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
+use maud::{Markup, html};
+
 use super::history::{PERIOD, SAMPLES};
-use super::html::Html;
 use super::units::duration;
 
 /// Height of the drawing; the style sheet scales it.
@@ -12,31 +13,20 @@ const HEIGHT: f64 = 30.0;
 const MIN_WIDTH: usize = 12;
 
 /// A small curve for a table cell. `label` describes it for people who do not see it.
-pub(super) fn small(values: &[f64], label: &str, html: &mut Html) {
-    open(label, width(values), html);
-    html.markup("<polyline points=\"")
-        .text(points(values))
-        .markup("\"/></svg>");
+pub(super) fn small(values: &[f64], label: &str) -> Markup {
+    drawing(values, label, false)
 }
 
 /// A curve with its highest value, its time span and a filled area. `format` writes a value with its unit.
-pub(super) fn large(values: &[f64], label: &str, format: fn(f64) -> String, html: &mut Html) {
+pub(super) fn large(values: &[f64], label: &str, format: fn(f64) -> String) -> Markup {
     let highest = format(highest(values));
-    let width = width(values);
-    let span = i64::try_from(PERIOD.as_millis()).unwrap_or(0) * width as i64;
-    html.markup("<figure>");
-    open(&format!("{label}, up to {highest}"), width, html);
-    let points = points(values);
-    let first = (width + 1).saturating_sub(values.len());
-    html.markup("<polygon points=\"")
-        .text(format_args!("{first},{HEIGHT} {points} {width},{HEIGHT}"))
-        .markup("\"/><polyline points=\"")
-        .text(&points)
-        .markup("\"/></svg><figcaption><span>up to ")
-        .text(highest)
-        .markup("</span><span>last ")
-        .text(duration(span))
-        .markup("</span></figcaption></figure>");
+    let span = i64::try_from(PERIOD.as_millis()).unwrap_or(0) * width(values) as i64;
+    html! {
+        figure {
+            (drawing(values, &format!("{label}, up to {highest}"), true))
+            figcaption { span { "up to " (highest) } span { "last " (duration(span)) } }
+        }
+    }
 }
 
 /// The width of the drawing, in samples.
@@ -44,12 +34,15 @@ fn width(values: &[f64]) -> usize {
     values.len().clamp(MIN_WIDTH, SAMPLES)
 }
 
-fn open(label: &str, width: usize, html: &mut Html) {
-    html.markup("<svg class=\"curve\" role=\"img\" preserveAspectRatio=\"none\" viewBox=\"1 0 ")
-        .text(format_args!("{} {HEIGHT}", width - 1))
-        .markup("\" aria-label=\"")
-        .text(label)
-        .markup("\">");
+fn drawing(values: &[f64], label: &str, is_filled: bool) -> Markup {
+    let (width, points) = (width(values), points(values));
+    let first = (width + 1).saturating_sub(values.len());
+    html! {
+        svg.curve role="img" preserveAspectRatio="none" viewBox=(format!("1 0 {} {HEIGHT}", width - 1)) aria-label=(label) {
+            @if is_filled { polygon points=(format!("{first},{HEIGHT} {points} {width},{HEIGHT}")) {} }
+            polyline points=(points) {}
+        }
+    }
 }
 
 fn highest(values: &[f64]) -> f64 {
@@ -96,9 +89,7 @@ mod tests {
 
     #[test]
     fn a_large_curve_has_a_scale() {
-        let mut html = Html::default();
-        large(&[1.0; 24], "lag", |value| format!("{value} <r>"), &mut html);
-        let html = html.finish();
+        let html = large(&[1.0; 24], "lag", |value| format!("{value} <r>")).into_string();
         assert!(
             html.contains("up to 1 &lt;r&gt;</span><span>last 2\u{a0}min"),
             "{html}"

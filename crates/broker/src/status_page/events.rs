@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use maud::{Markup, html};
 use ottla_protocol::ids::Timestamp;
 
-use super::html::Html;
 use super::layout::{group_link, topic_link};
-use super::table::{self, Column, Listing, Row};
+use super::table::{self, Column, Listing, cells};
 use super::units::duration;
 use crate::telemetry::events::Event;
+use crate::telemetry::http::html::{link, name};
 use crate::telemetry::log::rfc3339;
 
 /// Number of events in a section of another page.
@@ -51,8 +52,8 @@ impl Events {
         }
     }
 
-    /// Write the newest events of each action, so that frequent ones hide no other. Faults and deletions get the first places.
-    pub(super) fn section(&self, html: &mut Html) {
+    /// The newest events of each action, so that frequent ones hide no other. Faults and deletions get the first places.
+    pub(super) fn section(&self) -> Markup {
         let mut counts = HashMap::<&str, usize>::new();
         let mut shown = Vec::from_iter(self.all.iter().filter(|event| {
             let count = counts.entry(&event.action).or_default();
@@ -62,27 +63,25 @@ impl Events {
         shown.sort_by_key(|it| !it.is_warning && !it.action.ends_with("deleted"));
         shown.truncate(IN_SECTION);
         shown.sort_by_key(|it| Reverse(it.time_ms));
-        self.titled("Recent events <a href=\"/events\">all</a>", &shown, html);
-    }
-
-    /// Write the events of a group.
-    pub(super) fn of_group(&self, html: &mut Html) {
         self.titled(
-            "Last rebalances and changes",
+            &html! { "Recent events " a href=(link("/events")) { "all" } },
+            &shown,
+        )
+    }
+
+    pub(super) fn of_group(&self) -> Markup {
+        self.titled(
+            &html! { "Last rebalances and changes" },
             &Vec::from_iter(&self.all),
-            html,
-        );
+        )
     }
 
-    fn titled(&self, title: &'static str, events: &[&Event], html: &mut Html) {
-        if !events.is_empty() {
-            html.markup("<h2>").markup(title).markup("</h2>");
-            self.table(events, None, html);
-        }
+    fn titled(&self, title: &Markup, events: &[&Event]) -> Markup {
+        html! { @if !events.is_empty() { h2 { (title) } (self.table(events, None)) } }
     }
 
-    /// Write the page with all events.
-    pub(super) fn page(mut self, listing: &Listing, html: &mut Html) {
+    /// The page with all events.
+    pub(super) fn page(mut self, listing: &Listing) -> Markup {
         let mut rows = std::mem::take(&mut self.all);
         rows.retain(|event| {
             let client = event
@@ -95,64 +94,54 @@ impl Events {
             texts.any(|text| listing.matches(text))
         });
         let selection = listing.select(rows, COLUMNS);
-        html.markup("<h1>Recent events</h1>");
-        listing.form("topic, group, user or word", COLUMNS, html);
-        html.markup("<section id=\"rows\" data-live>");
-        match selection.rows.is_empty() {
-            true => _ = html.markup("<p>There are no such events.</p>"),
-            false => self.table(&Vec::from_iter(&selection.rows), Some(listing), html),
+        html! {
+            h1 { "Recent events" }
+            (listing.form("topic, group, user or word", COLUMNS))
+            section #rows data-live {
+                @if selection.rows.is_empty() {
+                    p { "There are no such events." }
+                } @else {
+                    (self.table(&Vec::from_iter(&selection.rows), Some(listing)))
+                }
+                (selection.pages(listing))
+            }
+            p.note { "The nodes keep these in memory. Their logs have the older ones." }
         }
-        selection.pages(listing, html);
-        html.markup("</section><p class=\"note\">The nodes keep these in memory. Their logs have the older ones.</p>");
     }
 
-    fn table(&self, events: &[&Event], listing: Option<&Listing>, html: &mut Html) {
-        table::open(COLUMNS, listing, html.markup("<div class=\"events\">"));
-        for event in events {
-            Row::new(COLUMNS, html)
-                .cell(|html| {
-                    html.markup("<time title=\"")
-                        .text(format_args!(
-                            "{}, on node {}",
-                            rfc3339(Timestamp(event.time_ms)),
-                            event.node
-                        ))
-                        .markup("\">")
-                        .text(duration(self.now.0.saturating_sub(event.time_ms)))
-                        .markup(" ago</time>");
-                })
-                .cell(|html| text(event, html))
-                .cell(|html| {
-                    html.markup(match event.is_warning {
-                        true => "<span class=\"tag warning\">",
-                        false => "<span class=\"tag\">",
-                    });
-                    html.text(&event.kind).markup("</span>");
-                })
-                .cell(|html| {
-                    if let Some(client) = &event.client {
-                        html.name(&client.principal).markup(" <small>");
-                        if !client.id.is_empty() {
-                            html.markup("with ").name(&client.id);
-                        }
-                        html.text(format_args!(" at {}", client.address))
-                            .markup("</small>");
-                    }
-                });
+    fn table(&self, events: &[&Event], listing: Option<&Listing>) -> Markup {
+        html! {
+            div.events { (table::of(COLUMNS, listing, events.iter().map(|event| self.row(event)))) }
+            @if self.is_redacted {
+                p.note {
+                    "Principals are shown only to those who may see records. The log and "
+                    code { "ottla cluster events" } " have them."
+                }
+            }
         }
-        table::close(html);
-        html.markup("</div>");
-        if self.is_redacted {
-            html.markup(
-                "<p class=\"note\">Principals are shown only to those who may see records. The log and \
-                 <code>ottla cluster events</code> have them.</p>",
-            );
-        }
+    }
+
+    fn row(&self, event: &Event) -> Vec<Markup> {
+        cells![
+            html! {
+                time title={ (rfc3339(Timestamp(event.time_ms))) ", on node " (event.node) } {
+                    (duration(self.now.0.saturating_sub(event.time_ms))) " ago"
+                }
+            },
+            text(event),
+            html! { span.tag.warning[event.is_warning] { (event.kind) } },
+            html! {
+                @if let Some(client) = &event.client {
+                    (name(&client.principal)) " "
+                    small { @if !client.id.is_empty() { "with " (name(&client.id)) } " at " (client.address) }
+                }
+            },
+        ]
     }
 }
 
 /// The text of an event, in which the name of its group or topic is a link.
-fn text(event: &Event, html: &mut Html) {
+fn text(event: &Event) -> Markup {
     let named = |noun: &str, name: &Option<String>| {
         let name = name.as_deref()?;
         let at = event.text.find(&format!("{noun} {name}"))? + noun.len() + 1;
@@ -164,18 +153,13 @@ fn text(event: &Event, html: &mut Html) {
     } else {
         topic_link
     };
-    html.markup("<bdi>");
+    let text = &event.text;
     match group.or(topic) {
         Some(name) => {
-            link(
-                &event.text[name.clone()],
-                html.text(&event.text[..name.start]),
-            );
-            html.text(&event.text[name.end..])
+            html! { bdi { (&text[..name.start]) (link(&text[name.clone()])) (&text[name.end..]) } }
         }
-        None => html.text(&event.text),
-    };
-    html.markup("</bdi>");
+        None => html! { bdi { (text) } },
+    }
 }
 
 #[cfg(test)]
@@ -192,9 +176,9 @@ mod tests {
         };
         let newer = (0..100).map(|number| format!("action {}", number % 20));
         let all = newer.chain(["topic deleted".to_owned()]).map(event);
-        let mut html = Html::default();
-        Events::new(all.collect(), Timestamp(0), true).section(&mut html);
-        let section = html.finish();
+        let section = Events::new(all.collect(), Timestamp(0), true)
+            .section()
+            .into_string();
         assert!(section.contains("topic deleted"), "{section}");
         assert_eq!(section.matches("<time").count(), IN_SECTION);
     }
@@ -214,9 +198,9 @@ mod tests {
                 event("deleted topic orders", false),
                 event("added user carol", true),
             ];
-            let mut html = Html::default();
-            Events::new(all, Timestamp(0), may_see_records).page(&Listing::of(query), &mut html);
-            html.finish()
+            Events::new(all, Timestamp(0), may_see_records)
+                .page(&Listing::of(query))
+                .into_string()
         };
         let (open, closed) = (page(true, ""), page(false, ""));
         for private in ["alice", "tool", "10.0.0.7", "carol"] {

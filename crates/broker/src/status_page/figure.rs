@@ -1,9 +1,10 @@
 //! Sums over a cluster, of which parts may be unknown.
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::TrafficStatus;
 
 use super::curve;
-use super::html::Html;
+use super::layout::tile;
 use super::units::{bytes_per_second, signed};
 
 /// The word for what could not be found out.
@@ -86,21 +87,17 @@ impl Traffic {
         }
     }
 
-    /// Write the tiles for bytes in and out.
-    pub(super) fn tiles(&self, html: &mut Html) {
-        for (title, rate, values) in [
-            ("In", self.rate(|it| it.bytes_in), &self.known.curve_in),
-            ("Out", self.rate(|it| it.bytes_out), &self.known.curve_out),
-        ] {
-            html.markup("<div><h2>")
-                .markup(title)
-                .markup("</h2><strong>")
-                .text(rate.text(bytes_per_second))
-                .markup("</strong>");
-            if rate.is_complete || rate.known > 0.0 {
-                curve::large(values, title, bytes_per_second, html);
-            }
-            html.markup("</div>");
+    /// The tiles for bytes in and out.
+    pub(super) fn tiles(&self) -> Markup {
+        let one = |title, rate: Figure, values| {
+            let curve = html! {
+                @if rate.is_complete || rate.known > 0.0 { (curve::large(values, title, bytes_per_second)) }
+            };
+            tile(title, &rate.text(bytes_per_second), &curve)
+        };
+        html! {
+            (one("In", self.rate(|it| it.bytes_in), &self.known.curve_in))
+            (one("Out", self.rate(|it| it.bytes_out), &self.known.curve_out))
         }
     }
 }

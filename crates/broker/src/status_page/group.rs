@@ -1,16 +1,17 @@
 //! The page of a consumer group: its lag, members, offsets and last rebalances.
 
+use maud::{Markup, Render, html};
 use ottla_protocol::declared::ottla_status::{GroupStatus, MemberStatus, OffsetStatus};
 
 use super::curve;
 use super::events::Events;
 use super::figure::{Figure, number};
 use super::groups::{behind, behind_text, lag_text, records, state};
-use super::html::Html;
-use super::layout::{fact, record_link, topic_link};
-use super::table::{self, Column, Listing, Row};
+use super::layout::{fact, heading, offset_url, tile, topic_link};
+use super::table::{self, Column, Listing, cells};
 use super::units::{counted, signed};
 use crate::coordinator::group::group_type::GroupType;
+use crate::telemetry::http::html::name;
 
 const OFFSETS: &[Column<OffsetStatus>] = &[
     Column::text("topic", "Topic"),
@@ -29,111 +30,79 @@ const MEMBERS: &[Column<MemberStatus>] = &[
     Column::text("member", "Member id"),
 ];
 
-/// Write the page of a group whose coordinator has not answered. It has the parts of [`page`], which the script fills later.
-pub(super) fn unknown(id: &str, html: &mut Html) {
-    html.markup("<h1>").name(id).markup(
-        "</h1><section id=\"facts\" data-live><p>This group is unknown at the moment: its coordinator does not answer.</p>\
-         </section><section id=\"members\" data-live></section><section id=\"rows\" data-live></section>\
-         <section id=\"events\" data-live></section>",
-    );
+/// The page of a group whose coordinator has not answered. It has the parts of [`page`], which the script fills later.
+pub(super) fn unknown(id: &str) -> Markup {
+    html! {
+        h1 { (name(id)) }
+        section #facts data-live { p { "This group is unknown at the moment: its coordinator does not answer." } }
+        @for part in ["members", "rows", "events"] { section id=(part) data-live {} }
+    }
 }
 
-/// Write the page.
-pub(super) fn page(group: GroupStatus, events: &Events, listing: &Listing, html: &mut Html) {
-    html.markup("<h1>")
-        .name(&group.id)
-        .markup(
-            "</h1><section id=\"facts\" data-live><div class=\"tiles\"><div><h2>Lag</h2><strong>",
-        )
-        .text(lag_text(&group, |lag| {
-            counted(lag as u64, "record", "records")
-        }))
-        .markup("</strong>");
-    if group.is_lag_complete && !group.lacks_offsets {
-        curve::large(&group.curve, "lag", records, html);
-    }
-    html.markup("</div></div><dl>");
-    fact("Behind", html, |html| {
-        html.text(behind_text(&group));
-    });
-    fact("State", html, |html| _ = html.text(state(&group)));
-    fact("Protocol", html, |html| _ = html.text(&group.protocol));
-    html.markup("</dl></section><section id=\"members\" data-live><h2>Members</h2>");
-    match group.member_count {
-        0 => _ = html.markup("<p>No consumer is connected.</p>"),
-        all => member_table(&group.members, all, html),
-    }
-    partitions(group, listing, html.markup("</section>"));
-    events.of_group(html.markup("<section id=\"events\" data-live>"));
-    html.markup("</section>");
-}
-
-fn partitions(group: GroupStatus, listing: &Listing, html: &mut Html) {
-    html.markup("<section id=\"rows\" data-live><h2>Partitions</h2>");
-    if group.offsets.is_empty() {
-        html.markup(match GroupType::parse(&group.protocol) {
-            GroupType::Share => {
-                "<p>This page does not show the progress of share groups.</p></section>"
+pub(super) fn page(
+    group: GroupStatus,
+    events: &Events,
+    listing: &Listing,
+    actions: &Markup,
+) -> Markup {
+    let lag = lag_text(&group, |lag| counted(lag as u64, "record", "records"));
+    let curve = html! {
+        @if group.is_lag_complete && !group.lacks_offsets { (curve::large(&group.curve, "lag", records)) }
+    };
+    let more_members = group.member_count - group.members.len() as i64;
+    html! {
+        (heading(name(&group.id), actions))
+        section #facts data-live {
+            div.tiles { (tile("Lag", &lag, &curve)) }
+            dl { (fact("Behind", &behind_text(&group))) (fact("State", &state(&group))) (fact("Protocol", &group.protocol)) }
+        }
+        section #members data-live {
+            h2 { "Members" }
+            @if group.member_count == 0 {
+                p { "No consumer is connected." }
+            } @else {
+                (table::of(MEMBERS, None, group.members.iter().map(member)))
+                @if more_members > 0 { p.pages { "and " (signed(more_members)) " more" } }
             }
-            _ => "<p>The group has not committed an offset yet.</p></section>",
-        });
-        return;
+        }
+        section #rows data-live {
+            h2 { "Partitions" }
+            @if !group.offsets.is_empty() {
+                @let selection = listing.select(group.offsets, OFFSETS);
+                (table::of(OFFSETS, Some(listing), selection.rows.iter().map(partition)))
+                (selection.pages(listing))
+            } @else if GroupType::parse(&group.protocol) == GroupType::Share {
+                p { "This page does not show the progress of share groups." }
+            } @else {
+                p { "The group has not committed an offset yet." }
+            }
+        }
+        section #events data-live { (events.of_group()) }
     }
-    let selection = listing.select(group.offsets, OFFSETS);
-    table::open(OFFSETS, Some(listing), html);
-    for offset in &selection.rows {
-        // Without a committed offset there is no lag.
-        let if_committed = |text: String| match offset.committed {
-            ..0 => "–".to_owned(),
-            _ => text,
-        };
-        Row::new(OFFSETS, html)
-            .cell(|html| topic_link(&offset.topic, html))
-            .cell(|html| _ = html.text(offset.partition))
-            .cell(|html| match offset.committed {
-                ..0 => _ = html.markup("–"),
-                committed => {
-                    record_link(offset, html);
-                    html.text(signed(committed)).markup("</a>");
-                }
-            })
-            .value(&number(offset.end))
-            .value(&if_committed(number(offset.lag)))
-            .value(&if_committed(behind(
-                Figure::of(offset.lag),
-                offset.behind_ms,
-            )))
-            .cell(|html| {
-                if let Some(client_id) = &offset.client_id {
-                    html.name(client_id);
-                }
-            });
-    }
-    table::close(html);
-    selection.pages(listing, html);
-    html.markup("</section>");
 }
 
-/// The first of `all` members.
-fn member_table(members: &[MemberStatus], all: i64, html: &mut Html) {
-    table::open(MEMBERS, None, html);
-    for member in members {
-        Row::new(MEMBERS, html)
-            .cell(|html| _ = html.name(&member.client_id))
-            .cell(|html| _ = html.text(member.host.trim_start_matches('/')))
-            .value(&signed(member.partitions))
-            .cell(|html| {
-                html.name(&member.id);
-                if let Some(instance) = &member.instance {
-                    html.markup(" (static: ").name(instance).markup(")");
-                }
-            });
-    }
-    table::close(html);
-    let more = all - members.len() as i64;
-    if more > 0 {
-        html.markup("<p class=\"pages\">and ")
-            .text(signed(more))
-            .markup(" more</p>");
-    }
+fn partition(offset: &OffsetStatus) -> Vec<Markup> {
+    // Without a committed offset there is no lag.
+    let if_committed =
+        |cell: &dyn Render| html! { @if offset.committed < 0 { "–" } @else { (cell) } };
+    cells![
+        topic_link(&offset.topic),
+        offset.partition,
+        if_committed(
+            &html! { a href=(offset_url(offset, offset.committed)) { (signed(offset.committed)) } }
+        ),
+        number(offset.end),
+        if_committed(&number(offset.lag)),
+        if_committed(&behind(Figure::of(offset.lag), offset.behind_ms)),
+        html! { @if let Some(id) = &offset.client_id { (name(id)) } },
+    ]
+}
+
+fn member(member: &MemberStatus) -> Vec<Markup> {
+    cells![
+        name(&member.client_id),
+        member.host.trim_start_matches('/'),
+        signed(member.partitions),
+        html! { (name(&member.id)) @if let Some(id) = &member.instance { " (static: " (name(id)) ")" } },
+    ]
 }

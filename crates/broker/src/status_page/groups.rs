@@ -1,12 +1,12 @@
 //! The list of consumer groups.
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::GroupStatus;
 
 use super::curve;
 use super::figure::{Figure, UNKNOWN};
-use super::html::Html;
 use super::layout::group_link;
-use super::table::{self, Column, Listing, Row, Selection};
+use super::table::{self, Column, Listing, Selection, cells};
 use super::units::{count, duration, signed};
 
 /// The columns of the list.
@@ -69,28 +69,23 @@ pub(super) fn behind(lag: Figure, behind_ms: i64) -> String {
     }
 }
 
-/// Write the rows of the list.
 pub(super) fn table(
     columns: &[Column<GroupStatus>],
     rows: &[GroupStatus],
     listing: Option<&Listing>,
-    html: &mut Html,
-) {
-    table::open(columns, listing, html);
-    for group in rows {
-        Row::new(columns, html)
-            .cell(|html| group_link(&group.id, html))
-            .value(&state(group))
-            .value(&signed(group.member_count))
-            .value(&lag_text(group, records))
-            .value(&behind_text(group))
-            .cell(|html| {
-                if group.is_lag_complete && !group.lacks_offsets {
-                    curve::small(&group.curve, "lag during the last minutes", html);
-                }
-            });
-    }
-    table::close(html);
+) -> Markup {
+    let row = |group: &GroupStatus| {
+        let has_curve = group.is_lag_complete && !group.lacks_offsets;
+        cells![
+            group_link(&group.id),
+            state(group),
+            signed(group.member_count),
+            lag_text(group, records),
+            behind_text(group),
+            html! { @if has_curve { (curve::small(&group.curve, "lag during the last minutes")) } },
+        ]
+    };
+    table::of(columns, listing, rows.iter().map(row))
 }
 
 /// The state in words.
@@ -109,24 +104,24 @@ pub(super) fn page(
     selection: &Selection<GroupStatus>,
     listing: &Listing,
     is_complete: bool,
-    html: &mut Html,
-) {
-    html.markup("<h1>Consumer groups</h1>");
-    listing.form("name of a group", COLUMNS, html);
-    html.markup("<section id=\"rows\" data-live>");
-    selection.pages(listing, html);
-    match selection.rows.is_empty() {
-        true if !is_complete => {
-            _ = html.markup("<p>The coordinators that have answered have no such group.</p>")
+) -> Markup {
+    html! {
+        h1 { "Consumer groups" }
+        (listing.form("name of a group", COLUMNS))
+        section #rows data-live {
+            (selection.pages(listing))
+            @if !selection.rows.is_empty() {
+                (table(COLUMNS, &selection.rows, Some(listing)))
+            } @else if !is_complete {
+                p { "The coordinators that have answered have no such group." }
+            } @else if listing.filter.is_empty() {
+                p { "There are no consumer groups yet." }
+            } @else {
+                p { "No group has this in its name." }
+            }
+            (selection.pages(listing))
         }
-        true if listing.filter.is_empty() => {
-            html.markup("<p>There are no consumer groups yet.</p>");
-        }
-        true => _ = html.markup("<p>No group has this in its name.</p>"),
-        false => table(COLUMNS, &selection.rows, Some(listing), html),
     }
-    selection.pages(listing, html);
-    html.markup("</section>");
 }
 
 #[cfg(test)]

@@ -2,143 +2,128 @@
 
 use std::fmt::Display;
 
+use maud::{Markup, Render, html};
 use ottla_protocol::declared::ottla_status::OffsetStatus;
 
-use super::events::Events;
-use super::html::Html;
+use super::visitor::Visitor;
+use crate::telemetry::http::html::{self, Link, link, name, other_paths};
 
-/// The broker, for the head of every page.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Identity {
-    /// Node id.
+/// The broker and the reader, for the head of every page.
+#[derive(Clone)]
+pub(super) struct Frame {
     pub(super) node_id: i32,
-    /// Cluster id.
     pub(super) cluster_id: String,
+    /// Who uses the console. Other readers have no actions.
+    pub(super) visitor: Option<Visitor>,
 }
 
-/// The sections, with the path and title of each.
-const SECTIONS: [(&str, &str); 5] = [
-    ("/", "Overview"),
-    ("/topics", "Topics"),
-    ("/groups", "Groups"),
-    ("/clients", "Clients"),
-    ("/events", "Events"),
-];
-
-/// A whole document. `section` is the path of its section, `content` writes the main part. The script replaces elements
-/// with the attribute `data-live` every few seconds.
-pub(super) fn document(
-    identity: &Identity,
-    section: &str,
-    title: &str,
-    content: impl FnOnce(&mut Html),
-) -> String {
-    let mut html = Html::default();
-    html.markup(
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width\">\n\
-         <meta name=\"color-scheme\" content=\"light dark\">\n<title>",
-    )
-    .text(title)
-    .markup(" · Ottla node ")
-    .text(identity.node_id)
-    .markup(
-        "</title>\n<link rel=\"icon\" href=\"/status.svg\">\n\
-         <link rel=\"stylesheet\" href=\"/status.css\">\n\
-         <script src=\"/status.js\" defer></script>\n</head>\n<body>\n<header><nav><strong>Ottla</strong>",
-    );
-    for (path, title) in SECTIONS {
-        html.markup(" <a href=\"").text(path).markup("\"");
-        if path == section {
-            html.markup(" aria-current=\"page\"");
-        }
-        html.markup(">").text(title).markup("</a>");
+impl Frame {
+    /// The sections that the reader has, with the path and title of each.
+    fn sections(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let has_console = self.visitor.is_some();
+        let oversees = self.visitor.as_ref().is_none_or(Visitor::oversees);
+        let sections = [
+            ("/", "Overview", oversees),
+            ("/topics", "Topics", true),
+            ("/groups", "Groups", true),
+            ("/clients", "Clients", oversees),
+            ("/events", "Events", oversees),
+            ("/console/subjects", "Schemas", has_console),
+            ("/console/acls", "ACLs", has_console),
+            ("/console/quotas", "Quotas", has_console),
+            ("/console/transactions", "Transactions", has_console),
+        ];
+        sections
+            .into_iter()
+            .filter_map(|(path, title, is_shown)| is_shown.then_some((path, title)))
     }
-    html.markup("</nav><p title=\"cluster ")
-        .text(&identity.cluster_id)
-        .markup("\">node ")
-        .text(identity.node_id)
-        .markup(
-            "</p></header>\n<p id=\"stale\" role=\"status\" hidden>\
-             The broker does not answer. This is how it was before.</p>\n<main>\n",
-        );
-    content(&mut html);
-    html.markup("\n</main>\n<footer>Ottla ")
-        .text(env!("CARGO_PKG_VERSION"))
-        .markup(
-            " · <a href=\"/metrics\">metrics</a> · <a href=\"/readyz?verbose\">readiness</a> · \
-             <a href=\"/config\">configuration</a> · <a href=\"/version\">version</a></footer>\n\
-             </body>\n</html>\n",
-        );
-    html.finish()
-}
 
-/// A page that says that something does not exist. `events` may say what has become of it.
-pub(super) fn not_found(
-    identity: &Identity,
-    section: &str,
-    what: &str,
-    name: &str,
-    events: &Events,
-) -> String {
-    document(identity, section, "Not found", |html| {
-        html.markup("<h1>Not found</h1><p>There is no ")
-            .text(what)
-            .markup(" ")
-            .name(name)
-            .markup(".</p>");
-        events.section(html);
-    })
-}
-
-/// A link to a topic.
-pub(super) fn topic_link(name: &str, html: &mut Html) {
-    html.markup("<a href=\"/topics/")
-        .url_part(name)
-        .markup("\">")
-        .name(name)
-        .markup("</a>");
-}
-
-/// A link to a group. Browsers resolve `.` and `..` in a path even if they are encoded, so these are in the query.
-pub(super) fn group_link(id: &str, html: &mut Html) {
-    html.markup("<a href=\"/groups/");
-    if matches!(id, "" | "." | "..") {
-        html.markup("?id=");
+    /// A whole document. `section` is the path of its section. The script replaces elements with the attribute
+    /// `data-live` every few seconds.
+    pub(super) fn document(&self, section: &str, title: &str, content: &Markup) -> String {
+        let body = html! {
+            header {
+                nav {
+                    strong { "Ottla" }
+                    @for (path, title) in self.sections() {
+                        " " a href=(link(path)) aria-current=[(path == section).then_some("page")] { (title) }
+                    }
+                }
+                p title={ "cluster " (self.cluster_id) } {
+                    @if let Some(user) = self.visitor.as_ref().and_then(Visitor::user) { (name(user)) " on " }
+                    "node\u{a0}" (self.node_id)
+                }
+            }
+            p #stale role="status" hidden { "The broker does not answer. This is how it was before." }
+            main { (content) }
+            footer {
+                "Ottla " (env!("CARGO_PKG_VERSION")) " · " (other_paths())
+                @if self.visitor.is_none() {
+                    " · " a href=(link("/console")) { "how to change things here" }
+                }
+            }
+        };
+        let script = html! { script src=(link("/status.js")) defer {} };
+        html::document(
+            &format!("{title} · Ottla node {}", self.node_id),
+            &script,
+            &body,
+        )
     }
-    html.url_part(id).markup("\">");
+}
+
+/// The heading of a page, with links to what can be done there.
+pub(super) fn heading(title: impl Render, actions: &Markup) -> Markup {
+    html! { div.title { h1 { (title) } p.actions { (actions) } } }
+}
+
+pub(super) fn topic_link(topic: &str) -> Markup {
+    html! { a href=(link("/topics").part(topic)) { (name(topic)) } }
+}
+
+/// Browsers resolve `.` and `..` in a path even if they are encoded, so these are in the query.
+pub(super) fn group_url(id: &str) -> Link {
     match id {
-        "" => html.markup("(empty id)"),
-        id => html.name(id),
+        "" | "." | ".." => link("/groups/").with("id", id),
+        id => link("/groups").part(id),
     }
-    .markup("</a>");
 }
 
-/// Begin a link to the record at a committed offset. The caller writes its text and `</a>`.
-pub(super) fn record_link(offset: &OffsetStatus, html: &mut Html) {
-    html.markup("<a href=\"/topics/")
-        .url_part(&offset.topic)
-        .markup("/records?partition=")
-        .text(offset.partition)
-        .markup("&amp;from=")
-        .text(offset.committed)
-        .markup("\">");
+pub(super) fn group_link(id: &str) -> Markup {
+    html! { a href=(group_url(id)) { @if id.is_empty() { "(empty id)" } @else { (name(id)) } } }
 }
 
-/// Begin a link to a schema, which is probably a version of `subject`. The caller writes its text and `</a>`.
-pub(super) fn schema_link(id: impl Display, subject: &str, html: &mut Html) {
-    html.markup("<a href=\"/schemas/")
-        .text(id)
-        .markup("?subject=")
-        .url_part(subject)
-        .markup("\">");
+pub(super) fn records_url(topic: &str) -> Link {
+    link("/topics").part(topic).part("records")
+}
+
+/// The records of a group's partition from an offset on.
+pub(super) fn offset_url(of: &OffsetStatus, from: i64) -> Link {
+    records_url(&of.topic)
+        .with("partition", of.partition)
+        .with("from", from)
+}
+
+/// A schema, which is probably a version of `subject`.
+pub(super) fn schema_url(id: impl Display, subject: &str) -> Link {
+    link("/schemas")
+        .part(&id.to_string())
+        .with("subject", subject)
+}
+
+/// A name, or a dash in place of an empty one.
+pub(super) fn name_or_dash(text: &str) -> Markup {
+    html! { @if text.is_empty() { "–" } @else { (name(text)) } }
 }
 
 /// A line of a definition list.
-pub(super) fn fact(title: &'static str, html: &mut Html, write: impl FnOnce(&mut Html)) {
-    html.markup("<div><dt>").markup(title).markup("</dt><dd>");
-    write(html);
-    html.markup("</dd></div>");
+pub(super) fn fact(title: &str, value: &str) -> Markup {
+    html! { div { dt { (title) } dd { (value) } } }
+}
+
+/// A figure with its title, and what explains it.
+pub(super) fn tile(title: &str, value: &str, more: &Markup) -> Markup {
+    html! { div { h2 { (title) } strong { (value) } (more) } }
 }
 
 #[cfg(test)]
@@ -147,11 +132,7 @@ mod tests {
 
     #[test]
     fn every_group_id_has_a_link_that_browsers_keep() {
-        let link = |id| {
-            let mut html = Html::default();
-            group_link(id, &mut html);
-            html.finish()
-        };
+        let link = |id| group_link(id).into_string();
         assert_eq!(link("a/b"), "<a href=\"/groups/a%2Fb\"><bdi>a/b</bdi></a>");
         assert!(link("..").starts_with("<a href=\"/groups/?id=..\">"));
         assert!(link("").starts_with("<a href=\"/groups/?id=\">(empty id)"));

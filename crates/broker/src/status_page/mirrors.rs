@@ -1,10 +1,11 @@
 //! The tile of the first page for a cluster with mirrors.
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_mirror::OttlaMirrorResponse;
 use ottla_protocol::declared::ottla_status::MirrorStatus;
 
 use super::figure::Figure;
-use super::html::Html;
+use super::layout;
 use super::reports::Reports;
 use super::units::{counted, duration, to_i64};
 use crate::mirror::report::{COPYING, Lag};
@@ -25,11 +26,11 @@ pub(super) fn status(report: &OttlaMirrorResponse) -> MirrorStatus {
     }
 }
 
-/// Write the tile, if a broker knows of a mirror.
-pub(super) fn tile(reports: &Reports, html: &mut Html) {
+/// The tile, if a broker knows of a mirror.
+pub(super) fn tile(reports: &Reports) -> Markup {
     let parts: Vec<_> = reports.nodes().map(|(_, node)| &node.mirrors).collect();
     let Some(partitions @ 1..) = parts.iter().map(|it| it.partitions).max() else {
-        return;
+        return html! {};
     };
     let copying = parts
         .iter()
@@ -42,14 +43,17 @@ pub(super) fn tile(reports: &Reports, html: &mut Html) {
     };
     let records = figure(parts.iter().map(|it| it.lag as f64).sum());
     let ms = figure(parts.iter().map(|it| it.lag_ms).max().unwrap_or(0) as f64);
-    html.markup("<div><h2>Lag of mirrors</h2><strong>")
-        .text(records.text(|it| counted(it as u64, "record", "records")))
-        .markup("</strong><figure><figcaption><span>")
-        .text(ms.text(|it| duration(it as i64)))
-        .markup(" behind</span><span>")
-        .text(format!(
-            "{copying} of {} copying",
-            counted(partitions as u64, "partition", "partitions")
-        ))
-        .markup("</span></figcaption></figure></div>");
+    let more = html! {
+        figure {
+            figcaption {
+                span { (ms.text(|it| duration(it as i64))) " behind" }
+                span { (copying) " of " (counted(partitions as u64, "partition", "partitions")) " copying" }
+            }
+        }
+    };
+    layout::tile(
+        "Lag of mirrors",
+        &records.text(|it| counted(it as u64, "record", "records")),
+        &more,
+    )
 }

@@ -1,10 +1,10 @@
 //! The tables of the brokers and of the voters, with links to the pages of the other nodes.
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::{HttpListener, NodeStatus};
 
 use super::figure::{UNKNOWN, number};
-use super::html::Html;
-use super::table::{self, Column, Row};
+use super::table::{self, Column, cells};
 use super::units::{bytes, bytes_per_second, count};
 use crate::cluster_health::{Controllers, Standing, Voter};
 use crate::config::Endpoint;
@@ -86,41 +86,34 @@ fn link(own: Option<&BrokerRow>, other: &BrokerRow) -> Link {
     }
 }
 
-/// Write the table of the brokers, as node `own` shows it.
-pub(super) fn brokers(rows: &[BrokerRow], own: i32, html: &mut Html) {
+/// The table of the brokers, as node `own` shows it.
+pub(super) fn brokers(rows: &[BrokerRow], own: i32) -> Markup {
     let this = rows.iter().find(|row| row.id == own);
-    html.markup("<section id=\"brokers\"><h2>Brokers</h2>");
-    table::open(BROKERS, None, html);
-    for row in rows {
-        let reported = |text: &dyn Fn(&NodeStatus) -> String| match &row.reported {
-            Some(reported) => text(reported),
-            None => UNKNOWN.to_owned(),
+    let row = |row: &BrokerRow| {
+        let reported = |text: &dyn Fn(&NodeStatus) -> String| {
+            row.reported.as_ref().map_or(UNKNOWN.to_owned(), text)
         };
         let is_well = matches!(row.standing, Standing::Running | Standing::Cordoned);
-        Row::new(BROKERS, html)
-            .value(&row.id.to_string())
-            .value(&(row.address.as_ref()).map_or(UNKNOWN.to_owned(), Endpoint::to_string))
-            .cell(|html| state(row.standing.word(), is_well, html))
-            .value(&count(row.counts[0] as u64))
-            .value(&count(row.counts[1] as u64))
-            .value(&reported(&|node| bytes_per_second(node.traffic.bytes_in)))
-            .value(&reported(&|node| bytes_per_second(node.traffic.bytes_out)))
-            .value(&reported(&free_space))
-            .cell(|html| {
-                match link(this, row) {
-                    _ if row.id == own => html.markup("this one"),
-                    Link::Url(url) => (html.markup("<a href=\"").text(url))
-                        .markup("\">node ")
-                        .text(row.id)
-                        .markup("</a>"),
-                    Link::OnItsMachine(at) => html.text(at).markup(" on its machine"),
-                    Link::TurnedOff => html.markup("turned off"),
-                    Link::Unknown => html.markup(UNKNOWN),
-                };
-            });
-    }
-    table::close(html);
-    html.markup("</section>");
+        let page = match link(this, row) {
+            _ if row.id == own => html! { "this one" },
+            Link::Url(url) => html! { a href=(url) { "node " (row.id) } },
+            Link::OnItsMachine(at) => html! { (at) " on its machine" },
+            Link::TurnedOff => html! { "turned off" },
+            Link::Unknown => html! { (UNKNOWN) },
+        };
+        cells![
+            row.id,
+            (row.address.as_ref()).map_or(UNKNOWN.to_owned(), Endpoint::to_string),
+            state(row.standing.word(), is_well),
+            count(row.counts[0] as u64),
+            count(row.counts[1] as u64),
+            reported(&|node| bytes_per_second(node.traffic.bytes_in)),
+            reported(&|node| bytes_per_second(node.traffic.bytes_out)),
+            reported(&free_space),
+            page,
+        ]
+    };
+    html! { section #brokers { h2 { "Brokers" } (table::of(BROKERS, None, rows.iter().map(row))) } }
 }
 
 /// The free space of each data directory.
@@ -132,30 +125,29 @@ fn free_space(node: &NodeStatus) -> String {
     spaces.collect::<Vec<_>>().join(", ")
 }
 
-/// Write the table of the voters.
-pub(super) fn voters(controllers: &Controllers, html: &mut Html) {
-    html.markup("<section id=\"voters\"><h2>Voters</h2>");
-    let Controllers::Active(voters) = controllers else {
-        html.markup("<p>The voters are unknown, because no active controller has described them.</p></section>");
-        return;
+pub(super) fn voters(controllers: &Controllers) -> Markup {
+    let row = |voter: &Voter| {
+        cells![
+            voter.id,
+            voter.address.as_deref().unwrap_or(UNKNOWN),
+            state(voter.word(), !voter.is_behind),
+            number(voter.lag.unwrap_or(-1)),
+        ]
     };
-    table::open(VOTERS, None, html);
-    for voter in voters {
-        Row::new(VOTERS, html)
-            .value(&voter.id.to_string())
-            .value(voter.address.as_deref().unwrap_or(UNKNOWN))
-            .cell(|html| state(voter.word(), !voter.is_behind, html))
-            .value(&number(voter.lag.unwrap_or(-1)));
+    html! {
+        section #voters {
+            h2 { "Voters" }
+            @if let Controllers::Active(voters) = controllers {
+                (table::of(VOTERS, None, voters.iter().map(row)))
+            } @else {
+                p { "The voters are unknown, because no active controller has described them." }
+            }
+        }
     }
-    table::close(html);
-    html.markup("</section>");
 }
 
-fn state(word: &'static str, is_well: bool, html: &mut Html) {
-    match is_well {
-        true => html.markup(word),
-        false => (html.markup("<span class=\"tag warning\">").markup(word)).markup("</span>"),
-    };
+fn state(word: &str, is_well: bool) -> Markup {
+    html! { @if is_well { (word) } @else { span.tag.warning { (word) } } }
 }
 
 #[cfg(test)]

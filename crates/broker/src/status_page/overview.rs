@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::{
     ClientStatus, DirectoryStatus, GroupStatus, OttlaStatusRequest,
 };
@@ -11,7 +12,7 @@ use ottla_protocol::ids::BrokerId;
 use super::cluster::Cluster;
 use super::events::Events;
 use super::figure::Figure;
-use super::html::Html;
+use super::layout::tile;
 use super::nodes::{self, BrokerRow};
 use super::reports::Reports;
 use super::topics::{self, TopicRow};
@@ -22,6 +23,7 @@ use super::{clients, group_troubles, groups, mirrors, remote_tier};
 use crate::cluster_health::{ClusterState, Controllers, Impact, replica_counts};
 use crate::config::Endpoint;
 use crate::coordinator::group::partition_for;
+use crate::telemetry::http::html::link;
 use crate::telemetry::problem::{Problems, Purpose};
 
 /// Number of topics, groups and clients that are shown.
@@ -171,143 +173,107 @@ fn add_brokers(
     rows.collect()
 }
 
-/// Write the page.
-pub(super) fn page(overview: &Overview, html: &mut Html) {
-    let reports = &overview.reports;
-    html.markup("<div id=\"overview\" data-live>");
-    verdict::write(&overview.impact, &overview.verdict, html);
-    html.markup("<section class=\"tiles\">");
-    reports.traffic().tiles(html);
-    // In a cluster, the disks are in the table of the brokers.
-    if overview.brokers.is_empty() {
-        let directories = reports.nodes().flat_map(|(_, node)| &node.directories);
-        directories.for_each(|directory| disk(directory, html));
-    }
-    mirrors::tile(reports, html);
-    remote_tier::tile(reports, overview.size.is_complete, html);
-    html.markup("</section>");
-    if overview.topics.1 == 0 {
-        first_topic(overview.address, html);
-    } else {
-        totals(overview, html);
-    }
-    overview.usage.troubled(html);
-    overview.events.section(html);
-    if !overview.brokers.is_empty() {
-        nodes::brokers(&overview.brokers, overview.own_id, html);
-        nodes::voters(&overview.controllers, html);
-    }
-    let groups = &overview.groups;
-    section("Consumer groups", "/groups", groups, html, |rows, html| {
-        groups::table(groups::COLUMNS, rows, None, html);
-    });
-    match groups.1 {
-        0 if overview.has_all_groups => first_group(overview, html),
-        0 => _ = html.markup("<p>The coordinators that have answered have no groups.</p>"),
-        _ => {}
-    }
-    if overview.topics.1 > 0 {
-        section("Topics", "/topics", &overview.topics, html, |rows, html| {
-            topics::table(rows, None, html);
-        });
-    }
-    overview.usage.busiest(html);
-    let clients = &overview.clients;
-    section(
-        "Connections",
-        "/clients/connections",
+pub(super) fn page(overview: &Overview) -> Markup {
+    let Overview {
+        reports,
+        topics,
+        groups,
         clients,
-        html,
-        |rows, html| {
-            clients::table(rows, None, html);
-        },
-    );
-    if clients.1 == 0 {
-        clients::none(reports.is_complete(), html);
+        ..
+    } = overview;
+    html! {
+        div #overview data-live {
+            (verdict::summary(&overview.impact, &overview.verdict))
+            section.tiles {
+                (reports.traffic().tiles())
+                // In a cluster, the disks are in the table of the brokers.
+                @if overview.brokers.is_empty() {
+                    @for directory in reports.nodes().flat_map(|(_, node)| &node.directories) {
+                        @if directory.free >= 0 { (disk(directory)) }
+                    }
+                }
+                (mirrors::tile(reports))
+                (remote_tier::tile(reports, overview.size.is_complete))
+            }
+            @if topics.1 == 0 { (first_topic(overview.address)) } @else { (totals(overview)) }
+            (overview.usage.troubled())
+            (overview.events.section())
+            @if !overview.brokers.is_empty() {
+                (nodes::brokers(&overview.brokers, overview.own_id))
+                (nodes::voters(&overview.controllers))
+            }
+            (section("Consumer groups", "/groups", groups, |rows| groups::table(groups::COLUMNS, rows, None)))
+            @if groups.1 == 0 && overview.has_all_groups {
+                (first_group(overview))
+            } @else if groups.1 == 0 {
+                p { "The coordinators that have answered have no groups." }
+            }
+            @if topics.1 > 0 { (section("Topics", "/topics", topics, |rows| topics::table(rows, None))) }
+            (overview.usage.busiest())
+            (section("Connections", "/clients/connections", clients, |rows| clients::table(rows, None)))
+            @if clients.1 == 0 { (clients::none(reports.is_complete())) }
+        }
     }
-    html.markup("</div>");
 }
 
-fn totals(overview: &Overview, html: &mut Html) {
-    let partitions = overview.partitions as u64;
-    html.markup("<p class=\"note\">")
-        .text(counted(overview.topics.1 as u64, "topic", "topics"))
-        .markup(" with ")
-        .text(counted(partitions, "partition", "partitions"));
-    match overview.size == Figure::default() {
-        true => html.markup(" of unknown size</p>"),
-        false => (html.markup(" and ").text(overview.size.text(bytes))).markup(" of records</p>"),
+fn totals(overview: &Overview) -> Markup {
+    html! {
+        p.note {
+            (counted(overview.topics.1 as u64, "topic", "topics")) " with "
+            (counted(overview.partitions as u64, "partition", "partitions"))
+            @if overview.size == Figure::default() {
+                " of unknown size"
+            } @else {
+                " and " (overview.size.text(bytes)) " of records"
+            }
+        }
+    }
+}
+
+fn disk(directory: &DirectoryStatus) -> Markup {
+    let (free, total) = (directory.free as f64, directory.total as f64);
+    let used = 100.0 * (1.0 - free / total.max(1.0));
+    let bar = html! {
+        figure {
+            svg.bar role="img" preserveAspectRatio="none" viewBox="0 0 100 1" aria-label=(format!("{used:.0} % used")) {
+                rect width=(format!("{used:.1}")) height="1" {}
+            }
+            figcaption { span { (directory.path) } span { "of " (bytes(total)) } }
+        }
     };
+    tile("Disk", &format!("{} free", bytes(free)), &bar)
 }
 
-fn disk(directory: &DirectoryStatus, html: &mut Html) {
-    let (free, total) = (directory.free, directory.total);
-    if free < 0 {
-        return;
-    }
-    let used = 100.0 * (1.0 - free as f64 / total.max(1) as f64);
-    html.markup("<div><h2>Disk</h2><strong>")
-        .text(bytes(free as f64))
-        .markup(" free</strong><figure><svg class=\"bar\" role=\"img\" preserveAspectRatio=\"none\" viewBox=\"0 0 100 1\" aria-label=\"")
-        .text(format_args!("{used:.0} % used"))
-        .markup("\"><rect width=\"")
-        .text(format_args!("{used:.1}"))
-        .markup("\" height=\"1\"/></svg><figcaption><span>")
-        .text(&directory.path)
-        .markup("</span><span>of ")
-        .text(bytes(total as f64))
-        .markup("</span></figcaption></figure></div>");
-}
-
-/// The head of a table with the most important rows, and a link to all. No table if there are none.
+/// A table with the most important rows, and a link to all. No table if there are none.
 fn section<T>(
-    title: &'static str,
+    title: &str,
     path: &'static str,
     (rows, all): &(Vec<T>, usize),
-    html: &mut Html,
-    table: impl FnOnce(&[T], &mut Html),
-) {
-    html.markup("<h2>").markup(title);
-    if *all > rows.len() {
-        html.markup(" <a href=\"")
-            .markup(path)
-            .markup("\">all ")
-            .text(count(*all as u64))
-            .markup("</a>");
-    }
-    html.markup("</h2>");
-    if !rows.is_empty() {
-        table(rows, html);
+    table: impl FnOnce(&[T]) -> Markup,
+) -> Markup {
+    html! {
+        h2 { (title) @if *all > rows.len() { " " a href=(link(path)) { "all " (count(*all as u64)) } } }
+        @if !rows.is_empty() { (table(rows)) }
     }
 }
 
 /// What to do first. Without `address`, clients need settings that the page does not know.
-fn first_topic(address: Option<SocketAddr>, html: &mut Html) {
-    html.markup(
-        "<h2>Topics</h2><p>There are no topics yet. A topic is created by its first record",
-    );
-    match address {
-        Some(address) => {
-            html.markup(":</p><pre>echo hello | ottla produce greetings -b ")
-                .text(address)
-                .markup("</pre>");
-        }
-        None => _ = html.markup(".</p>"),
+fn first_topic(address: Option<SocketAddr>) -> Markup {
+    html! {
+        h2 { "Topics" }
+        p { "There are no topics yet. A topic is created by its first record" @if address.is_some() { ":" } @else { "." } }
+        @if let Some(address) = address { pre { "echo hello | ottla produce greetings -b " (address) } }
     }
 }
 
-fn first_group(overview: &Overview, html: &mut Html) {
-    html.markup("<p>There are no consumer groups yet. Their lag will be shown here.");
+fn first_group(overview: &Overview) -> Markup {
     let mut topics = overview.topics.0.iter().filter(|topic| !topic.is_internal);
     let topic = topics.next().map_or("greetings", |topic| &*topic.name);
-    match overview.address {
-        Some(address) => {
-            html.markup(" To read as the group <em>readers</em>:</p><pre>ottla consume ")
-                .text(topic)
-                .markup(" --group readers -b ")
-                .text(address)
-                .markup("</pre>");
+    html! {
+        p {
+            "There are no consumer groups yet. Their lag will be shown here."
+            @if overview.address.is_some() { " To read as the group " em { "readers" } ":" }
         }
-        None => _ = html.markup("</p>"),
+        @if let Some(address) = overview.address { pre { "ottla consume " (topic) " --group readers -b " (address) } }
     }
 }

@@ -7,12 +7,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use maud::{Markup, html};
 use ottla_protocol::ids::{LeaderEpoch, Offset, PartitionIndex};
 use ottla_storage::ReadError;
 use ottla_storage::fs::Source;
 
 use super::cluster::Cluster;
-use super::html::Html;
 use super::peers::Absence;
 use super::verdict::{self, Line};
 use crate::broker::Broker;
@@ -23,15 +23,16 @@ use crate::client::schema_registry::RegistryClient;
 use crate::config::BrokerConfig;
 use crate::partition::Partition;
 use crate::partition::topic::Topic;
+use crate::security::{Operation, Resource};
 use leaders::{Bounds, Leaders};
 use query::{MAX_PARTITIONS, Query};
 use scan::{Cursor, Direction, Fetch, MAX_TIME, Origin, Search};
-use view::{Note, Outcome};
+use view::{Note, Outcome, View};
 
 mod batch;
 mod excerpt;
 mod leaders;
-mod query;
+pub(super) mod query;
 mod scan;
 mod view;
 
@@ -52,35 +53,37 @@ pub(super) fn other_registry(config: &BrokerConfig) -> Option<Arc<dyn SchemaSour
     Some(Arc::new(client.ok()?.with_timeout(MAX_TIME / 2)))
 }
 
-/// Write the page. Returns whether what it is about exists.
-pub(super) fn page(cluster: &Cluster<'_>, topic: &Topic, query: &str, html: &mut Html) -> bool {
-    let query = Query::of(query);
-    if cluster.is_cut_off() {
-        verdict::list(&[Line::cut_off(cluster.own_id())], html);
-    }
-    view::heading(&topic.name, &query, html);
-    if topic.internal {
-        html.markup(
-            "<p>The records of internal topics are not shown. They hold the state of groups and transactions.</p>",
-        );
-        return false;
-    }
-    if query.offset.is_empty() {
-        view::form(&query, topic.partition_count(), html);
-    }
-    match read(cluster, topic, &query) {
-        Ok(outcome) if query.offset.is_empty() => {
-            view::list(&outcome, &query, &topic.name, html);
-            true
-        }
-        Ok(outcome) => view::single(&outcome, &query, &topic.name, html),
-        Err(reason) => {
-            html.markup("<p class=\"state\" role=\"alert\">")
-                .text(reason)
-                .markup("</p>");
-            true
-        }
-    }
+/// Why nobody sees the records of some topics here.
+const INTERNAL: &str =
+    "The records of internal topics are not shown. They hold the state of groups and transactions.";
+
+/// The page, and whether what it is about exists.
+pub(super) fn page(cluster: &Cluster<'_>, topic: &Topic, query: &str) -> (Markup, bool) {
+    let query = &Query::of(query);
+    let is_readable =
+        !topic.internal && cluster.allows(Operation::Read, Resource::Topic(&topic.name));
+    let view = View {
+        topic: &topic.name,
+        query,
+        has_actions: is_readable && cluster.visitor.is_some(),
+    };
+    let (records, is_found) = match is_readable.then(|| read(cluster, topic, query)) {
+        None if topic.internal => (html! { p { (INTERNAL) } }, false),
+        None => (
+            html! { p { "You need the permission Read on this topic." } },
+            false,
+        ),
+        Some(Ok(outcome)) if query.offset.is_empty() => (view.list(&outcome), true),
+        Some(Ok(outcome)) => view.single(&outcome),
+        Some(Err(reason)) => (html! { p.state role="alert" { (reason) } }, true),
+    };
+    let page = html! {
+        @if cluster.is_cut_off() { (verdict::list(&[Line::cut_off(cluster.own_id())])) }
+        (view.heading())
+        @if is_readable && query.offset.is_empty() { (view.form(topic.partition_count())) }
+        (records)
+    };
+    (page, is_found)
 }
 
 /// Find the records of one page.

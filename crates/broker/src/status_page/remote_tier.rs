@@ -2,11 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::TierStatus;
 use ottla_tiering::Tier;
 
 use super::figure::Figure;
-use super::html::Html;
+use super::layout;
 use super::reports::Reports;
 use super::units::{bytes, counted, to_i64};
 
@@ -27,28 +28,29 @@ pub(super) fn status(tier: &Tier) -> Option<TierStatus> {
     })
 }
 
-/// Write the tile, if a broker has a tier. `is_complete` says whether all leaders have reported.
-pub(super) fn tile(reports: &Reports, is_complete: bool, html: &mut Html) {
+/// The tile, if a broker has a tier. `is_complete` says whether all leaders have reported.
+pub(super) fn tile(reports: &Reports, is_complete: bool) -> Markup {
     let tiers = reports.nodes().filter_map(|(_, node)| node.tier.as_ref());
     let tiers: Vec<_> = tiers.collect();
     if tiers.is_empty() {
-        return;
+        return html! {};
     }
     let sum = |part: fn(&TierStatus) -> i64| Figure {
         known: tiers.iter().map(|tier| part(tier) as f64).sum(),
         is_complete,
     };
     let errors = |errors: f64| counted(errors as u64, "error", "errors");
-    html.markup("<div><h2>Remote tier</h2><strong>")
-        .text(sum(|tier| tier.size).text(bytes))
-        .markup("</strong><figure><figcaption><span>")
-        .text(sum(|tier| tier.upload_lag).text(bytes))
-        .markup(" to upload</span><span>")
-        .text(sum(|tier| tier.cached).text(bytes))
-        .markup(" cached</span><span>")
-        .text(sum(|tier| tier.errors).text(errors));
-    if !is_complete && tiers.iter().all(|tier| tier.errors == 0) {
-        html.markup(" errors");
-    }
-    html.markup("</span></figcaption></figure></div>");
+    let more = html! {
+        figure {
+            figcaption {
+                span { (sum(|tier| tier.upload_lag).text(bytes)) " to upload" }
+                span { (sum(|tier| tier.cached).text(bytes)) " cached" }
+                span {
+                    (sum(|tier| tier.errors).text(errors))
+                    @if !is_complete && tiers.iter().all(|tier| tier.errors == 0) { " errors" }
+                }
+            }
+        }
+    };
+    layout::tile("Remote tier", &sum(|tier| tier.size).text(bytes), &more)
 }

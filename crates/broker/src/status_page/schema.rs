@@ -1,17 +1,20 @@
-//! The page of a schema: `/schemas/ID?subject=NAME`. It shows the versions of the subject, and what each has changed.
+//! The page of a schema: `/schemas/ID?subject=NAME`, where the id can be `latest`.
+//! It shows the versions of the subject, and what each has changed.
 //!
 //! It asks through Confluent's API, so it works with this broker's registry and with any other.
 
+use maud::{Markup, html};
 use ottla_schema::{Code, Error};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::html::Html;
 use super::indent::indent;
-use super::layout::schema_link;
+use super::layout::schema_url;
 use super::url::parameter;
+use super::visitor::Visitor;
 use crate::client::schema_decoder::SchemaSource;
 use crate::client::schema_registry::{escaped, versions_path};
+use crate::telemetry::http::html::name;
 use diff::Edit;
 
 mod diff;
@@ -43,44 +46,46 @@ struct History {
     newer: usize,
 }
 
-/// Write the page. Returns false if the schema is known not to exist.
+/// The page, and false if the schema is known not to exist.
 pub(super) fn page(
     registry: Option<&dyn SchemaSource>,
+    visitor: Option<&Visitor>,
     id: &str,
     query: &str,
-    html: &mut Html,
-) -> bool {
+) -> (Markup, bool) {
     let subject = parameter(query, "subject").unwrap_or_default();
-    let no_registry = || Code::SchemaNotFound.because("this broker has no schema registry");
-    let history = registry
-        .ok_or_else(no_registry)
-        .and_then(|it| history(it, id, &subject));
-    let history = match history {
+    let check = |subject: &str| match visitor.is_none_or(|it| it.may_read_subject(subject)) {
+        true => Ok(()),
+        false => Err(Code::Forbidden.because("you may neither read nor write its topic")),
+    };
+    let find = || {
+        let registry = registry
+            .ok_or_else(|| Code::SchemaNotFound.because("this broker has no schema registry"))?;
+        check(&subject)?;
+        let history = history(registry, id, &subject)?;
+        check(&history.subject).map(|()| history)
+    };
+    let history = match find() {
         Ok(history) => history,
         Err(error) => {
-            html.markup("<h1>Schema ").name(id);
-            html.markup("</h1><p class=\"state\">It cannot be shown: ")
-                .text(&error)
-                .markup(".</p>");
-            return error.code == Code::Store;
+            let page = html! { h1 { "Schema " (name(id)) } p.state { "It cannot be shown: " (error) "." } };
+            return (page, error.code == Code::Store);
         }
     };
-    html.markup("<h1>").name(&history.subject).markup("</h1>");
-    for (index, version) in history.versions.iter().enumerate().rev() {
-        let before = index.checked_sub(1).map(|at| &history.versions[at]);
-        if before.is_some() || history.older == 0 {
-            write(version, before, &history, html);
+    let page = html! {
+        h1 { (name(&history.subject)) }
+        @for (index, version) in history.versions.iter().enumerate().rev() {
+            @let before = index.checked_sub(1).map(|at| &history.versions[at]);
+            @if before.is_some() || history.older == 0 { (article(version, before, &history)) }
         }
-    }
-    if history.older + history.newer > 0 {
-        html.markup("<p class=\"note\">")
-            .text(format_args!(
-                "There are {} older and {} newer versions. ",
-                history.older, history.newer
-            ))
-            .markup("Click a version to see those around it.</p>");
-    }
-    true
+        @if history.older + history.newer > 0 {
+            p.note {
+                "There are " (history.older) " older and " (history.newer) " newer versions. "
+                "Click a version to see those around it."
+            }
+        }
+    };
+    (page, true)
 }
 
 /// The versions around the schema `id`, of the subject `hint` if that has it.
@@ -89,6 +94,9 @@ fn history(registry: &dyn SchemaSource, id: &str, hint: &str) -> Result<History,
     let id = match (id.parse::<i32>(), id.parse::<Uuid>()) {
         (Ok(id), _) => i64::from(id),
         (_, Ok(guid)) => registry.look_up(&format!("/schemas/guids/{guid}/ids"))?[0]["id"]
+            .as_i64()
+            .ok_or_else(unknown)?,
+        _ if id == "latest" => registry.look_up(&format!("{}/latest", versions_path(hint)))?["id"]
             .as_i64()
             .ok_or_else(unknown)?,
         _ => return Err(unknown()),
@@ -142,72 +150,42 @@ fn history(registry: &dyn SchemaSource, id: &str, hint: &str) -> Result<History,
     })
 }
 
-fn write(version: &Version, before: Option<&Version>, history: &History, html: &mut Html) {
+fn article(version: &Version, before: Option<&Version>, history: &History) -> Markup {
     let is_wanted = version.number == history.wanted;
-    schema_link(
-        version.id,
-        &history.subject,
-        html.markup("<article class=\"record\"><p class=\"about\">"),
-    );
-    html.text(format_args!("Version {}", version.number))
-        .markup("</a> <span>")
-        .text(format_args!("schema {}", version.id))
-        .markup("</span> <span>")
-        .text(&version.format)
-        .markup("</span>")
-        .markup(if version.is_deleted {
-            " <span class=\"tag bad\">deleted</span>"
-        } else {
-            ""
-        })
-        .markup(if is_wanted {
-            " <span class=\"tag\">this schema</span></p>"
-        } else {
-            "</p>"
-        });
-    if let Some(before) = before {
-        html.markup("<p class=\"note\">")
-            .text(format_args!("Changes since version {}", before.number));
-        changes(
-            &diff::lines(&before.text, &version.text),
-            html.markup("</p>"),
-        );
+    html! {
+        article.record {
+            p.about {
+                a href=(schema_url(version.id, &history.subject)) { "Version " (version.number) }
+                " " span { "schema " (version.id) } " " span { (version.format) }
+                @if version.is_deleted { " " span.tag.bad { "deleted" } }
+                @if is_wanted { " " span.tag { "this schema" } }
+            }
+            @if let Some(before) = before {
+                p.note { "Changes since version " (before.number) }
+                (changes(&diff::lines(&before.text, &version.text)))
+            }
+            details open[is_wanted] { summary { "The whole schema" } pre { (version.text) } }
+        }
     }
-    html.markup(if is_wanted {
-        "<details open>"
-    } else {
-        "<details>"
-    });
-    html.markup("<summary>The whole schema</summary><pre>");
-    for line in version.text.lines() {
-        html.text(line.replace('\t', "    ")).markup("\n");
-    }
-    html.markup("</pre></details></article>");
 }
 
-fn changes(lines: &[(Edit, &str)], html: &mut Html) {
-    if lines.iter().all(|(edit, _)| *edit == Edit::Kept) {
-        html.markup("<p>The text is the same. Its references, rules or metadata may differ.</p>");
-        return;
+fn changes(lines: &[(Edit, &str)]) -> Markup {
+    let are_kept = |lines: &[(Edit, &str)]| lines.iter().all(|(edit, _)| *edit == Edit::Kept);
+    if are_kept(lines) {
+        return html! { p { "The text is the same. Its references, rules or metadata may differ." } };
     }
-    html.markup("<pre class=\"diff\">");
-    let mut is_skipping = false;
-    for (at, (edit, line)) in lines.iter().enumerate() {
-        let around = &lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)];
-        let was_skipping = std::mem::replace(
-            &mut is_skipping,
-            around.iter().all(|(edit, _)| *edit == Edit::Kept),
-        );
-        let (open, line, close) = match edit {
-            _ if is_skipping && was_skipping => continue,
-            _ if is_skipping => ("<span>  ", "…", "</span>"),
-            Edit::Kept => ("<span>  ", *line, "</span>"),
-            Edit::Removed => ("<del>- ", *line, "</del>"),
-            Edit::Added => ("<ins>+ ", *line, "</ins>"),
-        };
-        html.markup(open)
-            .text(line.replace('\t', "    "))
-            .markup(close);
+    let is_skipped =
+        |at: usize| are_kept(&lines[at.saturating_sub(CONTEXT)..lines.len().min(at + CONTEXT + 1)]);
+    html! {
+        pre.diff {
+            @for (at, (edit, line)) in lines.iter().enumerate() {
+                @match edit {
+                    Edit::Removed => { del { "- " (line) } }
+                    Edit::Added => { ins { "+ " (line) } }
+                    Edit::Kept if !is_skipped(at) => { span { "  " (line) } }
+                    Edit::Kept => { @if at == 0 || !is_skipped(at - 1) { span { "  …" } } }
+                }
+            }
+        }
     }
-    html.markup("</pre>");
 }

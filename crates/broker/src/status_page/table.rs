@@ -4,9 +4,11 @@
 
 use std::cmp::Ordering;
 
-use super::html::Html;
+use maud::{Markup, html};
+
 use super::units::count;
 use super::url::parameter;
+use crate::telemetry::http::html::{Link, link};
 
 /// Number of rows on a page.
 pub(super) const ROWS: usize = 100;
@@ -112,147 +114,107 @@ impl Listing {
     }
 
     /// The form with the filter. `what` names the rows.
-    pub(super) fn form<T>(&self, what: &'static str, columns: &[Column<T>], html: &mut Html) {
-        html.markup("<form role=\"search\"><label>Find <input type=\"search\" name=\"q\" value=\"")
-            .text(&self.filter)
-            .markup("\" placeholder=\"")
-            .text(what)
-            .markup("\" autocomplete=\"off\"></label> <label>sorted by <select name=\"sort\">");
-        for column in columns.iter().filter(|column| column.order.is_some()) {
-            let is_current = column.key == self.sort;
-            html.markup("<option value=\"");
-            if is_current && self.is_reversed {
-                html.markup("-");
+    pub(super) fn form<T>(&self, what: &str, columns: &[Column<T>]) -> Markup {
+        html! {
+            form role="search" {
+                label { "Find " input type="search" name="q" value=(self.filter) placeholder=(what) autocomplete="off"; }
+                @if !columns.is_empty() {
+                    " " label {
+                        "sorted by "
+                        select name="sort" {
+                            @for column in columns.iter().filter(|column| column.order.is_some()) {
+                                @let is_current = column.key == self.sort;
+                                option value=(sort_key(column.key, is_current && self.is_reversed)) selected[is_current] {
+                                    (column.title.to_lowercase())
+                                }
+                            }
+                        }
+                    }
+                }
+                " " button { "Show" }
             }
-            html.text(column.key)
-                .markup("\"")
-                .markup(if is_current { " selected>" } else { ">" })
-                .text(column.title.to_lowercase())
-                .markup("</option>");
         }
-        html.markup("</select></label> <button>Show</button></form>");
     }
 
-    /// Append the query string for another order or page.
-    fn query(&self, sort: &str, is_reversed: bool, from: usize, html: &mut Html) {
-        html.markup("?q=")
-            .url_part(&self.filter)
-            .markup("&amp;sort=");
-        if is_reversed {
-            html.markup("-");
-        }
-        html.url_part(sort);
+    /// The same list in another order, or another page of it.
+    fn url(&self, sort: &str, is_reversed: bool, from: usize) -> Link {
+        let url = link("")
+            .with("q", &self.filter)
+            .with("sort", sort_key(sort, is_reversed));
         if from > 0 {
-            html.markup("&amp;from=").text(from);
+            url.with("from", from)
+        } else {
+            url
         }
     }
 }
 
-/// Open a table. With a `listing`, the titles are links that sort it.
-pub(super) fn open<T>(columns: &[Column<T>], listing: Option<&Listing>, html: &mut Html) {
-    html.markup("<table><thead><tr>");
-    for column in columns {
-        let current = listing.filter(|listing| listing.sort == column.key);
-        html.markup("<th scope=\"col\"");
-        if column.is_number {
-            html.markup(" class=\"number\"");
-        }
-        if let Some(current) = current {
-            // Numbers are first sorted from the largest.
-            let is_ascending = current.is_reversed == column.is_number;
-            html.markup(match is_ascending {
-                true => " aria-sort=\"ascending\"",
-                false => " aria-sort=\"descending\"",
-            });
-        }
-        html.markup(">");
-        match listing.filter(|_| column.order.is_some()) {
-            Some(listing) => {
-                let is_reversed = current.is_some_and(|current| !current.is_reversed);
-                html.markup("<a href=\"");
-                listing.query(column.key, is_reversed, 0, html);
-                html.markup("\">").text(column.title).markup("</a>");
+fn sort_key(column: &str, is_reversed: bool) -> String {
+    format!("{}{column}", if is_reversed { "-" } else { "" })
+}
+
+/// The cells of a row, from text and markup.
+macro_rules! cells {
+    ($($cell:expr),* $(,)?) => {
+        vec![$(maud::Render::render(&$cell)),*]
+    };
+}
+pub(super) use cells;
+
+/// A table. With a `listing`, the titles are links that sort it. Cells beyond the last column are left out.
+pub(super) fn of<T>(
+    columns: &[Column<T>],
+    listing: Option<&Listing>,
+    rows: impl Iterator<Item = Vec<Markup>>,
+) -> Markup {
+    html! {
+        table {
+            thead { tr { @for column in columns { (title(column, listing)) } } }
+            tbody {
+                @for row in rows {
+                    tr {
+                        @for (column, cell) in columns.iter().zip(row) {
+                            td data-title=(column.title) class=[column.is_number.then_some("number")] { (cell) }
+                        }
+                    }
+                }
             }
-            None => _ = html.text(column.title),
-        }
-        html.markup("</th>");
-    }
-    html.markup("</tr></thead><tbody>");
-}
-
-/// Close a table.
-pub(super) fn close(html: &mut Html) {
-    html.markup("</tbody></table>");
-}
-
-/// A row of a table. Cells are written in the order of the columns.
-pub(super) struct Row<'a, T: 'static> {
-    columns: std::slice::Iter<'a, Column<T>>,
-    html: &'a mut Html,
-}
-
-impl<'a, T> Row<'a, T> {
-    /// Begin a row.
-    pub(super) fn new(columns: &'a [Column<T>], html: &'a mut Html) -> Self {
-        html.markup("<tr>");
-        Self {
-            columns: columns.iter(),
-            html,
         }
     }
-
-    /// Write the next cell.
-    pub(super) fn cell(&mut self, write: impl FnOnce(&mut Html)) -> &mut Self {
-        if let Some(column) = self.columns.next() {
-            self.html
-                .markup("<td data-title=\"")
-                .text(column.title)
-                .markup(match column.is_number {
-                    true => "\" class=\"number\">",
-                    false => "\">",
-                });
-            write(self.html);
-            self.html.markup("</td>");
-        }
-        self
-    }
-
-    /// Write the next cell with plain text.
-    pub(super) fn value(&mut self, text: &str) -> &mut Self {
-        self.cell(|html| _ = html.text(text))
-    }
 }
 
-impl<T> Drop for Row<'_, T> {
-    fn drop(&mut self) {
-        self.html.markup("</tr>");
+fn title<T>(column: &Column<T>, listing: Option<&Listing>) -> Markup {
+    let current = listing.filter(|listing| listing.sort == column.key);
+    // Numbers are first sorted from the largest.
+    let order = current.map(|current| match current.is_reversed == column.is_number {
+        true => "ascending",
+        false => "descending",
+    });
+    let reverses = current.is_some_and(|current| !current.is_reversed);
+    html! {
+        th scope="col" class=[column.is_number.then_some("number")] aria-sort=[order] {
+            @match listing.filter(|_| column.order.is_some()) {
+                Some(listing) => { a href=(listing.url(column.key, reverses, 0)) { (column.title) } }
+                None => { (column.title) }
+            }
+        }
     }
 }
 
 impl<T> Selection<T> {
     /// Which rows these are, with links to the others if there are any.
-    pub(super) fn pages(&self, listing: &Listing, html: &mut Html) {
-        if self.matching <= self.rows.len() {
-            return;
+    pub(super) fn pages(&self, listing: &Listing) -> Markup {
+        let end = self.from + self.rows.len();
+        let page = |from| listing.url(&listing.sort, listing.is_reversed, from);
+        html! {
+            @if self.matching > self.rows.len() {
+                p.pages {
+                    (count(self.from as u64 + 1)) "–" (count(end as u64)) " of " (count(self.matching as u64))
+                    @if self.from > 0 { " · " a href=(page(self.from.saturating_sub(ROWS))) { "previous" } }
+                    @if end < self.matching { " · " a href=(page(end)) { "next" } }
+                }
+            }
         }
-        html.markup("<p class=\"pages\">")
-            .text(count(self.from as u64 + 1))
-            .markup("–")
-            .text(count((self.from + self.rows.len()) as u64))
-            .markup(" of ")
-            .text(count(self.matching as u64));
-        let mut link = |from, title: &'static str| {
-            html.markup(" · <a href=\"");
-            listing.query(&listing.sort, listing.is_reversed, from, html);
-            html.markup("\">").markup(title).markup("</a>");
-        };
-        if self.from > 0 {
-            link(self.from.saturating_sub(ROWS), "previous");
-        }
-        if self.from + self.rows.len() < self.matching {
-            link(self.from + ROWS, "next");
-        }
-        html.markup("</p>");
     }
 }
 
@@ -269,10 +231,8 @@ mod tests {
         let rows = (0..250).map(|row| (row, "x")).collect();
         let listing = Listing::of(query);
         let selection = listing.select(rows, COLUMNS);
-        let mut html = Html::default();
-        selection.pages(&listing, &mut html);
         let rows = selection.rows.iter().map(|(row, _)| *row);
-        (rows.collect(), html.finish())
+        (rows.collect(), selection.pages(&listing).into_string())
     }
 
     #[test]
@@ -293,11 +253,8 @@ mod tests {
 
     #[test]
     fn a_title_sorts_and_then_reverses() {
-        let title = |query| {
-            let mut html = Html::default();
-            open(COLUMNS, Some(&Listing::of(query)), &mut html);
-            html.finish()
-        };
+        let title =
+            |query| of(COLUMNS, Some(&Listing::of(query)), std::iter::empty()).into_string();
         assert!(title("").contains("<a href=\"?q=&amp;sort=size\">Size</a>"));
         let sorted = title("sort=size");
         assert!(

@@ -1,16 +1,17 @@
 //! The page of a topic: its traffic, partitions, settings, clients and groups.
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::{GroupStatus, PartitionStatus};
 
 use super::figure::{Figure, number};
 use super::groups;
-use super::html::Html;
-use super::layout::fact;
-use super::table::{self, Column, Listing, Row};
+use super::layout::{fact, heading, records_url};
+use super::table::{self, Column, Listing, cells};
 use super::topics::TopicRow;
 use super::units::{bytes, bytes_per_second, count, per_second};
 use super::usage::Usage;
 use crate::cluster_health::PartitionState;
+use crate::telemetry::http::html::name;
 
 /// A topic with everything that its page shows.
 #[derive(Clone, Debug)]
@@ -59,125 +60,95 @@ pub(super) fn is_offline(known: &PartitionState, reported: Option<&PartitionStat
     known.leader < 0 || reported.is_some_and(|reported| reported.is_offline)
 }
 
-/// Write the page. On a single node every partition has the same replica, so only `is_cluster` shows them.
+/// On a single node every partition has the same replica, so only `is_cluster` shows them.
 pub(super) fn page(
     topic: TopicDetails,
     usage: &Usage,
     listing: &Listing,
     is_cluster: bool,
-    html: &mut Html,
-) {
+    actions: &Markup,
+) -> Markup {
     let row = &topic.row;
-    html.markup("<div class=\"title\"><h1>")
-        .name(&row.name)
-        .markup("</h1>");
-    if !row.is_internal {
-        records_link(&row.name, html.markup("<a class=\"button\" href=\""));
-        html.markup("\">Show records</a>");
-    }
-    html.markup("</div><section id=\"facts\" data-live>");
-    if let Some(traffic) = &row.traffic {
-        traffic.tiles(html.markup("<div class=\"tiles\">"));
-        html.markup("</div>");
-    }
-    html.markup("<dl>");
-    if let Some(traffic) = &row.traffic {
-        fact("Records in", html, |html| {
-            html.text(traffic.rate(|it| it.records_in).text(per_second));
-        });
-    }
-    fact("Size", html, |html| _ = html.text(row.size.text(bytes)));
-    fact("Kept", html, |html| _ = html.text(row.retention.text()));
-    for (key, value) in &topic.configs {
-        html.markup("<div><dt>")
-            .text(key)
-            .markup("</dt><dd>")
-            .text(value)
-            .markup("</dd></div>");
-    }
-    html.markup("</dl>");
-    if let Some(text) = &topic.expired_records {
-        html.markup("<p class=\"note\">").text(text).markup("</p>");
-    }
     let (rates, partitions) = (usage.rates.as_ref(), topic.partitions.len());
-    if let Some(text) = rates.and_then(|rates| rates.explain_hot(partitions)) {
-        html.markup("<p><span class=\"tag warning\">hot</span> ")
-            .text(text)
-            .markup("</p>");
-    }
     let hot = rates.map(|rates| rates.hot(partitions)).unwrap_or_default();
-    usage.of_topic(&row.name, html.markup("</section>"));
-    html.markup("<section id=\"groups\" data-live><h2>Consumer groups</h2>");
-    match topic.groups.is_empty() {
-        false => groups::table(groups::OF_TOPIC, &topic.groups, None, html),
-        true if topic.has_all_groups => {
-            html.markup("<p>No consumer group has committed an offset in this topic. Share groups are not shown.</p>");
-        }
-        true => _ = html.markup("<p>None of the groups that are known reads this topic.</p>"),
-    }
-    html.markup("</section><section id=\"rows\" data-live><h2>")
-        .text(count(topic.partitions.len() as u64))
-        .markup(match topic.partitions.len() {
-            1 => " partition</h2>",
-            _ => " partitions</h2>",
-        });
     let columns = &COLUMNS[..COLUMNS.len() - usize::from(!is_cluster)];
     let selection = listing.select(topic.partitions, columns);
-    table::open(columns, Some(listing), html);
-    for PartitionRow {
-        known,
-        reported,
-        rate_in,
-    } in &selection.rows
-    {
-        Row::new(columns, html)
-            .cell(|html| {
-                if row.is_internal {
-                    html.text(known.index);
-                } else {
-                    records_link(&row.name, html.markup("<a title=\"its records\" href=\""));
-                    html.markup("?partition=").text(known.index);
-                    html.markup("\">").text(known.index).markup("</a>");
+    let rows = selection
+        .rows
+        .iter()
+        .map(|it| partition(row, it, hot.contains(&it.known.index)));
+    let actions = html! {
+        @if !row.is_internal { a.button href=(records_url(&row.name)) { "Show records" } (actions) }
+    };
+    html! {
+        (heading(name(&row.name), &actions))
+        section #facts data-live {
+            @if let Some(traffic) = &row.traffic { div.tiles { (traffic.tiles()) } }
+            dl {
+                @if let Some(traffic) = &row.traffic {
+                    (fact("Records in", &traffic.rate(|it| it.records_in).text(per_second)))
                 }
-                if is_offline(known, Some(reported)) {
-                    html.markup(" <span class=\"urgent\">offline</span>");
-                }
-                if hot.contains(&known.index) {
-                    html.markup(" <span class=\"tag warning\">hot</span>");
-                }
-            })
-            .value(&number(reported.start))
-            .value(&number(reported.end))
-            .value(&number(reported.records))
-            .value(&Figure::of(reported.size).text(bytes))
-            .value(&rate_in.map_or("unknown".to_owned(), bytes_per_second))
-            .cell(|html| replicas(known, html));
+                (fact("Size", &row.size.text(bytes)))
+                (fact("Kept", &row.retention_text()))
+                @for (key, value) in &topic.configs { (fact(key, value)) }
+            }
+            @if let Some(text) = &topic.expired_records { p.note { (text) } }
+            @if let Some(text) = rates.and_then(|rates| rates.explain_hot(partitions)) {
+                p { span.tag.warning { "hot" } " " (text) }
+            }
+        }
+        (usage.of_topic(&row.name))
+        section #groups data-live {
+            h2 { "Consumer groups" }
+            @if !topic.groups.is_empty() {
+                (groups::table(groups::OF_TOPIC, &topic.groups, None))
+            } @else if topic.has_all_groups {
+                p { "No consumer group has committed an offset in this topic. Share groups are not shown." }
+            } @else {
+                p { "None of the groups that are known reads this topic." }
+            }
+        }
+        section #rows data-live {
+            h2 { (count(partitions as u64)) @if partitions == 1 { " partition" } @else { " partitions" } }
+            (table::of(columns, Some(listing), rows))
+            (selection.pages(listing))
+        }
     }
-    table::close(html);
-    selection.pages(listing, html);
-    html.markup("</section>");
 }
 
-/// Write the address of the records of a topic.
-fn records_link(topic: &str, html: &mut Html) {
-    html.markup("/topics/").url_part(topic).markup("/records");
+fn partition(topic: &TopicRow, row: &PartitionRow, is_hot: bool) -> Vec<Markup> {
+    let (known, reported) = (&row.known, &row.reported);
+    cells![
+        html! {
+            @if topic.is_internal {
+                (known.index)
+            } @else {
+                a title="its records" href=(records_url(&topic.name).with("partition", known.index)) { (known.index) }
+            }
+            @if is_offline(known, Some(reported)) { " " span.urgent { "offline" } }
+            @if is_hot { " " span.tag.warning { "hot" } }
+        },
+        number(reported.start),
+        number(reported.end),
+        number(reported.records),
+        Figure::of(reported.size).text(bytes),
+        row.rate_in.map_or("unknown".to_owned(), bytes_per_second),
+        replicas(known),
+    ]
 }
 
 /// The node ids of all replicas, with the leader and those that are not in sync marked.
-fn replicas(known: &PartitionState, html: &mut Html) {
-    for replica in &known.replicas {
-        match known.in_sync.contains(replica) {
-            true if known.leader == *replica => {
-                html.markup("<strong title=\"leader\">")
-                    .text(replica)
-                    .markup("</strong> ");
+fn replicas(known: &PartitionState) -> Markup {
+    html! {
+        @for replica in &known.replicas {
+            @if !known.in_sync.contains(replica) {
+                span.urgent { (replica) " behind" }
+            } @else if known.leader == *replica {
+                strong title="leader" { (replica) }
+            } @else {
+                (replica)
             }
-            true => _ = html.text(replica).markup(" "),
-            false => {
-                html.markup("<span class=\"urgent\">")
-                    .text(replica)
-                    .markup(" behind</span> ");
-            }
+            " "
         }
     }
 }

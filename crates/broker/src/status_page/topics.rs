@@ -2,13 +2,13 @@
 
 use std::cmp::Ordering;
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::TrafficStatus;
 
 use super::curve;
-use super::figure::{Figure, Traffic};
-use super::html::Html;
-use super::layout::topic_link;
-use super::table::{self, Column, Listing, Row, Selection};
+use super::figure::{Figure, Traffic, UNKNOWN};
+use super::layout::{heading, topic_link};
+use super::table::{self, Column, Listing, Selection, cells};
 use super::units::{bytes, bytes_per_second, count, counted, exact_duration, per_second};
 
 /// A topic in the list.
@@ -24,10 +24,16 @@ pub(super) struct TopicRow {
     pub(super) offline: usize,
     /// Size on the disks of the leaders, bytes.
     pub(super) size: Figure,
-    /// How long records are kept.
-    pub(super) retention: Retention,
+    /// How long records are kept, if the reader may know that.
+    pub(super) retention: Option<Retention>,
     /// Current traffic; `None` if it is not counted for this topic.
     pub(super) traffic: Option<Traffic>,
+}
+
+impl TopicRow {
+    pub(super) fn retention_text(&self) -> String {
+        self.retention.map_or(UNKNOWN.to_owned(), |it| it.text())
+    }
 }
 
 /// How long records are kept.
@@ -90,37 +96,30 @@ pub(super) fn busiest(mut rows: Vec<TopicRow>, count: usize) -> Vec<TopicRow> {
     rows
 }
 
-/// Write the rows of the list.
-pub(super) fn table(rows: &[TopicRow], listing: Option<&Listing>, html: &mut Html) {
-    table::open(COLUMNS, listing, html);
-    for topic in rows {
-        let rate = |format: fn(f64) -> String, rate: fn(&TrafficStatus) -> f64| {
-            let figure = topic.traffic.as_ref().map(|traffic| traffic.rate(rate));
-            figure.unwrap_or_default().text(format)
-        };
-        Row::new(COLUMNS, html)
-            .cell(|html| topic_link(&topic.name, html))
-            .cell(|html| {
-                html.text(count(topic.partitions as u64));
-                if topic.offline > 0 {
-                    html.markup(", <span class=\"urgent\">")
-                        .text(count(topic.offline as u64))
-                        .markup(" offline</span>");
-                }
-            })
-            .value(&rate(per_second, |rates| rates.records_in))
-            .value(&rate(bytes_per_second, |rates| rates.bytes_in))
-            .cell(|html| {
-                let values = topic.traffic.as_ref().map(|it| &it.known.curve_in);
-                if let Some(values) = values.filter(|it| it.iter().any(|value| *value > 0.0)) {
-                    curve::small(values, "bytes in during the last minutes", html);
-                }
-            })
-            .value(&rate(bytes_per_second, |rates| rates.bytes_out))
-            .value(&topic.size.text(bytes))
-            .value(&topic.retention.text());
-    }
-    table::close(html);
+pub(super) fn table(rows: &[TopicRow], listing: Option<&Listing>) -> Markup {
+    table::of(COLUMNS, listing, rows.iter().map(row))
+}
+
+fn row(topic: &TopicRow) -> Vec<Markup> {
+    let rate = |format: fn(f64) -> String, rate: fn(&TrafficStatus) -> f64| {
+        let figure = topic.traffic.as_ref().map(|traffic| traffic.rate(rate));
+        figure.unwrap_or_default().text(format)
+    };
+    let values = topic.traffic.as_ref().map(|it| &it.known.curve_in);
+    let values = values.filter(|it| it.iter().any(|value| *value > 0.0));
+    cells![
+        topic_link(&topic.name),
+        html! {
+            (count(topic.partitions as u64))
+            @if topic.offline > 0 { ", " span.urgent { (count(topic.offline as u64)) " offline" } }
+        },
+        rate(per_second, |rates| rates.records_in),
+        rate(bytes_per_second, |rates| rates.bytes_in),
+        html! { @if let Some(values) = values { (curve::small(values, "bytes in during the last minutes")) } },
+        rate(bytes_per_second, |rates| rates.bytes_out),
+        topic.size.text(bytes),
+        topic.retention_text(),
+    ]
 }
 
 /// The page with all topics. The traffic of `uncounted` of them is only counted in total.
@@ -128,24 +127,29 @@ pub(super) fn page(
     selection: &Selection<TopicRow>,
     uncounted: usize,
     listing: &Listing,
-    html: &mut Html,
-) {
-    html.markup("<h1>Topics</h1>");
-    listing.form("name of a topic", COLUMNS, html);
-    html.markup("<section id=\"rows\" data-live>");
-    selection.pages(listing, html);
-    match selection.rows.is_empty() {
-        true if listing.filter.is_empty() => _ = html.markup("<p>There are no topics yet.</p>"),
-        true => _ = html.markup("<p>No topic has this in its name.</p>"),
-        false => table(&selection.rows, Some(listing), html),
+    actions: &Markup,
+) -> Markup {
+    html! {
+        (heading("Topics", actions))
+        (listing.form("name of a topic", COLUMNS))
+        section #rows data-live {
+            (selection.pages(listing))
+            @if !selection.rows.is_empty() {
+                (table(&selection.rows, Some(listing)))
+            } @else if listing.filter.is_empty() {
+                p { "There are no topics yet." }
+            } @else {
+                p { "No topic has this in its name." }
+            }
+            (selection.pages(listing))
+            @if uncounted > 0 {
+                p.note {
+                    "The traffic of " (counted(uncounted as u64, "topic", "topics"))
+                    " is only counted in total (metrics.topic.series.max)."
+                }
+            }
+        }
     }
-    selection.pages(listing, html);
-    if uncounted > 0 {
-        html.markup("<p class=\"note\">The traffic of ")
-            .text(counted(uncounted as u64, "topic", "topics"))
-            .markup(" is only counted in total (metrics.topic.series.max).</p>");
-    }
-    html.markup("</section>");
 }
 
 #[cfg(test)]

@@ -93,6 +93,15 @@ fn ms_in(unit: &str) -> u64 {
     }
 }
 
+/// A number without its commas, and any other text as it is. The pages group the digits of offsets, and people copy them.
+pub(super) fn without_grouping(text: &str) -> String {
+    let (digits, mut groups) = (text.replace(',', ""), text.split(',').skip(1));
+    match digits.parse::<i64>().is_ok() && groups.all(|group| group.len() == 3) {
+        true => digits,
+        false => text.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

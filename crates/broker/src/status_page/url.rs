@@ -1,18 +1,6 @@
-//! Percent-encoding of names in paths and query strings.
+//! Reads names from paths and query strings.
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-
-/// Everything but letters, digits and `-._~`.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
-
-/// Append `part` as a part of a path or of a query string.
-pub(super) fn encode(part: &str, url: &mut String) {
-    url.extend(utf8_percent_encode(part, ENCODED));
-}
+use percent_encoding::percent_decode_str;
 
 /// Decode a part of a path. Bytes that are not UTF-8 are replaced.
 pub(super) fn decode(part: &str) -> String {
@@ -30,12 +18,12 @@ pub(super) fn parameter(query: &str, name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::http::html::link;
 
     #[test]
     fn names_survive_a_url() {
         for name in ["orders", "a/b?c=d&e#f%", "<script>", "ä 漢+", "..", ""] {
-            let mut url = String::new();
-            encode(name, &mut url);
+            let url = link("").part(name).as_str()[1..].to_owned();
             assert!(!url.contains(['/', '?', '&', '#', '<', ' ', '+']), "{url}");
             assert_eq!(decode(&url), name);
             assert_eq!(parameter(&format!("q={url}"), "q").unwrap(), name);

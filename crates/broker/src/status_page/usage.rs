@@ -4,16 +4,17 @@
 use std::cmp::Ordering;
 use std::net::IpAddr;
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, OttlaUsageResponse, UsageRow};
 
 use super::cluster::Cluster;
-use super::html::Html;
-use super::layout::topic_link;
+use super::layout::{name_or_dash, topic_link};
 use super::peers::{Absence, Pending};
-use super::table::{self, Column, Listing, Row};
+use super::table::{self, Column, Listing, cells};
 use super::units::{bytes, bytes_per_second, count, duration, signed};
 use crate::client_usage::partition_rates::TopicRates;
 use crate::client_usage::rows::{self, is_troubled};
+use crate::telemetry::http::html::{link, name};
 
 /// Number of rows in a section of another page.
 const IN_SECTION: usize = 10;
@@ -50,6 +51,8 @@ pub(super) struct Usage {
     missing_topics: Vec<String>,
     /// What the rows lack.
     notes: Vec<String>,
+    /// The reader of a topic may not see who else uses it.
+    is_hidden: bool,
     /// If one topic was asked for, and all brokers that run have answered.
     pub(super) rates: Option<TopicRates>,
 }
@@ -115,57 +118,64 @@ impl Usage {
             rows,
             missing_topics,
             notes,
+            is_hidden: !cluster.oversees(),
             rates,
         }
     }
 
-    /// Write the table of the page of clients, with its form.
-    pub(super) fn page(mut self, listing: &Listing, html: &mut Html) {
+    /// The table of the page of clients, with its form.
+    pub(super) fn page(mut self, listing: &Listing) -> Markup {
         let mut rows = std::mem::take(&mut self.rows);
         rows.retain(|it| {
             let texts = [&it.client_id, &it.user, &it.address, &it.topic, &it.reason];
             texts.into_iter().any(|text| listing.matches(text))
         });
         let selection = listing.select(rows, ORDERS);
-        listing.form("client id, user, address or topic", ORDERS, html);
-        html.markup("<section id=\"usage\" data-live>");
-        if selection.rows.is_empty() {
-            html.markup(
-                "<p>No such client has written, read or been refused in the last hour.</p>",
-            );
-        } else {
-            self.table(&Vec::from_iter(&selection.rows), Some(listing), html);
+        html! {
+            (listing.form("client id, user, address or topic", ORDERS))
+            section #usage data-live {
+                @if selection.rows.is_empty() {
+                    p { "No such client has written, read or been refused in the last hour." }
+                } @else {
+                    (self.table(&Vec::from_iter(&selection.rows), Some(listing)))
+                }
+                (selection.pages(listing))
+                @for note in &self.notes { p.note { (note) } }
+            }
         }
-        selection.pages(listing, html);
-        self.notes(html);
-        html.markup("</section>");
     }
 
-    /// Write the clients that were refused or throttled in the last minutes, if there are any. The latest come first.
-    pub(super) fn troubled(&self, html: &mut Html) {
+    /// The clients that were refused or throttled in the last minutes, if there are any. The latest come first.
+    pub(super) fn troubled(&self) -> Markup {
         let mut rows = Vec::from_iter(self.rows.iter().filter(|row| is_troubled(row)));
         // By half minutes, so that the rows do not change places with each update.
         rows.sort_by_key(|row| (row.reason_age_ms / 30_000, -row.refusals, -row.throttled_ms));
-        if !rows.is_empty() {
-            html.markup("<h2>Refused or throttled clients");
-            all_link("sort", "refusals", rows.len(), html);
-            self.table(&rows[..rows.len().min(IN_SECTION)], None, html);
+        self.first("Refused or throttled clients", "refusals", &rows)
+    }
+
+    /// The clients with the most traffic, if there are any.
+    pub(super) fn busiest(&self) -> Markup {
+        let rows = self
+            .rows
+            .iter()
+            .filter(|row| row.bytes_in > 0 || row.bytes_out > 0);
+        self.first("Busiest clients", "traffic", &Vec::from_iter(rows))
+    }
+
+    fn first(&self, title: &str, order: &str, rows: &[&UsageRow]) -> Markup {
+        html! {
+            @if !rows.is_empty() {
+                h2 { (title) (all_link("sort", order, rows.len())) }
+                (self.table(&rows[..rows.len().min(IN_SECTION)], None))
+            }
         }
     }
 
-    /// Write the clients with the most traffic, if there are any.
-    pub(super) fn busiest(&self, html: &mut Html) {
-        let rows = self.rows.iter();
-        let rows = Vec::from_iter(rows.filter(|row| row.bytes_in > 0 || row.bytes_out > 0));
-        if !rows.is_empty() {
-            html.markup("<h2>Busiest clients");
-            all_link("sort", "traffic", rows.len(), html);
-            self.table(&rows[..rows.len().min(IN_SECTION)], None, html);
+    /// The section of a topic's page. Neither writers, readers nor troubled clients crowd out the others.
+    pub(super) fn of_topic(&self, topic: &str) -> Markup {
+        if self.is_hidden {
+            return html! {};
         }
-    }
-
-    /// Write the section of a topic's page. Neither writers, readers nor troubled clients crowd out the others.
-    pub(super) fn of_topic(&self, topic: &str, html: &mut Html) {
         let mut counts = [0; 3];
         let rows = Vec::from_iter(self.rows.iter().filter(|row| {
             let kinds = [row.bytes_in > 0, row.bytes_out > 0, row.reason_age_ms >= 0];
@@ -176,61 +186,44 @@ impl Usage {
             }
             is_shown
         }));
-        html.markup("<section id=\"usage\" data-live><h2>Writers and readers");
-        all_link("q", topic, self.rows.len(), html);
-        if rows.is_empty() {
-            html.markup(
-                "<p>No client is known to have written or read this topic in the last hour.</p>",
-            );
-        } else {
-            self.table(&rows, None, html);
-        }
-        self.notes(html);
-        html.markup("</section>");
-    }
-
-    fn table(&self, rows: &[&UsageRow], listing: Option<&Listing>, html: &mut Html) {
-        table::open(COLUMNS, listing, html.markup("<div class=\"usage\">"));
-        for row in rows {
-            Row::new(COLUMNS, html)
-                .cell(|html| client(row, html))
-                .value(&row.address)
-                .cell(|html| self.topic(&row.topic, html))
-                .cell(|html| traffic(row.rate_in, row.bytes_in, html))
-                .cell(|html| traffic(row.rate_out, row.bytes_out, html))
-                .value(&unless_zero(row.throttled_ms, duration))
-                .value(&unless_zero(row.refusals, signed))
-                .cell(|html| reason(row, html));
-        }
-        table::close(html);
-        html.markup("</div>");
-    }
-
-    fn topic(&self, name: &String, html: &mut Html) {
-        if name.is_empty() {
-            html.markup("–");
-        } else if self.missing_topics.binary_search(name).is_ok() {
-            html.name(name);
-        } else {
-            topic_link(name, html);
+        html! {
+            section #usage data-live {
+                h2 { "Writers and readers" (all_link("q", topic, self.rows.len())) }
+                @if rows.is_empty() {
+                    p { "No client is known to have written or read this topic in the last hour." }
+                } @else {
+                    (self.table(&rows, None))
+                }
+                @for note in &self.notes { p.note { (note) } }
+            }
         }
     }
 
-    fn notes(&self, html: &mut Html) {
-        for note in &self.notes {
-            html.markup("<p class=\"note\">").text(note).markup("</p>");
-        }
+    fn table(&self, rows: &[&UsageRow], listing: Option<&Listing>) -> Markup {
+        html! { div.usage { (table::of(COLUMNS, listing, rows.iter().map(|row| self.row(row)))) } }
+    }
+
+    fn row(&self, row: &UsageRow) -> Vec<Markup> {
+        let topic = match self.missing_topics.binary_search(&row.topic) {
+            Ok(_) => name_or_dash(&row.topic),
+            Err(_) => topic_link(&row.topic),
+        };
+        cells![
+            html! { (name_or_dash(&row.client_id)) @if !row.user.is_empty() { " " small { "User:" (name(&row.user)) } } },
+            row.address,
+            topic,
+            traffic(row.rate_in, row.bytes_in),
+            traffic(row.rate_out, row.bytes_out),
+            unless_zero(row.throttled_ms, duration),
+            unless_zero(row.refusals, signed),
+            html! { @if row.reason_age_ms >= 0 { (name(&row.reason)) " " small { (duration(row.reason_age_ms)) " ago" } } },
+        ]
     }
 }
 
-/// End a heading. If its section cannot show `all` rows, it links to the page of clients with this parameter.
-fn all_link(key: &'static str, value: &str, all: usize, html: &mut Html) {
-    if all > IN_SECTION {
-        html.markup(" <a href=\"/clients?").markup(key).markup("=");
-        html.url_part(value).markup("\">all ");
-        html.text(count(all as u64)).markup("</a>");
-    }
-    html.markup("</h2>");
+/// If a section cannot show `all` rows, a link to the page of clients with this parameter.
+fn all_link(key: &'static str, value: &str, all: usize) -> Markup {
+    html! { @if all > IN_SECTION { " " a href=(link("/clients").with(key, value)) { "all " (count(all as u64)) } } }
 }
 
 fn unless_zero(number: i64, text: fn(i64) -> String) -> String {
@@ -241,31 +234,6 @@ fn unless_zero(number: i64, text: fn(i64) -> String) -> String {
     }
 }
 
-fn client(row: &UsageRow, html: &mut Html) {
-    if row.client_id.is_empty() {
-        html.markup("–");
-    } else {
-        html.name(&row.client_id);
-    }
-    if !row.user.is_empty() {
-        html.markup(" <small>User:").name(&row.user);
-        html.markup("</small>");
-    }
-}
-
-fn traffic(rate: f64, total: i64, html: &mut Html) {
-    if total == 0 {
-        html.markup("–");
-        return;
-    }
-    html.text(bytes_per_second(rate)).markup(" <small>");
-    html.text(bytes(total as f64)).markup(" in all</small>");
-}
-
-fn reason(row: &UsageRow, html: &mut Html) {
-    if row.reason_age_ms >= 0 {
-        html.name(&row.reason).markup(" <small>");
-        html.text(duration(row.reason_age_ms));
-        html.markup(" ago</small>");
-    }
+fn traffic(rate: f64, total: i64) -> Markup {
+    html! { @if total == 0 { "–" } @else { (bytes_per_second(rate)) " " small { (bytes(total as f64)) " in all" } } }
 }

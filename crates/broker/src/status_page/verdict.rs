@@ -4,10 +4,10 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::{GroupStatus, OffsetStatus};
 
-use super::html::Html;
-use super::layout::{group_link, record_link};
+use super::layout::{group_link, offset_url};
 use super::peers::Absence;
 use super::reports::{Groups, Reports};
 use super::units::{count, counted, signed};
@@ -15,6 +15,7 @@ use crate::cluster_health::{
     Cause, ClusterState, Impact, Severity, Standing, explain, listed, older_nodes,
 };
 use crate::coordinator::group::group_type::GroupType;
+use crate::telemetry::http::html::link;
 use crate::telemetry::problem::{Kind, Problem, Subject, sentence};
 
 /// Number of groups or records that are named in a line.
@@ -198,118 +199,76 @@ fn of_cut(reports: &Reports) -> impl Iterator<Item = Line> {
     })
 }
 
-/// Write the verdict of the overview.
-pub(super) fn write(impact: &Impact, lines: &[Line], html: &mut Html) {
-    html.markup(match impact.is_affected {
-        true => "<p id=\"impact\" class=\"state bad\">",
-        false => "<p id=\"impact\" class=\"state good\">",
-    });
-    html.text(sentence(&impact.text));
-    if lines.iter().all(|line| line.severity == Severity::Note) {
-        html.markup(" Everything works.");
+/// The verdict of the overview.
+pub(super) fn summary(impact: &Impact, lines: &[Line]) -> Markup {
+    html! {
+        p id="impact" class={ "state " @if impact.is_affected { "bad" } @else { "good" } } {
+            (sentence(&impact.text))
+            @if lines.iter().all(|line| line.severity == Severity::Note) { " Everything works." }
+        }
+        (list(lines))
     }
-    list(lines, html.markup("</p>"));
 }
 
-/// Write the lines, if there are any.
-pub(super) fn list(lines: &[Line], html: &mut Html) {
-    if lines.is_empty() {
-        return;
-    }
-    html.markup("<ul class=\"state\">");
-    for line in lines {
-        html.markup(if line.is_urgent {
-            "<li class=\"bad\">"
-        } else {
-            "<li>"
-        });
-        html.markup("<strong data-kind=\"")
-            .markup(line.kind.name())
-            .markup("\">");
-        with_commands(&line.what, html);
-        html.markup("</strong> ");
-        groups(&line.groups, html);
-        with_commands(&line.advice, html);
-        if let Subject::Group(id) = &line.subject {
-            group_link(id, html.markup("<div>Group: "));
-            html.markup("</div>");
+/// The lines, if there are any.
+pub(super) fn list(lines: &[Line]) -> Markup {
+    html! { @if !lines.is_empty() { ul.state { @for line in lines { (item(line)) } } } }
+}
+
+fn item(line: &Line) -> Markup {
+    html! {
+        li class=[line.is_urgent.then_some("bad")] {
+            strong data-kind=(line.kind.name()) { (with_commands(&line.what)) } " "
+            @if !line.groups.is_empty() { (groups(&line.groups)) ". " }
+            (with_commands(&line.advice))
+            @if let Subject::Group(id) = &line.subject { div { "Group: " (group_link(id)) } }
+            @for offset in line.records.iter().take(NAMED) {
+                div {
+                    // A client that commits automatically has committed the record that it is processing.
+                    a href=(offset_url(offset, (offset.committed - 1).max(0))) {
+                        "Show the records around offset " (signed(offset.committed)) " of " (offset.topic) "-" (offset.partition)
+                    }
+                    ": " (counted(offset.lag.unsigned_abs(), "record waits", "records wait")) "."
+                }
+            }
+            @if !line.details.is_empty() { (details(line)) }
         }
-        for offset in line.records.iter().take(NAMED) {
-            let (topic, partition) = (&offset.topic, offset.partition);
-            // A client that commits automatically has committed the record that it is processing.
-            let from = OffsetStatus {
-                committed: (offset.committed - 1).max(0),
-                ..offset.clone()
-            };
-            record_link(&from, html.markup("<div>"));
-            html.text(format_args!(
-                "Show the records around offset {} of {topic}-{partition}",
-                signed(offset.committed)
-            ))
-            .markup("</a>: ")
-            .text(counted(
-                offset.lag.unsigned_abs(),
-                "record waits",
-                "records wait",
-            ))
-            .markup(".</div>");
-        }
-        details(line, html);
-        html.markup("</li>");
     }
-    html.markup("</ul>");
 }
 
 /// Commands are between backticks.
-fn with_commands(text: &str, html: &mut Html) {
-    for (number, part) in text.split('`').enumerate() {
-        match number % 2 {
-            0 => html.text(part),
-            _ => html.markup("<code>").text(part).markup("</code>"),
-        };
-    }
-}
-
-fn groups(groups: &[String], html: &mut Html) {
-    for (index, group) in groups.iter().take(NAMED).enumerate() {
-        if index > 0 {
-            html.markup(", ");
-        }
-        group_link(group, html);
-    }
-    match groups.len() {
-        0 => {}
-        1..=NAMED => _ = html.markup(". "),
-        all => {
-            html.markup(" and <a href=\"/groups?sort=lag\">")
-                .text(count((all - NAMED) as u64))
-                .markup(" more</a>. ");
+pub(super) fn with_commands(text: &str) -> Markup {
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 0 { (part) } @else { code { (part) } }
         }
     }
 }
 
-fn details(line: &Line, html: &mut Html) {
-    if line.details.is_empty() {
-        return;
+fn groups(groups: &[String]) -> Markup {
+    html! {
+        @for (index, group) in groups.iter().take(NAMED).enumerate() {
+            @if index > 0 { ", " }
+            (group_link(group))
+        }
+        @if groups.len() > NAMED {
+            " and " a href=(link("/groups").with("sort", "lag")) { (count((groups.len() - NAMED) as u64)) " more" }
+        }
     }
+}
+
+fn details(line: &Line) -> Markup {
     // By this id, the script keeps them open while the figures in the line change.
     let mut id = DefaultHasher::new();
     (line.kind.name(), line.subject.parts(), &line.advice).hash(&mut id);
-    html.markup("<details id=\"line-")
-        .text(id.finish())
-        .markup("\"><summary>")
-        .text(&line.summary)
-        .markup("</summary>");
-    for detail in line.details.iter().take(DETAILS) {
-        with_commands(detail, html.markup("<p>"));
-        html.markup("</p>");
+    let more = line.details.len().saturating_sub(DETAILS);
+    html! {
+        details id={ "line-" (id.finish()) } {
+            summary { (line.summary) }
+            @for detail in line.details.iter().take(DETAILS) { p { (with_commands(detail)) } }
+            @if more > 0 { p { "And " (count(more as u64)) " more." } }
+        }
     }
-    if let more @ 1.. = line.details.len().saturating_sub(DETAILS) {
-        html.markup("<p>And ")
-            .text(count(more as u64))
-            .markup(" more.</p>");
-    }
-    html.markup("</details>");
 }
 
 #[cfg(test)]
@@ -347,13 +306,12 @@ mod tests {
         // The second broker is of an older release.
         add_reports(&mut cluster, &reports, HashMap::from([(1, Ok(Vec::new()))]));
         let lines = of_cluster(&cluster, &reports, groups, None);
-        let mut html = Html::default();
-        write(&cluster.impact(), &lines, &mut html);
+        let html = summary(&cluster.impact(), &lines).into_string();
         let text = |line: &Line| format!("{} {}", line.what, line.groups.join(" "));
         let texts = lines
             .iter()
             .map(|it| text(it).trim().replace('\u{a0}', " "));
-        (texts.collect(), html.finish().contains("Everything works"))
+        (texts.collect(), html.contains("Everything works"))
     }
 
     #[test]

@@ -147,6 +147,12 @@ impl Brokers {
         self.open_checked(&self.endpoint(broker)?).await
     }
 
+    /// How this broker logs in at the others.
+    #[doc(hidden)]
+    pub fn client_config(&self) -> ClientConfig {
+        self.config.clone()
+    }
+
     async fn open_checked(&self, endpoint: &Endpoint) -> Result<Connection, ClientError> {
         let connection = Connection::open(endpoint, &self.config).await?;
         if let Some(expected) = &self.cluster_id

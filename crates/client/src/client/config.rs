@@ -9,6 +9,7 @@ use ottla_storage::properties;
 use thiserror::Error;
 
 use super::address::Address;
+use super::on_behalf::OnBehalf;
 use crate::config::input::read_file;
 use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
@@ -42,6 +43,8 @@ pub struct ClientConfig {
     pub(super) warnings: Vec<String>,
     /// The connections are a node's own, to which no client quota applies.
     pub(super) is_node: bool,
+    /// The visitor of the console whose requests they carry.
+    pub(super) on_behalf: Option<Arc<OnBehalf>>,
 }
 
 /// Why a client cannot use its configuration. Names the key, never a secret.
@@ -60,6 +63,7 @@ impl ClientConfig {
             token: None,
             warnings: Vec::new(),
             is_node: false,
+            on_behalf: None,
         }
     }
 
@@ -151,6 +155,7 @@ impl ClientConfig {
             token,
             warnings,
             is_node: false,
+            on_behalf: None,
         })
     }
 }

@@ -94,7 +94,25 @@ impl Connection {
     /// # Errors
     /// Fails when the broker cannot be reached, is not one of Kafka, or refuses the login.
     pub async fn open(endpoint: &Endpoint, config: &ClientConfig) -> Result<Self, ClientError> {
-        let (reader, writer) = dial(endpoint, config).await?;
+        match &config.on_behalf {
+            Some(visitor) => Box::pin(visitor.open(endpoint, config)).await,
+            None => Self::open_as_itself(endpoint, config).await,
+        }
+    }
+
+    pub(super) async fn open_as_itself(
+        endpoint: &Endpoint,
+        config: &ClientConfig,
+    ) -> Result<Self, ClientError> {
+        Self::over(dial(endpoint, config).await?, endpoint, config).await
+    }
+
+    /// Agree on versions and log in, over a stream that is open.
+    pub(super) async fn over(
+        (reader, writer): (ReadHalf, WriteHalf),
+        endpoint: &Endpoint,
+        config: &ClientConfig,
+    ) -> Result<Self, ClientError> {
         let (requests, outgoing) = mpsc::unbounded_channel();
         let (expected, due) = mpsc::unbounded_channel();
         let fault = Arc::new(OnceLock::new());

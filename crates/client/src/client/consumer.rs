@@ -50,6 +50,7 @@ pub struct Consumer<'a> {
     fault: Option<ClientError>,
     /// Partitions whose next offset does not exist any more.
     deleted: BTreeSet<TopicPartition>,
+    has_skipped: bool,
 }
 
 /// Where a partition is read.
@@ -91,6 +92,7 @@ impl<'a> Consumer<'a> {
             retry: Retry::within(PATIENCE),
             fault: None,
             deleted: BTreeSet::new(),
+            has_skipped: false,
         }
     }
 
@@ -311,7 +313,14 @@ impl<'a> Consumer<'a> {
         if let Some(position) = self.positions.get_mut(partition) {
             position.next = start;
         }
+        self.has_skipped = true;
         Ok(())
+    }
+
+    /// Whether records were deleted before it could read them.
+    #[doc(hidden)]
+    pub fn has_skipped(&self) -> bool {
+        self.has_skipped
     }
 }
 

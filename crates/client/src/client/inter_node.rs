@@ -160,6 +160,7 @@ fn of_listener(
         token: None,
         warnings: Vec::new(),
         is_node: false,
+        on_behalf: None,
     })
 }
 

@@ -19,6 +19,17 @@ impl BrokerConfig {
             .eq_ignore_ascii_case("https")
     }
 
+    /// What all links of the status page begin with: nothing, or a path without a final slash.
+    #[doc(hidden)]
+    pub fn http_path_prefix(&self) -> String {
+        let given = self.get("ottla.http.path.prefix").unwrap_or_default();
+        given
+            .split('/')
+            .filter(|it| !it.is_empty())
+            .flat_map(|it| ["/", it])
+            .collect()
+    }
+
     fn http_scheme_and_address(&self) -> (&str, &str) {
         let text = self.ottla.ottla_http_listener.trim();
         text.split_once("://").unwrap_or(("http", text))
@@ -34,6 +45,20 @@ impl BrokerConfig {
                 .eq_ignore_ascii_case("http");
         if !text.is_empty() && (!is_known || self.http_listener().is_none()) {
             return Some(format!("ottla.http.listener: {text} is not host:port"));
+        }
+        let prefix = self.http_path_prefix();
+        if prefix.contains(|it: char| !it.is_ascii_alphanumeric() && !"/-._~".contains(it)) {
+            return Some("ottla.http.path.prefix must be a path with letters, digits and -._~, such as /kafka".to_owned());
+        }
+        // The listener could not tell whether the proxy has removed it.
+        if [
+            "console", "topics", "groups", "clients", "events", "schemas", "metrics",
+        ]
+        .contains(&prefix.split('/').nth(1).unwrap_or_default())
+        {
+            return Some(format!(
+                "ottla.http.path.prefix: the page uses {prefix} itself. Choose another path, such as /kafka"
+            ));
         }
         let ottla = &self.ottla;
         let fault = match (&ottla.ottla_http_username, &ottla.ottla_http_password) {

@@ -416,7 +416,8 @@ fn evaluate(
         text = mounts::original(text.trim(), input).unwrap_or(text);
     }
     // A password that has come out empty must not leave the HTTP listener open.
-    let is_kept = key.kind == super::ConfigType::String || key.name == "ottla.http.password";
+    let is_kept = key.kind == super::ConfigType::String
+        || ["ottla.http.password", super::console::PASSWORD_KEY].contains(&key.name);
     if !is_kept && key.default.is_none() && text.trim().is_empty() {
         return Ok((
             Verdict::NoEffect,

@@ -124,5 +124,12 @@ config_keys! {
         /// Time from the end of one pass of the scrubber to the start of the next, in ms. With -1, only
         /// `ottla cluster scrub --start` begins a pass.
         Long "ottla.scrub.interval.ms" = 604800000, ClusterWide, AtLeast(-1), Applied;
+        /// Whether visitors of the status page can write records, and change topics and groups. On a broker with SASL
+        /// they log in as its users. Otherwise they must be on this machine, or have ottla.http.console.password.
+        Boolean "ottla.http.console.enable" = false, ReadOnly, Any, Applied;
+        /// Password for the console of a broker without authentication. Setting it turns the console on.
+        Password "ottla.http.console.password" = null, ReadOnly, Any, Applied;
+        /// The path under which a proxy shows the status page, such as `/kafka`. The proxy may remove it or pass it on.
+        String "ottla.http.path.prefix" = "", ReadOnly, Any, Applied;
     }
 }

@@ -36,7 +36,7 @@ impl BrokerConfig {
     }
 
     /// As in Apache Kafka, the general key does not apply to a listener with SASL.
-    fn requires_certificate(&self, listener: &Listener) -> bool {
+    pub(super) fn requires_certificate(&self, listener: &Listener) -> bool {
         let own = format!(
             "listener.name.{}.ssl.client.auth",
             listener.name.to_lowercase()

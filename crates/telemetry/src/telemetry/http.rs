@@ -1,5 +1,4 @@
-//! The HTTP listener for metrics, health checks and information about the broker. Read-only, and bound to loopback by
-//! default.
+//! The HTTP listener for metrics, health checks and information about the broker. It is bound to loopback by default.
 //!
 //! | path | response |
 //! |---|---|
@@ -13,16 +12,17 @@
 //! | `/config` | every key with its value and source; secrets are hidden, and beyond loopback security settings are left out |
 //! | `/` | status pages for people ([`StatusPages`]) |
 //! | `/topics/NAME/records`, `/schemas/ID` | records and their schemas, for those whom `record_access.rs` admits |
+//! | `/console/...` | forms that change things, if the console is on. It then has logins of its own for all pages |
 //!
 //! With TLS or a login, a request that lacks them gets only the status of the health checks, which probes need.
 //!
-//! Connections, header sizes and timeouts are limited. Request bodies are not read.
+//! Connections, header sizes and timeouts are limited. Only the console reads request bodies.
 //!
 //! hyper parses the requests; for these few routes a framework such as `axum` would add more code than it saves.
 
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,9 +57,16 @@ use login::Login;
 
 #[doc(hidden)]
 pub mod connections;
-mod login;
+#[doc(hidden)]
+pub mod console;
+#[doc(hidden)]
+pub mod html;
+#[doc(hidden)]
+pub mod login;
 #[doc(hidden)]
 pub mod record_access;
+#[doc(hidden)]
+pub mod short_pages;
 
 /// Maximum size of the request line and headers, bytes.
 const MAX_HEAD: usize = 16 * 1024;
@@ -245,12 +252,15 @@ impl HttpServer {
 
 /// An invalid request only ends the client's own connection.
 async fn serve_connection(stream: TcpStream, context: SharedContext, place: &Place) {
+    let Ok(peer) = stream.peer_addr().map(|it| it.ip().to_canonical()) else {
+        return;
+    };
     let Some(certificates) = &context.certificates else {
-        return serve_requests(Box::new(stream), context, place, false).await;
+        return serve_requests(Box::new(stream), context, place, peer, false).await;
     };
     match handshake(stream, certificates()).await {
-        Ok(Ok(encrypted)) => serve_requests(Box::new(encrypted), context, place, false).await,
-        Ok(Err(plain)) => serve_requests(Box::new(plain), context, place, true).await,
+        Ok(Ok(encrypted)) => serve_requests(Box::new(encrypted), context, place, peer, false).await,
+        Ok(Err(plain)) => serve_requests(Box::new(plain), context, place, peer, true).await,
         Err(error) => ottla_runtime::debug!(%error, "HTTP: the TLS handshake failed"),
     }
 }
@@ -294,22 +304,12 @@ async fn serve_requests(
     stream: Box<dyn Stream>,
     context: SharedContext,
     place: &Place,
+    peer: IpAddr,
     lacks_tls: bool,
 ) {
-    let service = service_fn(move |request: Request<Incoming>| {
-        let context = context.clone();
-        let lack = lack(&context, request.headers(), lacks_tls);
-        place.used(lack.is_none() && context.login.is_some());
-        async move {
-            let response = match lack {
-                None => respond(&context, &request).await,
-                Some(lack) => {
-                    let refusal = refuse(&context.context, request.uri(), lack).await;
-                    refusal.map(Either::Left)
-                }
-            };
-            Ok::<_, Infallible>(response)
-        }
+    let context = &context;
+    let service = service_fn(move |request| async move {
+        Ok::<_, Infallible>(route(context, request, place, peer, lacks_tls).await)
     });
     let served = builder()
         .serve_connection(TokioIo::new(stream), service)
@@ -317,6 +317,60 @@ async fn serve_requests(
     if let Err(error) = served {
         ottla_runtime::debug!(%error, "HTTP connection ended");
     }
+}
+
+async fn route(
+    shared: &SharedContext,
+    mut request: Request<Incoming>,
+    place: &Place,
+    peer: IpAddr,
+    lacks_tls: bool,
+) -> Response<Either<Body, console::Body>> {
+    if let Some(uri) = without_prefix(request.uri(), &shared.context.config.http_path_prefix()) {
+        *request.uri_mut() = uri;
+    }
+    let (lack, path) = (
+        lack(shared, request.headers(), lacks_tls),
+        request.uri().path(),
+    );
+    let has_page_login = lack.is_none() && shared.login.is_some();
+    if let Some(asset) = asset(path).filter(|_| !lacks_tls) {
+        return asset.map(|body| Either::Left(Either::Left(body)));
+    }
+    if let Some(console) = shared.context.telemetry.console.get()
+        && !lacks_tls
+        && (is_status_page(path) || console::is_its_path(path))
+    {
+        let arrival = console::Arrival {
+            peer,
+            has_page_login,
+            place,
+        };
+        match Arc::clone(console).respond(request, arrival).await {
+            Ok(response) => return response.map(Either::Right),
+            Err(returned) => request = returned,
+        }
+    }
+    place.used(has_page_login);
+    let response = match lack {
+        None => respond(shared, &request).await,
+        Some(lack) => refuse(&shared.context, request.uri(), lack)
+            .await
+            .map(Either::Left),
+    };
+    response.map(Either::Left)
+}
+
+/// The address without `ottla.http.path.prefix`, if the proxy has left that on.
+fn without_prefix(uri: &Uri, prefix: &str) -> Option<Uri> {
+    let rest = uri.path_and_query()?.as_str().strip_prefix(prefix)?;
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(match rest.chars().next() {
+        Some('/') => rest.parse().ok()?,
+        Some('?') | None => format!("/{rest}").parse().ok()?,
+        Some(_) => return None,
+    });
+    Uri::from_parts(parts).ok()
 }
 
 fn lack(shared: &SharedContext, headers: &HeaderMap, lacks_tls: bool) -> Option<MissingProtection> {
@@ -413,20 +467,29 @@ async fn respond_whole(
             StatusCode::OK,
             docs::effective_without_security(&context.config),
         ),
-        "/status.css" => asset("text/css; charset=utf-8", include_str!("http/status.css")),
-        "/status.js" => asset(
-            "text/javascript; charset=utf-8",
-            include_str!("http/status.js"),
-        ),
-        "/status.svg" => asset("image/svg+xml", include_str!("http/status.svg")),
+        path if console::is_its_path(path) => match context.config.console() {
+            Ok(Some(_)) => page(
+                StatusCode::SERVICE_UNAVAILABLE,
+                short_pages::starting(context),
+            ),
+            _ => page(
+                StatusCode::FORBIDDEN,
+                short_pages::refusal(
+                    &context.config,
+                    "The console is off",
+                    console::HOW_TO_TURN_ON,
+                ),
+            ),
+        },
         path if is_status_page(path) => {
             let (uri, headers) = (request.uri(), request.headers());
             let refusal = record_access::refusal(&context.config, shared.is_loopback, uri, headers);
             if let Some(reason) = refusal
-                && (topic_of_records(path).is_some() || path.starts_with("/schemas/"))
+                && shows_records(path)
             {
-                let page = include_str!("http/no_records.html").replace("{reason}", reason);
-                return html(StatusCode::FORBIDDEN, page);
+                let document =
+                    short_pages::refusal(&context.config, "Records are not shown here", reason);
+                return page(StatusCode::FORBIDDEN, document);
             }
             status_page(
                 shared,
@@ -536,6 +599,12 @@ fn is_status_page(path: &str) -> bool {
         )
 }
 
+/// Whether the page at `path` has records or their schemas.
+#[doc(hidden)]
+pub fn shows_records(path: &str) -> bool {
+    topic_of_records(path).is_some() || path.starts_with("/schemas/")
+}
+
 /// The topic whose records are at `path`, as it is written there.
 #[doc(hidden)]
 pub fn topic_of_records(path: &str) -> Option<&str> {
@@ -550,7 +619,7 @@ async fn status_page(
     may_see_records: bool,
 ) -> Response<Full<Bytes>> {
     let Some(pages) = shared.context.telemetry.status_pages.get().cloned() else {
-        return html(StatusCode::OK, starting_page(&shared.context));
+        return page(StatusCode::OK, short_pages::starting(&shared.context));
     };
     let permit = Arc::clone(&shared.renderings).acquire_owned().await;
     let (path, query) = (path.to_owned(), query.to_owned());
@@ -563,9 +632,9 @@ async fn status_page(
         }
     });
     match rendering.await {
-        Ok(Some(page)) if page.is_found => html(StatusCode::OK, page.html),
-        Ok(Some(page)) => html(StatusCode::NOT_FOUND, page.html),
-        Ok(None) => html(StatusCode::OK, starting_page(&shared.context)),
+        Ok(Some(it)) if it.is_found => page(StatusCode::OK, it.html),
+        Ok(Some(it)) => page(StatusCode::NOT_FOUND, it.html),
+        Ok(None) => page(StatusCode::OK, short_pages::starting(&shared.context)),
         Err(error) => {
             ottla_runtime::error!(%error, "cannot render the status page");
             text(
@@ -576,52 +645,27 @@ async fn status_page(
     }
 }
 
-/// What is known without the broker's state.
-fn starting_page(context: &HttpContext) -> String {
-    let state = if context.telemetry.is_running() {
-        "running"
-    } else {
-        "not running"
-    };
-    let listeners: Vec<_> = context
-        .config
-        .listeners
-        .all
-        .iter()
-        .map(|l| format!("{}://{}", l.name, l.endpoint))
-        .collect();
-    let reasons = context.telemetry.health.failures().into_iter();
-    let reasons = reasons.map(|it| {
-        format!(
-            "<p class=\"state bad\">It is not ready: {}.</p>",
-            escape(&it)
-        )
-    });
-    include_str!("http/starting.html")
-        .replace("{version}", env!("CARGO_PKG_VERSION"))
-        .replace("{node}", &context.config.node.node_id.to_string())
-        .replace("{state}", state)
-        .replace("{listeners}", &escape(&listeners.join(", ")))
-        .replace("{reasons}", &reasons.collect::<String>())
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;")
-        .replace('<', "&lt;")
-        .replace('>', "&gt;")
-}
-
-fn html(status: StatusCode, body: String) -> Response<Full<Bytes>> {
+fn page(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     let mut response = content(status, "text/html; charset=utf-8", body);
     let policy = HeaderValue::from_static(PAGE_POLICY);
     (response.headers_mut()).insert(CONTENT_SECURITY_POLICY, policy);
-    // An address can be long, and have what was searched for.
-    (response.headers_mut()).insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    // An address can be long, and have what was searched for. With `no-referrer`, forms would not name their origin.
+    (response.headers_mut()).insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
     response
 }
 
-fn asset(content_type: &'static str, body: &'static str) -> Response<Full<Bytes>> {
-    content(StatusCode::OK, content_type, body)
+/// The files that all pages use. They need no login, because the pages have two kinds of it.
+fn asset(path: &str) -> Option<Response<Full<Bytes>>> {
+    let (content_type, body) = match path {
+        "/status.css" => ("text/css; charset=utf-8", include_str!("http/status.css")),
+        "/status.js" => (
+            "text/javascript; charset=utf-8",
+            include_str!("http/status.js"),
+        ),
+        "/status.svg" => ("image/svg+xml", include_str!("http/status.svg")),
+        _ => return None,
+    };
+    Some(content(StatusCode::OK, content_type, body))
 }
 
 fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {

@@ -15,6 +15,7 @@ use super::share;
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
+use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
 use crate::client::{Client, GroupMember, check, group_id, topic_name};
 
@@ -171,7 +172,7 @@ pub(super) async fn reset(
     }
     table.print()?;
     if !execute {
-        eprintln!("Nothing is changed yet; --execute commits these offsets.");
+        hint("Nothing is changed yet; --execute commits these offsets.");
     }
     Ok(Exit::Success)
 }
@@ -216,7 +217,7 @@ pub(super) async fn delete(
         table.print()?;
     }
     if !execute {
-        eprintln!("Nothing is changed yet; --execute deletes these offsets.");
+        hint("Nothing is changed yet; --execute deletes these offsets.");
     }
     Ok(Exit::Success)
 }

@@ -9,7 +9,7 @@ use ottla_schema::{Schema, Subject};
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::registry::RegistryArgs;
 use crate::client::schema_decoder::{SchemaSource, Side};
-use crate::client::schema_registry::{RegistryClient, versions_path};
+use crate::client::schema_registry::versions_path;
 
 const LATEST: &str = "latest";
 
@@ -49,7 +49,7 @@ impl SchemaArgs {
         ];
         let [key, value] = wanted.map(|(side, which)| {
             which
-                .map(|it| fetch(&self.registry.client(config)?, it, side.subject(topic)))
+                .map(|it| fetch(&*self.registry.source(config)?, it, side.subject(topic)))
                 .transpose()
         });
         let sides = [key?, value?];
@@ -68,7 +68,7 @@ impl SchemaArgs {
 }
 
 fn fetch(
-    client: &RegistryClient,
+    client: &dyn SchemaSource,
     which: &str,
     usual: Subject,
 ) -> Result<(i32, Schema), CommandError> {
@@ -80,11 +80,11 @@ fn fetch(
     } else {
         Subject::new(which)
     };
-    let found = client.get(&format!("{}/{LATEST}", versions_path(subject.as_str())))?;
+    let found = client.look_up(&format!("{}/{LATEST}", versions_path(subject.as_str())))?;
     let id = found["id"].as_i64().and_then(|it| it.try_into().ok());
     let id =
         id.ok_or_else(|| CommandError::Failed(format!("the registry names no id for {subject}")))?;
-    Ok((id, client.parse(&found, subject.context())?))
+    Ok((id, client.schema(SchemaId::Id(id), &subject)?))
 }
 
 impl Schemas {

@@ -9,17 +9,16 @@ use ottla_protocol::ids::{Offset, TopicPartition};
 use ottla_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
-use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest, MetadataRequest};
+use ottla_protocol::messages::{BrokerId, DeleteRecordsRequest};
 use uuid::Uuid;
 
+use super::id::topic_id;
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
+use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
-use crate::client::{
-    Client, ClientError, Connection, PATIENCE, Retry, check, topic_name, topic_partition,
-};
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
 
 /// How long the followers may take. It is below the time for which the client waits.
 const TIMEOUT_MS: i32 = 25_000;
@@ -27,12 +26,12 @@ const TIMEOUT_MS: i32 = 25_000;
 pub(super) async fn run(
     client: &Client,
     topic: &str,
+    id: Uuid,
     partitions: &[i32],
     before: Place,
     execute: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
-    let id = topic_id(&*client.any().await?, topic).await?;
     let is_wanted =
         |one: &TopicPartition| partitions.is_empty() || partitions.contains(&one.partition.0);
     let names = [topic.to_owned()];
@@ -78,27 +77,11 @@ pub(super) async fn run(
     }
     table.print()?;
     if !execute {
-        eprintln!(
-            "Nothing is changed yet; --execute deletes the records before the new start offsets for good."
+        hint(
+            "Nothing is changed yet; --execute deletes the records before the new start offsets for good.",
         );
     }
     Ok(Exit::Success)
-}
-
-/// The id that a broker has for a topic. It is nil in clusters that are too old for topic ids.
-async fn topic_id(broker: &Connection, topic: &str) -> Result<Uuid, ClientError> {
-    let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
-    let request = MetadataRequest::default()
-        .with_topics(Some(vec![wanted]))
-        .with_allow_auto_topic_creation(false);
-    let found = broker
-        .call(&request, 12)
-        .await?
-        .topics
-        .pop()
-        .unwrap_or_default();
-    check(found.error_code, None, format!("topic {topic}"))?;
-    Ok(found.topic_id)
 }
 
 async fn delete_records(

@@ -53,7 +53,10 @@ impl Connection {
     /// Authenticate the client, if the listener uses SASL. For re-authentication, `first` is the frame that began it.
     pub(super) async fn authenticate(&mut self, first: Option<Frame>) -> Result<(), Closed> {
         let config = Arc::clone(self.broker.config());
-        let Some(listener) = config.sasl_listener(&self.context.listener) else {
+        let Some(listener) = config
+            .sasl_listener(&self.context.listener)
+            .filter(|_| !self.is_of_visitor)
+        else {
             return Ok(());
         };
         let renewed = first.is_some().then(Instant::now);

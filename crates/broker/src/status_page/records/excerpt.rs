@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use maud::{Markup, html};
 use ottla_protocol::record::Record;
 use ottla_schema::wire::SchemaId;
 
@@ -10,7 +11,6 @@ use super::batch;
 use crate::client::filter::{Filter, deserialized};
 use crate::client::json_escapes::{escapes, has_escapes, readable};
 use crate::client::schema_decoder::{Decoded, Side};
-use crate::status_page::html::Html;
 use crate::status_page::indent::indent;
 
 /// How much is shown of a record.
@@ -181,40 +181,27 @@ impl Excerpt {
         }
     }
 
-    /// Write it within a line.
-    pub(super) fn inline(&self, filter: &Filter, html: &mut Html) {
-        html.markup(if self.skipped > 0 {
-            "<bdi>…"
-        } else {
-            "<bdi>"
-        });
-        match self.text() {
-            Some("") if !self.is_cut() => _ = html.markup("<i>empty</i>"),
-            Some(text) => marked(&self.readable(text), filter, html),
-            None => {
-                html.markup("<i>0x</i>");
-                for byte in &self.bytes {
-                    html.text(format_args!("{byte:02x}"));
+    /// As a part of a line.
+    pub(super) fn inline(&self, filter: &Filter) -> Markup {
+        let shown = match self.text() {
+            Some("") if !self.is_cut() => html! { i { "empty" } },
+            Some(text) => marked(&self.readable(text), filter),
+            None => html! {
+                i { "0x" }
+                @for byte in &self.bytes { (format_args!("{byte:02x}")) }
+                @if let Some((kind, value)) = deserialized(&self.bytes).filter(|_| !self.is_cut()) {
+                    " " i { "as " (kind) } " " (value)
                 }
-                if let Some((kind, value)) = deserialized(&self.bytes).filter(|_| !self.is_cut()) {
-                    html.markup(" <i>as ")
-                        .markup(kind)
-                        .markup("</i> ")
-                        .text(value);
-                }
-            }
-        }
-        html.markup(if self.left > 0 { "…</bdi>" } else { "</bdi>" });
+            },
+        };
+        html! { bdi { @if self.skipped > 0 { "…" } (shown) @if self.left > 0 { "…" } } }
     }
 
-    /// Write it as a block of at most `lines` lines. Returns whether lines are left out.
-    pub(super) fn block(&self, filter: &Filter, lines: usize, html: &mut Html) -> bool {
+    /// As a block of at most `lines` lines, and whether lines are left out.
+    pub(super) fn block(&self, filter: &Filter, lines: usize) -> (Markup, bool) {
         let text = self.text();
         let shown = match text {
-            Some("") => {
-                html.markup("<p class=\"note\">empty value</p>");
-                return false;
-            }
+            Some("") => return (html! { p.note { "empty value" } }, false),
             Some(text) => self
                 .readable(self.indented(text).as_deref().unwrap_or(text))
                 .into_owned(),
@@ -222,30 +209,22 @@ impl Excerpt {
         };
         let mut ends = shown.match_indices('\n').map(|(at, _)| at);
         let cut = ends.nth(lines - 1).filter(|at| at + 1 < shown.len());
-        // A line feed directly after the tag is dropped, so that one of the record is not.
-        html.markup(match text {
-            Some(_) => "<pre>\n",
-            None => "<pre class=\"hex\">\n",
-        });
-        if self.skipped > 0 {
-            html.markup(if text.is_some() { "…" } else { "…\n" });
-        }
-        let mut rest = &shown[..cut.unwrap_or(shown.len())];
+        let (mut pieces, mut rest) = (Vec::new(), &shown[..cut.unwrap_or(shown.len())]);
         while let Some(end) = piece_end(rest) {
-            plain(&rest[..end], html.markup("<span class=\"piece\">"));
-            html.markup("</span>");
+            pieces.push(&rest[..end]);
             rest = &rest[end..];
         }
-        match text {
-            Some(_) => marked(rest, filter, html),
-            None => plain(rest, html),
-        }
-        html.markup(match (cut, self.left) {
-            (Some(_), _) => "\n…</pre>",
-            (None, 0) => "</pre>",
-            (None, _) => "…</pre>",
-        });
-        cut.is_some()
+        let block = html! {
+            pre class=[text.is_none().then_some("hex")] {
+                // A line feed directly after the tag is dropped, so that one of the record is not.
+                "\n"
+                @if self.skipped > 0 { "…" @if text.is_none() { "\n" } }
+                @for piece in pieces { span.piece { (plain(piece)) } }
+                @if text.is_some() { (marked(rest, filter)) } @else { (rest) }
+                @if cut.is_some() { "\n…" } @else if self.left > 0 { "…" }
+            }
+        };
+        (block, cut.is_some())
     }
 
     /// The text with a member on each line, if it is an object or array in JSON, or the beginning of one. Order, numbers and
@@ -288,33 +267,24 @@ fn piece_end(text: &str) -> Option<usize> {
     Some(PIECE + after.iter().position(|byte| *byte == b'\n')? + 1)
 }
 
-/// Write `text`, with what the filter finds in it marked.
-fn marked(mut text: &str, filter: &Filter, html: &mut Html) {
+/// `text`, with what the filter finds in it marked.
+fn marked(mut text: &str, filter: &Filter) -> Markup {
+    let mut finds = Vec::new();
     // Bytes in hex can be a part of a character.
     while let Some(found) = filter.find(text.as_bytes())
         && let Some(inner) = text.get(found.clone()).filter(|inner| !inner.is_empty())
     {
-        plain(&text[..found.start], html);
-        plain(inner, html.markup("<mark>"));
-        html.markup("</mark>");
+        finds.push((&text[..found.start], inner));
         text = &text[found.end..];
     }
-    plain(text, html);
+    html! { @for (before, found) in finds { (plain(before)) mark { (plain(found)) } } (plain(text)) }
 }
 
-/// Write `text` with its line feeds and tabs.
-fn plain(mut text: &str, html: &mut Html) {
-    while let Some(at) = text.find(['\n', '\t', '\r', '\u{1b}']) {
-        html.text(&text[..at]).markup(match text.as_bytes()[at..] {
-            [b'\n', ..] => "\n",
-            [b'\t', ..] => "\t",
-            [b'\r', b'\n', ..] => "",
-            [b'\r', ..] => "\\r",
-            _ => "\\e",
-        });
-        text = &text[at + 1..];
-    }
-    html.text(text);
+/// `text` with line feeds and tabs as its only control characters.
+fn plain(text: &str) -> String {
+    text.replace("\r\n", "\n")
+        .replace('\r', "\\r")
+        .replace('\u{1b}', "\\e")
 }
 
 #[cfg(test)]
@@ -324,9 +294,9 @@ mod tests {
     use super::*;
 
     fn block(bytes: &[u8], max_bytes: usize, text: &str) -> String {
-        let (filter, mut html) = (Filter::new("", text).unwrap(), Html::default());
-        Excerpt::of(bytes, max_bytes, &filter).block(&filter, 100, &mut html);
-        html.finish().replace("&quot;", "\"")
+        let filter = Filter::new("", text).unwrap();
+        let (html, _) = Excerpt::of(bytes, max_bytes, &filter).block(&filter, 100);
+        html.into_string().replace("&quot;", "\"")
     }
 
     #[test]
@@ -353,9 +323,9 @@ mod tests {
 
     #[test]
     fn a_binary_key_is_also_shown_as_a_number() {
-        let (filter, mut html) = (Filter::default(), Html::default());
-        Excerpt::of(&42_i64.to_be_bytes(), 100, &filter).inline(&filter, &mut html);
-        assert!(html.finish().contains("2a <i>as long</i> 42"));
+        let filter = Filter::default();
+        let html = Excerpt::of(&42_i64.to_be_bytes(), 100, &filter).inline(&filter);
+        assert!(html.into_string().contains("2a <i>as long</i> 42"));
     }
 
     #[test]
@@ -379,11 +349,9 @@ mod tests {
             max_bytes in 1..40_usize,
             text in "[<aä:]{0,2}|0xc3",
         ) {
-            let (filter, mut html) = (Filter::new("", &text).unwrap(), Html::default());
+            let filter = Filter::new("", &text).unwrap();
             let excerpt = Excerpt::of(value.as_bytes(), max_bytes, &filter);
-            excerpt.block(&filter, 3, &mut html);
-            excerpt.inline(&filter, &mut html);
-            let mut shown = html.finish();
+            let mut shown = html! { (excerpt.block(&filter, 3).0) (excerpt.inline(&filter)) }.into_string();
             for tag in ["pre", "pre class=\"hex\"", "p class=\"note\"", "p", "mark", "bdi", "i"] {
                 shown = shown.replace(&format!("<{tag}>"), "").replace(&format!("</{tag}>"), "");
             }

@@ -13,15 +13,16 @@ use std::ops::Range;
 
 use super::scan::Direction;
 use crate::client::place::Place;
-use crate::status_page::html::Html;
+use crate::status_page::units::without_grouping;
 use crate::status_page::url::parameter;
+use crate::telemetry::http::html::{Link, link};
 
 /// Maximum number of partitions that are read together. Their offsets have to fit into a link.
 pub(super) const MAX_PARTITIONS: usize = 500;
 
 /// The parameters as they were typed, so that the form can show them again.
 #[derive(Debug, Default)]
-pub(super) struct Query {
+pub(in crate::status_page) struct Query {
     pub(super) partition: String,
     pub(super) from: String,
     pub(super) key: String,
@@ -34,7 +35,7 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub(super) fn of(query: &str) -> Self {
+    pub(in crate::status_page) fn of(query: &str) -> Self {
         let text = |name| parameter(query, name).unwrap_or_default();
         let trimmed = |name| text(name).trim().to_owned();
         let (partition, offset) = (trimmed("partition"), trimmed("offset"));
@@ -110,38 +111,54 @@ impl Query {
             let place = place.filter(|place| matches!(place, Place::Offset(_)));
             return place.ok_or_else(|| format!("{} is not an offset.", self.offset));
         }
-        // The pages group the digits of offsets, and people copy them.
-        let digits = self.from.replace(',', "");
-        let mut groups = self.from.split(',').skip(1);
-        let text = match digits.parse::<i64>().is_ok() && groups.all(|group| group.len() == 3) {
-            _ if self.from.is_empty() => return Ok(Place::End),
-            true => &digits,
-            false => &self.from,
-        };
-        Place::parse(text).map_err(|reason| format!("Cannot begin at {}: {reason}.", self.from))
+        match self.from.as_str() {
+            "" => Ok(Place::End),
+            from => Place::parse(&without_grouping(from))
+                .map_err(|reason| format!("Cannot begin at {from}: {reason}.")),
+        }
     }
 
-    /// Write the address of the page that continues at `offsets`.
-    pub(super) fn link(&self, direction: Direction, offsets: &[i64], html: &mut Html) {
-        html.markup("?");
-        for (name, value) in [
-            ("partition=", &self.partition),
-            ("from=", &self.from),
-            ("key=", &self.key),
-            ("text=", &self.text),
-        ] {
-            if !value.is_empty() {
-                html.markup(name).url_part(value).markup("&amp;");
-            }
-        }
-        html.markup(match direction {
+    /// `url` with the parameters of the search.
+    pub(super) fn search(&self, url: Link) -> Link {
+        let parameters = [
+            ("partition", &self.partition),
+            ("from", &self.from),
+            ("key", &self.key),
+            ("text", &self.text),
+        ];
+        let given = parameters
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty());
+        given.fold(url, |url, (name, value)| url.with(name, value))
+    }
+
+    /// The options with which `ottla consume` does the same search in a topic with `count` partitions.
+    pub(in crate::status_page) fn options(
+        &self,
+        count: usize,
+    ) -> Result<[(&'static str, String); 4], String> {
+        let partitions = self
+            .partitions(count)?
+            .filter(|_| !self.partition.is_empty());
+        let partitions: Vec<_> = partitions.map(|it| it.to_string()).collect();
+        // The page goes back from the end, so it covers the whole topic.
+        let from = (self.place()? != Place::End).then(|| without_grouping(&self.from));
+        Ok([
+            ("partition", partitions.join(",")),
+            ("from", from.unwrap_or_default()),
+            ("key", self.key.clone()),
+            ("text", self.text.clone()),
+        ])
+    }
+
+    /// The address of the page that continues at `offsets`.
+    pub(super) fn url(&self, direction: Direction, offsets: &[i64]) -> Link {
+        let offsets: Vec<_> = offsets.iter().map(i64::to_string).collect();
+        let name = match direction {
             Direction::Older => "older",
             Direction::Newer => "newer",
-        });
-        for (number, offset) in offsets.iter().enumerate() {
-            html.markup(if number == 0 { "=" } else { "." })
-                .text(offset);
-        }
+        };
+        self.search(link("")).with(name, offsets.join("."))
     }
 }
 
@@ -155,9 +172,7 @@ mod tests {
     fn a_link_asks_for_the_same() {
         let query = Query::of("partition=0-1&from=1,234&key=+a%26%22&text=%3Cb%3E");
         assert_eq!(query.place(), Ok(Place::Offset(Offset(1234))));
-        let mut html = Html::default();
-        query.link(Direction::Newer, &[7, 0], &mut html);
-        let next = Query::of(&html.finish()[1..].replace("&amp;", "&"));
+        let next = Query::of(&query.url(Direction::Newer, &[7, 0]).as_str()[1..]);
         assert_eq!((next.key.as_str(), next.text.as_str()), (" a&\"", "<b>"));
         assert_eq!(next.partitions(5), Ok(0..2));
         assert_eq!(next.page, Some((Direction::Newer, vec![7, 0])));

@@ -1,14 +1,16 @@
 //! The HTML of the pages of records: the form, a list with a row for each record, and one record in full.
 
+use maud::{Markup, html};
 use time::UtcDateTime;
 
 use super::excerpt::{Contents, NamedSchema};
 use super::query::{MAX_PARTITIONS, Query};
 use super::scan::{Direction, Entry, MAX_TIME, MAX_WORK};
 use crate::client::filter::Filter;
-use crate::status_page::html::Html;
-use crate::status_page::layout::{schema_link, topic_link};
+use crate::status_page::action_links;
+use crate::status_page::layout::{self, records_url, schema_url, topic_link};
 use crate::status_page::units::{bytes, counted, signed};
+use crate::telemetry::http::html::{Link, link};
 
 /// Lines of a value in a list without a filter. With one, the text that was found must not be cut off.
 const LINES: usize = 40;
@@ -64,347 +66,302 @@ impl Note {
     }
 }
 
-pub(super) fn heading(topic: &str, query: &Query, html: &mut Html) {
-    topic_link(topic, html.markup("<h1>"));
-    html.markup(match query.offset.is_empty() {
-        true => " / Records</h1>",
-        false => " / <a href=\"records\">Records</a></h1>",
-    });
+/// What a page is about.
+pub(super) struct View<'a> {
+    pub(super) topic: &'a str,
+    pub(super) query: &'a Query,
+    pub(super) has_actions: bool,
 }
 
-pub(super) fn form(query: &Query, partitions: usize, html: &mut Html) {
-    html.markup("<form class=\"search\" action=\"records\">");
-    let mut input = |start: &'static str, value: &str| {
-        html.markup(start)
-            .markup(" autocapitalize=\"off\" spellcheck=\"false\" value=\"")
-            .text(value)
-            .markup("\"></label>");
-    };
-    input(
-        "<label>Text<input type=\"search\" name=\"text\" placeholder=\"in key, value or headers\"",
-        &query.text,
-    );
-    input(
-        "<label>Key<input type=\"search\" name=\"key\" placeholder=\"exactly\"",
-        &query.key,
-    );
-    input(
-        "<label>From offset or time (UTC)<input type=\"search\" name=\"from\" placeholder=\"0, -2h, 2026-01-31 12:30\"",
-        &query.from,
-    );
-    if partitions > 1 {
-        html.markup("<label class=\"narrow\">Partition<select name=\"partition\">");
-        let mut option = |value: &str, title: &str| {
-            html.markup("<option value=\"").text(value);
-            html.markup(if value == query.partition {
-                "\" selected>"
-            } else {
-                "\">"
-            });
-            html.text(title).markup("</option>");
+impl View<'_> {
+    pub(super) fn heading(&self) -> Markup {
+        let is_list = self.query.offset.is_empty();
+        let title = html! {
+            (topic_link(self.topic)) " / "
+            @if is_list { "Records" } @else { a href=(records_url(self.topic)) { "Records" } }
         };
-        for first in (0..partitions).step_by(MAX_PARTITIONS) {
+        let actions = html! {
+            @if self.has_actions && is_list { (action_links::of_records(self.topic, |url| self.query.search(url))) }
+        };
+        layout::heading(title, &actions)
+    }
+
+    pub(super) fn form(&self, partitions: usize) -> Markup {
+        let query = self.query;
+        let inputs = [
+            ("Text", "text", "in key, value or headers", &query.text),
+            ("Key", "key", "exactly", &query.key),
+            (
+                "From offset or time (UTC)",
+                "from",
+                "0, -2h, 2026-01-31 12:30",
+                &query.from,
+            ),
+        ];
+        let ranges = (0..partitions).step_by(MAX_PARTITIONS).map(|first| {
             let range = format!("{first}-{}", partitions.min(first + MAX_PARTITIONS) - 1);
             match first {
-                0 if partitions <= MAX_PARTITIONS => option("", "all"),
-                0 => option("", &range),
-                _ => option(&range, &range),
+                0 if partitions <= MAX_PARTITIONS => (String::new(), "all".to_owned()),
+                0 => (String::new(), range),
+                _ => (range.clone(), range),
+            }
+        });
+        let options = ranges.chain((0..partitions).map(|it| (it.to_string(), it.to_string())));
+        html! {
+            form.search action=(records_url(self.topic)) {
+                @for (title, name, hint, value) in inputs {
+                    label {
+                        (title)
+                        input type="search" name=(name) placeholder=(hint) autocapitalize="off" spellcheck="false" value=(value);
+                    }
+                }
+                @if partitions > 1 {
+                    label.narrow {
+                        "Partition"
+                        select name="partition" {
+                            @for (value, title) in options {
+                                option value=(value) selected[value == query.partition] { (title) }
+                            }
+                        }
+                    }
+                }
+                button.button { "Show" }
             }
         }
-        for index in 0..partitions {
-            option(&index.to_string(), &index.to_string());
-        }
-        html.markup("</select></label>");
     }
-    html.markup("<button class=\"button\">Show</button></form>");
-}
 
-/// The records of a page, with links to the pages around it.
-pub(super) fn list(outcome: &Outcome, query: &Query, topic: &str, html: &mut Html) {
-    html.markup(match query.follows() {
-        Some(true) => "<section id=\"records\" data-live data-follow>",
-        _ => "<section id=\"records\">",
-    });
-    notes(&outcome.notes, html);
-    let [older, covered, newer] = outcome.offsets;
-    let offsets = |number: i64| counted(number.unsigned_abs(), "offset", "offsets");
-    let is_search = !outcome.filter.is_empty();
-    if outcome.is_stopped {
-        let (left, at) = match outcome.direction {
-            Direction::Older => (older, &outcome.older),
-            Direction::Newer => (newer, &outcome.newer),
-        };
-        html.markup("<p class=\"state\">")
-            .text(format_args!(
-                "Not done yet: {} read, {} left. A page stops after {} or {} seconds. ",
-                offsets(covered),
-                signed(left),
-                bytes(MAX_WORK as f64),
-                MAX_TIME.as_secs()
-            ))
-            .markup("<a id=\"further\" class=\"button\" href=\"");
-        query.link(outcome.direction, at, html);
-        html.markup("\">Search further</a></p>");
-    }
-    html.markup("<p class=\"pages\"><span>");
-    match outcome.entries.len() as u64 {
-        0 if is_search => html.text(format_args!("Nothing found in {}", offsets(covered))),
-        0 if outcome.notes.iter().any(|(_, note)| note.hides_records()) => {
-            html.markup("No records can be shown")
-        }
-        0 if older + newer == 0 => html.markup("There are no records"),
-        0 => html.markup("There are no records here"),
-        shown if is_search => html.text(format_args!("{shown} found in {}", offsets(covered))),
-        shown => html.text(counted(shown, "record", "records")),
-    };
-    if outcome.entries.len() > 1 {
-        html.markup(match outcome.is_newest_first {
-            true => ", newest first",
-            false => ", oldest first",
-        });
-    }
-    html.markup("</span>");
-    if let Some(follows) = query.follows() {
-        html.markup("<a id=\"follow\" href=\"?partition=")
-            .url_part(&query.partition);
-        html.markup(match follows {
-            true => "\" title=\"The list waits while a record is open\">Stop following</a>",
-            false => "&amp;follow=1\">Follow new records</a>",
-        });
-    }
-    neighbours(outcome, query, html);
-    html.markup("</p>");
-    let lines = if is_search { usize::MAX } else { LINES };
-    if !outcome.entries.is_empty() {
-        html.markup(
-            "<div class=\"row titles\" aria-hidden=\"true\"><span>Partition</span><span>Offset</span>\
-             <span>Time (UTC)</span><span>Key</span><span>Value</span></div>",
+    /// The records of a page, with links to the pages around it.
+    pub(super) fn list(&self, outcome: &Outcome) -> Markup {
+        let (query, is_search) = (self.query, !outcome.filter.is_empty());
+        let (follows, newest) = (
+            query.follows() == Some(true),
+            link("").with("partition", &query.partition),
         );
-    }
-    for (number, entry) in outcome.entries.iter().enumerate() {
         // What was searched for may be in a header, or far into the value.
-        let is_only_find = is_search && outcome.entries.len() == 1;
-        row(
-            entry,
-            &outcome.filter,
-            is_only_find || (number == 0 && query.names_record()),
-            html,
-        );
-        if record(entry, topic, &outcome.filter, lines, html) {
-            address(entry, html.markup("<p class=\"note\"><a href=\""));
-            html.markup("\">Show the whole record</a></p>");
+        let opens_first = (is_search && outcome.entries.len() == 1) || query.names_record();
+        let lines = if is_search { usize::MAX } else { LINES };
+        html! {
+            section #records data-live[follows] data-follow[follows] {
+                (notes(&outcome.notes))
+                @if outcome.is_stopped { (unfinished(outcome, query)) }
+                p.pages {
+                    span { (amount(outcome)) }
+                    @if follows {
+                        a #follow href=(newest) title="The list waits while a record is open" { "Stop following" }
+                    } @else if query.follows().is_some() {
+                        a #follow href=(newest.with("follow", 1)) { "Follow new records" }
+                    }
+                    (neighbours(outcome, query))
+                }
+                @if !outcome.entries.is_empty() {
+                    div.row.titles aria-hidden="true" {
+                        @for title in ["Partition", "Offset", "Time (UTC)", "Key", "Value"] { span { (title) } }
+                    }
+                }
+                @for (number, entry) in outcome.entries.iter().enumerate() {
+                    details.entry open[opens_first && number == 0] {
+                        (row(entry, &outcome.filter))
+                        @let whole = html! { p.note { a href=(address(entry)) { "Show the whole record" } } };
+                        article.record { (self.record(entry, &outcome.filter, lines, &whole)) }
+                    }
+                }
+                @if outcome.entries.len() > 3 { p.pages { span {} (neighbours(outcome, query)) } }
+            }
         }
-        html.markup("</article></details>");
     }
-    if outcome.entries.len() > 3 {
-        neighbours(
-            outcome,
-            query,
-            html.markup("<p class=\"pages\"><span></span>"),
-        );
-        html.markup("</p>");
+
+    /// One record, and false if it is known that there is none at the offset.
+    pub(super) fn single(&self, outcome: &Outcome) -> (Markup, bool) {
+        let offset: i64 = self.query.offset.parse().unwrap_or(-1);
+        let entry = outcome
+            .entries
+            .first()
+            .filter(|entry| match &entry.contents {
+                Ok(_) => entry.offset == offset,
+                Err((first, _)) => *first <= offset,
+            });
+        let is_unknown = outcome.notes.iter().any(|(_, note)| note.hides_records());
+        let whole = |entry: &Entry| {
+            html! {
+                p.note { "The rest is too large for this page. This command prints all of it:" }
+                pre {
+                    "ottla consume --partition " (entry.partition) " --from " (offset)
+                    " --max-messages 1 --uncommitted --json -- " (self.topic)
+                }
+            }
+        };
+        let page = html! {
+            @if let Some(entry) = entry {
+                article.record { (self.record(entry, &outcome.filter, usize::MAX, &whole(entry))) }
+            } @else {
+                (notes(&outcome.notes))
+                @if !is_unknown {
+                    p {
+                        "There is no record at offset " (signed(offset))
+                        ". It has been deleted or not been written yet, or the offset marks the end of a transaction."
+                    }
+                }
+            }
+            p.pages {
+                a href=(link("").with("partition", &self.query.partition).with("from", offset)) { "The records from here on →" }
+            }
+        };
+        (page, entry.is_some() || is_unknown)
     }
-    html.markup("</section>");
+
+    /// An entry with at most `lines` of its value. `if_cut` follows if a part of it is left out.
+    fn record(&self, entry: &Entry, filter: &Filter, lines: usize, if_cut: &Markup) -> Markup {
+        let contents = match &entry.contents {
+            Ok(contents) => contents,
+            Err((first, reason)) => {
+                return html! {
+                    p.about { "partition " (entry.partition) }
+                    p { span.urgent { "Unreadable" } " from offset " (signed(*first)) " to " (signed(entry.offset)) ": " (reason) "." }
+                };
+            }
+        };
+        let (value, has_more_lines) = match &contents.value {
+            Some(value) => value.block(filter, lines),
+            None => (html! { p.note { "null value (tombstone)" } }, false),
+        };
+        html! {
+            p.about {
+                a href=(address(entry)) { "offset " (signed(entry.offset)) }
+                " " span { "partition " (entry.partition) }
+                " " span { (time(entry.timestamp)) }
+                " " span { (bytes(contents.size as f64)) }
+                @if entry.is_aborted {
+                    " " span.tag.bad title="Consumers with read_committed skip it" { "aborted" }
+                } @else if entry.is_unstable {
+                    " " span.tag title="Consumers with read_committed do not see it yet" { "waits for a transaction" }
+                }
+                @for schema in &contents.schemas { " " (named_schema(schema, self.topic)) }
+                @if self.has_actions { " " (action_links::of_record(self.topic, entry.partition, entry.offset)) }
+            }
+            (labels(contents, filter))
+            (value)
+            @if has_more_lines || contents.is_cut() { (if_cut) }
+        }
+    }
 }
 
-/// Begin the `details` of an entry in a list, with its row.
-fn row(entry: &Entry, filter: &Filter, is_open: bool, html: &mut Html) {
-    html.markup(match is_open {
-        true => "<details class=\"entry\" open>",
-        false => "<details class=\"entry\">",
-    });
-    html.markup("<summary class=\"row\"><span>")
-        .text(entry.partition)
-        .markup("</span> <span>")
-        .text(signed(entry.offset))
-        .markup("</span> <span>");
-    let Ok(contents) = &entry.contents else {
-        html.markup("</span> <code></code> <span class=\"urgent\">unreadable</span></summary>");
-        return;
+fn offsets(number: i64) -> String {
+    counted(number.unsigned_abs(), "offset", "offsets")
+}
+
+/// Says that the limit of work has ended the page.
+fn unfinished(outcome: &Outcome, query: &Query) -> Markup {
+    let [older, covered, newer] = outcome.offsets;
+    let (left, at) = match outcome.direction {
+        Direction::Older => (older, &outcome.older),
+        Direction::Newer => (newer, &outcome.newer),
     };
-    html.text(time(entry.timestamp).trim_end_matches(" UTC"))
-        .markup("</span> <code>");
-    if let Some(key) = &contents.key {
-        key.inline(filter, html);
+    html! {
+        p.state {
+            "Not done yet: " (offsets(covered)) " read, " (signed(left)) " left. "
+            "A page stops after " (bytes(MAX_WORK as f64)) " or " (MAX_TIME.as_secs()) " seconds. "
+            a id="further" class="button" href=(query.url(outcome.direction, at)) { "Search further" }
+        }
     }
-    html.markup("</code> <code>");
-    if entry.is_aborted {
-        html.markup("<span class=\"tag bad\">aborted</span> ");
-    } else if entry.is_unstable {
-        html.markup("<span class=\"tag warning\">uncommitted</span> ");
+}
+
+/// How many records a page has, and in which order.
+fn amount(outcome: &Outcome) -> String {
+    let ([older, covered, newer], is_search) = (outcome.offsets, !outcome.filter.is_empty());
+    let amount = match outcome.entries.len() as u64 {
+        0 if is_search => format!("Nothing found in {}", offsets(covered)),
+        0 if outcome.notes.iter().any(|(_, note)| note.hides_records()) => {
+            "No records can be shown".to_owned()
+        }
+        0 if older + newer == 0 => "There are no records".to_owned(),
+        0 => "There are no records here".to_owned(),
+        shown if is_search => format!("{shown} found in {}", offsets(covered)),
+        shown => counted(shown, "record", "records"),
+    };
+    match (outcome.entries.len(), outcome.is_newest_first) {
+        (..=1, _) => amount,
+        (_, true) => amount + ", newest first",
+        (_, false) => amount + ", oldest first",
     }
-    match &contents.value {
-        Some(value) => value.inline(filter, html),
-        None => _ = html.markup("<i>null</i>"),
+}
+
+/// The line of an entry in a list.
+fn row(entry: &Entry, filter: &Filter) -> Markup {
+    html! {
+        summary.row {
+            span { (entry.partition) } " " span { (signed(entry.offset)) } " "
+            @if let Ok(contents) = &entry.contents {
+                span { (time(entry.timestamp).trim_end_matches(" UTC")) } " "
+                code { @if let Some(key) = &contents.key { (key.inline(filter)) } } " "
+                code {
+                    @if entry.is_aborted {
+                        span.tag.bad { "aborted" } " "
+                    } @else if entry.is_unstable {
+                        span.tag.warning { "uncommitted" } " "
+                    }
+                    @if let Some(value) = &contents.value { (value.inline(filter)) } @else { i { "null" } }
+                }
+            } @else {
+                span {} " " code {} " " span.urgent { "unreadable" }
+            }
+        }
     }
-    html.markup("</code></summary>");
 }
 
 /// Links to the previous and the next page, if there are offsets for them.
-fn neighbours(outcome: &Outcome, query: &Query, html: &mut Html) {
-    let older = (
-        Direction::Older,
-        &outcome.older,
-        outcome.offsets[0],
-        "Older",
-    );
-    let newer = (
-        Direction::Newer,
-        &outcome.newer,
-        outcome.offsets[2],
-        "Newer",
-    );
+fn neighbours(outcome: &Outcome, query: &Query) -> Markup {
+    let older =
+        (outcome.offsets[0] > 0).then(|| (query.url(Direction::Older, &outcome.older), "Older"));
+    let newer =
+        (outcome.offsets[2] > 0).then(|| (query.url(Direction::Newer, &outcome.newer), "Newer"));
     let (previous, next) = match outcome.is_newest_first {
         true => (newer, older),
         false => (older, newer),
     };
-    for ((direction, at, offsets, title), before, after) in [
-        (previous, "\" rel=\"prev\">← ", "</a>"),
-        (next, "\" rel=\"next\">", " →</a>"),
-    ] {
-        if offsets > 0 {
-            query.link(direction, at, html.markup(" <a href=\""));
-            html.markup(before).markup(title).markup(after);
-        }
+    html! {
+        @if let Some((url, title)) = previous { " " a href=(url) rel="prev" { "← " (title) } }
+        @if let Some((url, title)) = next { " " a href=(url) rel="next" { (title) " →" } }
     }
 }
 
-/// One record. Returns false if it is known that there is none at the offset.
-pub(super) fn single(outcome: &Outcome, query: &Query, topic: &str, html: &mut Html) -> bool {
-    let offset: i64 = query.offset.parse().unwrap_or(-1);
-    let entry = outcome
-        .entries
-        .first()
-        .filter(|entry| match &entry.contents {
-            Ok(_) => entry.offset == offset,
-            Err((first, _)) => *first <= offset,
-        });
-    let is_unknown = outcome.notes.iter().any(|(_, note)| note.hides_records());
-    match entry {
-        None if is_unknown => notes(&outcome.notes, html),
-        Some(entry) => {
-            if record(entry, topic, &outcome.filter, usize::MAX, html) {
-                html.markup("<p class=\"note\">The rest is too large for this page. This command prints all of it:</p><pre>")
-                    .text(format_args!(
-                        "ottla consume --partition {} --from {offset} --max-messages 1 --uncommitted --json -- {topic}",
-                        entry.partition
-                    ))
-                    .markup("</pre>");
-            }
-            html.markup("</article>");
-        }
-        None => {
-            notes(&outcome.notes, html);
-            html.markup("<p>There is no record at offset ").text(signed(offset)).markup(
-                ". It has been deleted or not been written yet, or the offset marks the end of a transaction.</p>",
-            );
-        }
-    }
-    html.markup("<p class=\"pages\"><a href=\"?partition=")
-        .url_part(&query.partition)
-        .markup("&amp;from=")
-        .text(offset)
-        .markup("\">The records from here on →</a></p>");
-    entry.is_some() || is_unknown
+/// The page of one record.
+fn address(entry: &Entry) -> Link {
+    link("")
+        .with("partition", entry.partition)
+        .with("offset", entry.offset)
 }
 
-/// Write the address of the page of one record.
-fn address(entry: &Entry, html: &mut Html) {
-    html.markup("?partition=")
-        .text(entry.partition)
-        .markup("&amp;offset=")
-        .text(entry.offset);
-}
-
-/// Begin an `article` with an entry. Returns whether a part of it is left out.
-fn record(entry: &Entry, topic: &str, filter: &Filter, lines: usize, html: &mut Html) -> bool {
-    html.markup("<article class=\"record\"><p class=\"about\">");
-    let contents = match &entry.contents {
-        Ok(contents) => contents,
-        Err((first, reason)) => {
-            html.text(format_args!("partition {}", entry.partition))
-                .markup("</p><p><span class=\"urgent\">Unreadable</span> ")
-                .text(format_args!(
-                    "from offset {} to {}: {reason}.",
-                    signed(*first),
-                    signed(entry.offset)
-                ))
-                .markup("</p>");
-            return false;
-        }
-    };
-    address(entry, html.markup("<a href=\""));
-    html.markup("\">offset ")
-        .text(signed(entry.offset))
-        .markup("</a> <span>partition ")
-        .text(entry.partition)
-        .markup("</span> <span>")
-        .text(time(entry.timestamp))
-        .markup("</span> <span>")
-        .text(bytes(contents.size as f64))
-        .markup("</span>");
-    if entry.is_aborted {
-        html.markup(
-            " <span class=\"tag bad\" title=\"Consumers with read_committed skip it\">aborted</span>",
-        );
-    } else if entry.is_unstable {
-        html.markup(
-            " <span class=\"tag\" title=\"Consumers with read_committed do not see it yet\">\
-             waits for a transaction</span>",
-        );
-    }
-    for schema in &contents.schemas {
-        named_schema(schema, topic, html);
-    }
-    labels(contents, filter, html.markup("</p>"));
-    let has_more_lines = match &contents.value {
-        Some(value) => value.block(filter, lines, html),
-        None => {
-            html.markup("<p class=\"note\">null value (tombstone)</p>");
-            false
-        }
-    };
-    has_more_lines || contents.is_cut()
-}
-
-fn named_schema(schema: &NamedSchema, topic: &str, html: &mut Html) {
+fn named_schema(schema: &NamedSchema, topic: &str) -> Markup {
     let name = format!("{} schema {}", schema.side.name(), schema.id);
-    html.markup(" <span class=\"tag\">");
-    match schema.has_registry {
-        true => {
-            schema_link(schema.id, schema.side.subject(topic).as_str(), html);
-            html.text(name).markup("</a>")
+    html! {
+        span.tag {
+            @if schema.has_registry {
+                a href=(schema_url(schema.id, schema.side.subject(topic).as_str())) { (name) }
+            } @else {
+                (name)
+            }
+            @if let Some(failure) = &schema.failure { ", not decoded: " (failure) }
         }
-        false => html.text(name),
-    };
-    if let Some(failure) = &schema.failure {
-        html.text(format_args!(", not decoded: {failure}"));
     }
-    html.markup("</span>");
 }
 
 /// Key and headers.
-fn labels(contents: &Contents, filter: &Filter, html: &mut Html) {
-    if let Some(key) = &contents.key {
-        key.inline(filter, html.markup("<p class=\"labels\"><b>key</b> <code>"));
-        html.markup("</code></p>");
-    }
-    if contents.headers.is_empty() {
-        return;
-    }
-    html.markup("<p class=\"labels\"><b>headers</b>");
-    for (key, value) in &contents.headers {
-        key.inline(filter, html.markup(" <code class=\"tag\">"));
-        match value {
-            Some(value) => value.inline(filter, html.markup("<i>: </i>")),
-            None => _ = html.markup("<i>: null</i>"),
+fn labels(contents: &Contents, filter: &Filter) -> Markup {
+    html! {
+        @if let Some(key) = &contents.key { p.labels { b { "key" } " " code { (key.inline(filter)) } } }
+        @if !contents.headers.is_empty() {
+            p.labels {
+                b { "headers" }
+                @for (key, value) in &contents.headers {
+                    " " code.tag {
+                        (key.inline(filter))
+                        @if let Some(value) = value { i { ": " } (value.inline(filter)) } @else { i { ": null" } }
+                    }
+                }
+                @if contents.more_headers > 0 { " and " (contents.more_headers) " more" }
+            }
         }
-        html.markup("</code>");
     }
-    if contents.more_headers > 0 {
-        html.text(format_args!(" and {} more", contents.more_headers));
-    }
-    html.markup("</p>");
 }
 
 /// A timestamp in a form that the field `from` takes.
@@ -426,7 +383,8 @@ fn time(timestamp: i64) -> String {
 }
 
 /// Each note once, with the partitions that have it.
-fn notes(notes: &[(i32, Note)], html: &mut Html) {
+fn notes(notes: &[(i32, Note)]) -> Markup {
+    let mut texts = Vec::new();
     for (number, (_, note)) in notes.iter().enumerate() {
         if notes[..number].iter().any(|(_, earlier)| earlier == note) {
             continue;
@@ -464,8 +422,9 @@ fn notes(notes: &[(i32, Note)], html: &mut Html) {
             ),
             Note::Unreadable(reason) => format!("{partitions}: cannot read further: {reason}."),
         };
-        html.markup("<p class=\"state\">").text(text).markup("</p>");
+        texts.push(text);
     }
+    html! { @for text in texts { p.state { (text) } } }
 }
 
 #[cfg(test)]
@@ -487,14 +446,9 @@ mod tests {
 
     #[test]
     fn a_note_names_its_partitions_once() {
-        let mut html = Html::default();
         let elsewhere =
             |partition, leader| (partition, Note::Unanswered(leader, "it hangs".to_owned()));
-        notes(
-            &[elsewhere(0, 2), elsewhere(1, 3), elsewhere(2, 2)],
-            &mut html,
-        );
-        let html = html.finish();
+        let html = notes(&[elsewhere(0, 2), elsewhere(1, 3), elsewhere(2, 2)]).into_string();
         assert_eq!(html.matches("<p").count(), 2, "{html}");
         assert!(html.contains("Partitions 0, 2: unknown"), "{html}");
     }

@@ -6,31 +6,36 @@ use hyper::header::HeaderValue;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Password};
 
 /// The user if only a password is set.
 const DEFAULT_USER: &str = "ottla";
 
 /// The digest of `user:password`. Digests have one length, so comparing them does not reveal that of the password.
 #[derive(Clone)]
-pub(super) struct Login([u8; 32]);
+pub struct Login([u8; 32]);
 
 impl Login {
     /// The login that `config` asks for, if any.
     pub(super) fn of(config: &BrokerConfig) -> Option<Self> {
-        let password = config.ottla.ottla_http_password.as_ref()?;
+        Some(Self::with(
+            config,
+            config.ottla.ottla_http_password.as_ref()?,
+        ))
+    }
+
+    /// The user of `config` with this password.
+    pub fn with(config: &BrokerConfig, password: &Password) -> Self {
         let user = config
             .ottla
             .ottla_http_username
             .as_deref()
             .unwrap_or(DEFAULT_USER);
-        Some(Self(
-            Sha256::digest(format!("{user}:{}", password.reveal())).into(),
-        ))
+        Self(Sha256::digest(format!("{user}:{}", password.reveal())).into())
     }
 
     /// Whether the value of an `Authorization` header has this user and password.
-    pub(super) fn accepts(&self, authorization: &HeaderValue) -> bool {
+    pub fn accepts(&self, authorization: &HeaderValue) -> bool {
         let parts = authorization
             .to_str()
             .ok()

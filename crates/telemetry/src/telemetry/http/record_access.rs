@@ -1,4 +1,5 @@
-//! Who may read records on the status page. ACLs do not apply there, so it must not be a way around them.
+//! Who may read records on the status page. ACLs apply only to visitors of the console, so for others the page must not
+//! be a way around them.
 //!
 //! Without the login, records are for those who could as well read them with a Kafka client on this machine. A foreign web
 //! page is not among them, although the browser that runs it is: it can make its own name resolve to 127.0.0.1 (DNS
@@ -38,17 +39,8 @@ pub(super) fn refusal(
     uri: &Uri,
     headers: &HeaderMap,
 ) -> Option<&'static str> {
-    let differs = |name: &str, values: &[&str]| {
-        let value = headers.get(name);
-        value.is_some_and(|value| !values.iter().any(|one| value.as_bytes() == one.as_bytes()))
-    };
-    if !config.ottla.ottla_http_records_enable {
-        Some(TURNED_OFF)
-    } else if differs("sec-fetch-site", &["same-origin", "none"])
-        && differs("sec-fetch-dest", &["document"])
-    {
-        // It could not read the response, but measure how long a search takes.
-        Some(FOREIGN_PAGE)
+    if let Some(reason) = refusal_after_login(config, headers) {
+        Some(reason)
     } else if config.ottla.ottla_http_password.is_some() {
         None
     } else if !is_loopback {
@@ -60,6 +52,24 @@ pub(super) fn refusal(
     } else {
         None
     }
+}
+
+/// Why a request gets no records, whoever has sent it.
+pub fn refusal_after_login(config: &BrokerConfig, headers: &HeaderMap) -> Option<&'static str> {
+    if !config.ottla.ottla_http_records_enable {
+        return Some(TURNED_OFF);
+    }
+    // It could not read the response, but measure how long a search takes.
+    is_of_foreign_page(headers).then_some(FOREIGN_PAGE)
+}
+
+/// Whether another web page loads this in the background.
+pub fn is_of_foreign_page(headers: &HeaderMap) -> bool {
+    let differs = |name: &str, values: &[&str]| {
+        let value = headers.get(name);
+        value.is_some_and(|value| !values.iter().any(|one| value.as_bytes() == one.as_bytes()))
+    };
+    differs("sec-fetch-site", &["same-origin", "none"]) && differs("sec-fetch-dest", &["document"])
 }
 
 /// Whether the broker asks who a client is, or what it may do.
@@ -76,7 +86,7 @@ fn is_protected(config: &BrokerConfig) -> bool {
 }
 
 /// Whether a request names this machine, and has come directly.
-fn is_local(config: &BrokerConfig, uri: &Uri, headers: &HeaderMap) -> bool {
+pub fn is_local(config: &BrokerConfig, uri: &Uri, headers: &HeaderMap) -> bool {
     let own = config.http_listener().map(|it| it.host).unwrap_or_default();
     names_this_machine(&own, uri, headers)
         && !OF_PROXIES.iter().any(|name| headers.contains_key(*name))

@@ -37,9 +37,9 @@ function isInUse() {
 }
 
 /** The page as it is now, or null. A proxy in front of a broker that is gone answers with a page of its own. */
-async function load() {
+async function load(request = {}) {
   try {
-    const response = await fetch(location.href, { cache: "no-store", signal: AbortSignal.timeout(LIMIT_MS) });
+    const response = await fetch(location.href, { ...request, cache: "no-store", signal: AbortSignal.timeout(LIMIT_MS) });
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     return page.getElementById("stale") ? page : null;
   } catch {
@@ -74,6 +74,20 @@ async function update() {
   }
   timer = setTimeout(update, PERIOD_MS);
 }
+
+// The command below a form follows what is typed. The broker makes it, so that it is the one that would run.
+const action = document.querySelector("form.action");
+action?.addEventListener("input", () => {
+  const number = ++latest;
+  clearTimeout(timer);
+  timer = setTimeout(async () => {
+    const body = new URLSearchParams([...new FormData(action), ["only-command", "on"]]);
+    const command = (await load({ method: "POST", body }))?.getElementById("command");
+    if (number === latest) {
+      document.getElementById("command").textContent = command?.textContent ?? "# The broker has not told the command.";
+    }
+  }, 200);
+});
 
 // Records stay as they are unless they are followed, and a search runs only when it is asked for.
 if (document.querySelector("[data-live]")) {

@@ -1,0 +1,272 @@
+"""Each action of the console in headless Chromium: on three nodes with SASL and ACLs, under a path prefix, on a phone's
+screen. Forms are filled in and sent with the keyboard. The cases build on each other."""
+
+import base64
+import json
+import os
+import subprocess
+from functools import cache
+from typing import Any
+from urllib.parse import quote
+
+from harness import tools
+from harness.browser import Browser
+from harness.context import Context
+from harness.suite import Skip, Suite
+from harness.waiting import wait_until
+
+SUITE = Suite("console", "Chromium")
+SUITES = [SUITE]
+PREFIX = "/tools/kafka"
+MARKUP = "</textarea></pre><img src=x onerror=document.title='wrong'> \"'$(id)"
+LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="admin"'
+SETTINGS = {
+    "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT",
+    "sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN",
+    "listener.name.plaintext.plain.sasl.jaas.config": f'{LOGIN} user_admin="admin" user_alice="alice" user_reader="reader";',
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:admin;User:ANONYMOUS",
+    "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1, "ottla.http.path.prefix": PREFIX,
+}
+
+
+class Scene:
+    """The cluster, and a browser at the page of its first node."""
+
+    def __init__(self, context: Context) -> None:
+        self.binary = getattr(context.broker(), "binary", None)
+        if not self.binary:
+            raise Skip("is about Ottla's console")
+        options = ["--ephemeral", "--stop-with-stdin", "--nodes=3", "--console", "--schema-registry"]
+        overrides = [f"--override={key}={value}" for key, value in SETTINGS.items()]
+        with (context.temp() / "cluster.log").open("w") as log:
+            cluster = subprocess.Popen([self.binary, "serve", *options, *overrides], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log)
+        context.on_close(cluster.communicate)
+        self.ready = json.loads(cluster.stdout.readline())
+        properties = context.temp() / "admin.properties"
+        properties.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN};\n")
+        self.variables = {
+            "OTTLA_BOOTSTRAP_SERVER": self.ready["nodes"][0]["bootstrap_servers"], "OTTLA_COMMAND_CONFIG": str(properties),
+            "OTTLA_SCHEMA_REGISTRY": self.ready["nodes"][0]["schema_registry"].replace("//", "//admin:admin@"),
+            "PATH": f"{self.binary.parent}{os.pathsep}{os.defpath}",
+        }
+        self.shell("ottla acl add --principal alice --operation all --topic orders --topic copies --group '*'")
+        self.shell("ottla acl add --principal reader --operation read --topic orders")
+        self.shell("ottla topic create copies secret")
+        self.browser = Browser()
+        context.on_close(self.browser.close)
+        self.browser.call("Network.enable")
+        self.browser.screen(360, 740)
+
+    def shell(self, line: str, text: str = "", status: int = 0) -> str:
+        done = subprocess.run(["bash", "-c", line], input=text, env=self.variables, capture_output=True, text=True, timeout=60, check=False)
+        assert done.returncode == status, done
+        return done.stderr if status else done.stdout
+
+    def rows(self, line: str) -> list[dict[str, Any]]:
+        return [json.loads(row) for row in self.shell(f"ottla {line} --json").splitlines()]
+
+    def open(self, path: str, link: str = "", user: str = "alice") -> None:
+        """Opens a page, and follows its link to a page of the console."""
+        login = base64.b64encode(f"{user}:{user}".encode()).decode()
+        self.browser.call("Network.setExtraHTTPHeaders", headers={"Authorization": f"Basic {login}"})
+        self.browser.open(self.ready["http"] + PREFIX + path)
+        self.check_page()
+        if link:
+            self.browser.follow(f"a[href*='/console/{link}']")
+            self.check_page()
+
+    def check_page(self) -> None:
+        value = self.browser.value
+        links = value("[...document.querySelectorAll('*')].flatMap(it => ['href', 'src', 'action'].map(name => it.getAttribute(name)))")
+        assert all(link.startswith((PREFIX, "?", "http://")) for link in links if link), links
+        assert value("document.images.length") == 0, "text has become markup"
+        assert value("document.documentElement.scrollWidth") <= 360, f"wider than a phone: {value('location.href')}"
+
+    def press(self, key: str, code: int, text: str = "") -> None:
+        for kind in ("keyDown", "keyUp"):
+            self.browser.call("Input.dispatchKeyEvent", type=kind, key=key, windowsVirtualKeyCode=code, text=text)
+
+    def tab_to(self, selector: str) -> None:
+        for _ in range(60):
+            if self.browser.value(f"document.activeElement.matches({json.dumps(selector)})"):
+                return
+            self.press("Tab", 9)
+        raise AssertionError(f"the keyboard does not reach {selector}: {self.browser.text()}")
+
+    def type(self, **fields: str) -> None:
+        self.browser.wait("a field has the focus", "document.activeElement !== document.body")
+        for name, text in fields.items():
+            self.tab_to(f"[name={name.replace('_', '-')}]")
+            self.browser.value("document.activeElement.select()")
+            self.browser.call("Input.insertText", text=text)
+
+    def send(self, expected: str = "Done", button: str = "#send", **fields: str) -> None:
+        self.type(**fields)
+        self.tab_to(button)
+        self.browser.events.clear()
+        self.press("Enter", 13, "\r")
+        self.browser.loaded()
+        self.check_page()
+        assert expected in self.browser.text(), self.browser.text()
+
+
+scene = cache(Scene)
+
+
+@SUITE.case
+def create_a_topic(context: Context) -> None:
+    """A refused form keeps what was typed. The event names the visitor."""
+    site = scene(context)
+    site.open("/topics", "create-topic")
+    site.send("Failed", topic="orders", partitions="3", configs=f"cleanup.policy={MARKUP}")
+    assert site.browser.value("document.forms[0].configs.value") == f"cleanup.policy={MARKUP}"
+    site.send(configs="retention.ms=1d\n\n segment.ms = 1h ")
+    assert site.rows("topic describe orders")[0]["configs"] == {"retention.ms": "86400000", "segment.ms": "3600000"}
+    assert any("created topic orders" in line and "alice" in line for line in site.shell("ottla cluster events").splitlines())
+
+
+@SUITE.case
+def write_on_every_node(context: Context) -> None:
+    """Each leader applies the ACLs of the visitor, and not those of the node that has the page. A reload writes nothing."""
+    site = scene(context)
+    for partition in "012":
+        site.open("/topics/orders", "write", user="reader")
+        site.send("Failed", value="denied", to_partition=partition)
+        site.open("/topics/orders", "write")
+        site.send(key=MARKUP, value=f"\n{MARKUP}\nä", headers=f"h={MARKUP}", to_partition=partition)
+        site.browser.events.clear()
+        site.browser.call("Page.reload")
+        site.browser.loaded()
+    written = [(it["key"], it["value"], it["headers"]) for it in site.rows("consume orders")]
+    assert written == [(MARKUP, f"\n{MARKUP}\nä", [{"key": "h", "value": MARKUP}])] * 3, written
+    site.open("/topics/orders/records", user="reader")
+    assert MARKUP in site.browser.text()
+
+
+@SUITE.case
+def the_command_does_the_same(context: Context) -> None:
+    """It follows what is typed, and a shell takes it as it is shown."""
+    site = scene(context)
+    site.open("/topics/copies", "write")
+    site.type(value=MARKUP)
+    site.browser.wait("the command has the value", "document.getElementById('command').innerText.includes('onerror')")
+    site.shell(site.browser.value("document.getElementById('command').innerText"))
+    assert [it["value"] for it in site.rows("consume copies")] == [MARKUP]
+
+
+@SUITE.case
+def write_with_a_schema(context: Context) -> None:
+    """The list of subjects has those that the visitor may read."""
+    site, file = scene(context), context.temp() / "order.avsc"
+    file.write_text('{"type": "record", "name": "Order", "fields": [{"name": "amount", "type": "long"}]}')
+    site.shell(f"ottla schema register copies-value {file} && ottla schema register secret-value {file}")
+    site.open("/topics/copies", "write")
+    site.send("may not read", value='{"amount": "many"}', value_schema="secret-value")
+    site.send("fits schema", value_schema="latest")
+    site.send(value='{\n"amount": 9007199254740993\n}')
+    assert site.rows("consume copies --decode")[-1]["value"] == {"amount": 9007199254740993}
+    site.open("/topics", "subjects")
+    assert "secret" not in site.browser.text()
+    site.browser.follow("td a")
+    assert "amount" in site.browser.text()
+
+
+@SUITE.case
+def send_again(context: Context) -> None:
+    """Bytes that are no text arrive unchanged."""
+    site = scene(context)
+    record = {"keyBase64": "/wA=", "valueBase64": "AP/+DQo=", "headers": [{"key": "h", "valueBase64": "gA=="}, {"key": "h", "value": None}]}
+    site.shell("ottla produce --json -p 2 orders", json.dumps(record))
+    site.open("/topics/orders/records?partition=2&offset=1", "send-again")
+    site.send("no topic 'copise'", to_topic="copise")
+    site.send(to_topic="copies")
+    assert record.items() <= site.rows("consume copies")[-1].items()
+
+
+def downloaded(context: Context, topic: str, search: str) -> str:
+    site, file = scene(context), context.temp() / f"{topic}.jsonl"
+    site.open(f"/topics/{topic}/records?{search}")
+    site.browser.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(file.parent))
+    site.browser.value("document.querySelector('a[href*=download]').click()")
+    wait_until(lambda: file.exists() and file.stat().st_size, "the download")
+    return file.rename(file.with_suffix(".old")).read_text()
+
+
+@SUITE.case
+def download(context: Context) -> None:
+    """It finds what the page finds, and has the stored bytes. With an open transaction it says that it is incomplete."""
+    site = scene(context)
+    assert len(downloaded(context, "orders", "text=onerror").splitlines()) == 3
+    site.shell("ottla produce --json secret", downloaded(context, "copies", "text=9007199254740993"))
+    assert [it["value"] for it in site.rows("consume secret --decode")] == [{"amount": 9007199254740993}]
+
+    settings = ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=admin", "sasl.password=admin", "transactional.id=open")
+    command = [tools.program("kcat", "kcat"), "-P", "-b", site.ready["bootstrap_servers"], "-t", "copies", *(f"-X{it}" for it in settings)]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0) as producer:
+        producer.stdin.write((b"x" * 999 + b"\n") * 20)
+        wait_until(lambda: "xxx" in site.shell("ottla consume --uncommitted copies --json"), "an open transaction")
+        assert "the download is incomplete" in site.shell("ottla produce --json secret", downloaded(context, "copies", ""), status=1)
+        site.open("/", "transactions", user="admin")
+        assert "copies-0" in site.browser.text()
+
+
+@SUITE.case
+def acls_and_quotas(context: Context) -> None:
+    """Only for those who may describe them."""
+    site = scene(context)
+    site.shell("ottla quota set --user reader producer_byte_rate=1000000")
+    for page in ("acls", "quotas"):
+        for user in ("admin", "alice"):
+            site.open("/topics", page, user)
+            assert ("reader" in site.browser.text()) == (user == "admin"), site.browser.text()
+
+
+@SUITE.case
+def reset_and_delete_a_group(context: Context) -> None:
+    """Nothing is committed but what the preview has shown."""
+    site, page = scene(context), f"/groups/{quote(MARKUP, safe='')}"
+
+    def committed() -> list[int]:
+        return [it["committedOffset"] for it in site.rows("group describe")]
+
+    site.shell('ottla group reset-offsets "$(cat)" --topic orders --to beginning --execute', MARKUP)
+    site.open(page, "reset-offsets")
+    site.send("--execute", to="end")
+    site.send("--to 1 --execute", "#execute", to="1")
+    assert committed() == [0, 0, 0]
+    site.send(button="#execute")
+    assert committed() == [1, 1, 1]
+    site.open(page, "delete-group")
+    site.send(confirmation=MARKUP)
+    assert committed() == []
+
+
+@SUITE.case
+def configure_and_add_partitions(context: Context) -> None:
+    """A config that somebody else has set in the meantime stays."""
+    site = scene(context)
+    site.open("/topics/orders", "configure")
+    site.shell("ottla topic alter orders --config retention.bytes=1000000")
+    site.send(configs="retention.ms=2d")
+    site.open("/topics/orders", "add-partitions")
+    site.send(partitions="5")
+    [topic] = site.rows("topic describe orders")
+    assert (len(topic["partitions"]), topic["configs"]) == (5, {"retention.ms": "172800000", "retention.bytes": "1000000"}), topic
+
+
+@SUITE.case
+def empty_and_delete_a_topic(context: Context) -> None:
+    """Both need the name, and spare a topic that was created again after the form was opened."""
+    site = scene(context)
+    for form in ("empty", "delete-topic"):
+        site.open("/topics/copies", form)
+        site.shell("ottla topic delete copies && ottla topic create copies && echo new | ottla produce copies")
+        site.send("created again", confirmation="copies")
+        assert site.shell("ottla consume copies") == "new\n"
+    site.open("/topics/orders", "empty")
+    site.send("differs", confirmation="order")
+    site.send(confirmation="orders")
+    assert site.rows("consume orders") == []
+    site.open("/topics/orders", "delete-topic")
+    site.send(confirmation="orders")
+    wait_until(lambda: "orders" not in site.shell("ottla topic list"), "the deletion")

@@ -1,0 +1,44 @@
+//! The links from the pages to the forms of the console.
+
+use maud::{Markup, html};
+
+use crate::telemetry::http::html::{Link, link};
+
+fn button(url: &Link, title: &str) -> Markup {
+    html! { " " a.button.plain href=(url) { (title) } }
+}
+
+pub(super) fn of_topics() -> Markup {
+    button(&link("/console/create-topic"), "Create a topic")
+}
+
+pub(super) fn of_topic(topic: &str) -> Markup {
+    let forms = [
+        ("/console/write", "Write a record"),
+        ("/console/configure", "Configure"),
+        ("/console/add-partitions", "Add partitions"),
+        ("/console/empty", "Empty"),
+        ("/console/delete-topic", "Delete"),
+    ];
+    html! { @for (path, title) in forms { (button(&link(path).with("topic", topic), title)) } }
+}
+
+/// `with_search` adds the parameters of the search that is shown.
+pub(super) fn of_records(topic: &str, with_search: impl FnOnce(Link) -> Link) -> Markup {
+    html! {
+        (button(&link("/console/write").with("topic", topic), "Write a record"))
+        (button(&with_search(link("/console/download").with("topic", topic)), "Download"))
+    }
+}
+
+pub(super) fn of_record(topic: &str, partition: i32, offset: i64) -> Markup {
+    let url = link("/console/send-again").with("topic", topic);
+    html! { a href=(url.with("partition", partition).with("offset", offset)) { "Send again" } }
+}
+
+pub(super) fn of_group(id: &str) -> Markup {
+    html! {
+        (button(&link("/console/reset-offsets").with("group", id), "Reset offsets"))
+        (button(&link("/console/delete-group").with("group", id), "Delete"))
+    }
+}

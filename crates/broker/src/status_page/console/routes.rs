@@ -1,0 +1,78 @@
+//! All paths of the console. The test in `tests.rs` walks through this table.
+
+use super::actions::{self, About, Action};
+use super::form;
+use super::lists::{self, ACLS, List, QUOTAS, SUBJECTS, TRANSACTIONS};
+use super::session::{Answer, Session};
+use super::tickets::Tickets;
+use crate::telemetry::http::html::link;
+
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Home,
+    Form(&'static Action),
+    Done,
+    List(&'static List),
+    Subjects,
+    Download,
+}
+
+pub(super) const ROUTES: &[(&str, Route)] = &[
+    ("/console", Route::Home),
+    ("/console/create-topic", Route::Form(&actions::CREATE_TOPIC)),
+    ("/console/configure", Route::Form(&actions::CONFIGURE)),
+    (
+        "/console/add-partitions",
+        Route::Form(&actions::ADD_PARTITIONS),
+    ),
+    ("/console/write", Route::Form(&actions::WRITE)),
+    ("/console/send-again", Route::Form(&actions::SEND_AGAIN)),
+    ("/console/download", Route::Download),
+    (
+        "/console/reset-offsets",
+        Route::Form(&actions::RESET_OFFSETS),
+    ),
+    ("/console/delete-group", Route::Form(&actions::DELETE_GROUP)),
+    ("/console/empty", Route::Form(&actions::EMPTY)),
+    ("/console/delete-topic", Route::Form(&actions::DELETE_TOPIC)),
+    ("/console/done", Route::Done),
+    (SUBJECTS.path, Route::Subjects),
+    (ACLS.path, Route::List(&ACLS)),
+    (QUOTAS.path, Route::List(&QUOTAS)),
+    (TRANSACTIONS.path, Route::List(&TRANSACTIONS)),
+];
+
+impl Route {
+    pub(super) fn find(path: &str) -> Option<Self> {
+        ROUTES
+            .iter()
+            .find(|(known, _)| *known == path)
+            .map(|(_, route)| *route)
+    }
+
+    /// Whether `ottla.http.records.enable=false` turns it off.
+    pub(super) fn reads_records(self) -> bool {
+        match self {
+            Self::Download | Self::Subjects => true,
+            Self::Form(action) => action.about == About::Record,
+            Self::Home | Self::Done | Self::List(_) => false,
+        }
+    }
+
+    /// Its page. A download is streamed instead. Blocks.
+    pub(super) fn answer(
+        self,
+        session: &Session,
+        tickets: &Tickets,
+        query: &str,
+        posted: Option<&[u8]>,
+    ) -> Answer {
+        match self {
+            Self::Home | Self::Download => Answer::SeeOther(link("/topics")),
+            Self::Form(action) => form::answer(session, tickets, action, query, posted),
+            Self::Done => form::done(session, tickets, query),
+            Self::List(list) => list.answer(session, query),
+            Self::Subjects => lists::subjects(session, query),
+        }
+    }
+}

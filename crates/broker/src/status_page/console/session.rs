@@ -1,0 +1,192 @@
+//! What one request of a visitor has to work with.
+
+use std::cell::RefCell;
+use std::io::{self, Write};
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use hyper::StatusCode;
+use maud::Markup;
+
+use super::command_line::{CommandLine, Input};
+use super::invocation::{self, Invocation, Printed};
+use crate::broker::Broker;
+use crate::client::schema_decoder::SchemaSource;
+use crate::client::{Brokers, ClientConfig};
+use crate::config::Endpoint;
+use crate::metadata::image::{MetadataImage, TopicImage};
+use crate::metadata::topic_name::is_internal;
+use crate::network::NetworkResources;
+use crate::network::connection::Connection;
+use crate::security::{Operation, Resource};
+use crate::shutdown::Shutdown;
+use crate::status_page::layout::Frame;
+use crate::status_page::visitor::Visitor;
+use crate::telemetry::http::html::Link;
+
+/// Limit of what one command passes to the next, which is a record as JSON.
+const MAX_PIPED: usize = 32 << 20;
+
+pub(super) enum Answer {
+    Page(StatusCode, String),
+    SeeOther(Link),
+}
+
+/// How commands reach the brokers and the registry.
+pub(super) struct Connector {
+    pub(super) others: Option<Arc<Brokers>>,
+    pub(super) network: Weak<NetworkResources>,
+    pub(super) schemas: Option<Arc<dyn SchemaSource>>,
+}
+
+pub(super) struct Session {
+    pub(super) visitor: Visitor,
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) schemas: Option<Arc<dyn SchemaSource>>,
+    frame: Frame,
+    client: ClientConfig,
+    shutdown: Shutdown,
+}
+
+impl Connector {
+    pub(super) fn session(&self, broker: &Arc<Broker>, visitor: Visitor) -> Session {
+        let mut client = match &self.others {
+            Some(others) => others.client_config(),
+            None => ClientConfig::plaintext(Vec::new()),
+        };
+        let (weak, network, named) = (
+            Arc::downgrade(broker),
+            self.network.clone(),
+            visitor.clone(),
+        );
+        let own_node = move |endpoint: &Endpoint| match weak.upgrade().zip(network.upgrade()) {
+            None => Some(Err(io::ErrorKind::ConnectionRefused.into())),
+            Some((broker, network)) => {
+                let listener = listener_of(&broker);
+                (!is_of_other_broker(&broker, &listener, endpoint)).then(|| {
+                    Connection::for_visitor(
+                        broker,
+                        network,
+                        &listener,
+                        named.principal.clone(),
+                        named.host,
+                    )
+                })
+            }
+        };
+        // No other broker has this address.
+        client.bootstrap = vec![Endpoint {
+            host: "localhost".to_owned(),
+            port: 0,
+        }];
+        Session {
+            client: client.on_behalf_of(&visitor.principal, visitor.host, Arc::new(own_node)),
+            image: broker.metadata().cache.image(),
+            schemas: self.schemas.clone(),
+            shutdown: broker.shutdown().clone(),
+            frame: Frame {
+                node_id: broker.config().node.node_id,
+                cluster_id: broker.cluster_id().to_owned(),
+                visitor: Some(visitor.clone()),
+            },
+            visitor,
+        }
+    }
+}
+
+/// The listener on which brokers reach each other. A single node need not have one.
+fn listener_of(broker: &Broker) -> String {
+    let config = broker.config();
+    let internal = config.inter_broker_listener().ok().map(|it| it.name);
+    let names = config.listeners.for_clients().map(|it| &it.name);
+    names
+        .min_by_key(|it| Some(*it) != internal.as_ref())
+        .cloned()
+        .unwrap_or_default()
+}
+
+fn is_of_other_broker(broker: &Broker, listener: &str, endpoint: &Endpoint) -> bool {
+    let image = broker.metadata().image();
+    let others = image
+        .cluster
+        .brokers()
+        .filter(|it| it.id() != broker.config().node_id());
+    let mut endpoints = others.filter_map(|it| it.listener(listener));
+    endpoints.any(|it| it.host == endpoint.host && it.port == endpoint.port)
+}
+
+impl Session {
+    pub(super) fn page(
+        &self,
+        status: StatusCode,
+        section: &str,
+        title: &str,
+        content: &Markup,
+    ) -> Answer {
+        Answer::Page(status, self.frame.document(section, title, content))
+    }
+
+    /// A topic that the visitor may see. The console leaves internal topics alone.
+    pub(super) fn topic(&self, name: &str) -> Result<&TopicImage, String> {
+        if is_internal(name) {
+            return Err(format!("{name} is an internal topic"));
+        }
+        let topic = self.image.topics.by_name(name);
+        let topic = topic.filter(|_| self.visitor.may(Operation::Describe, Resource::Topic(name)));
+        topic.ok_or_else(|| format!("there is no topic '{name}', or you may not see it"))
+    }
+
+    /// Run a command as the visitor. Blocks.
+    pub(super) fn run(&self, line: &CommandLine) -> Result<Printed, String> {
+        self.run_into(line, Box::new(io::sink()), &self.shutdown)
+    }
+
+    /// The same, with its standard output and a signal that ends it.
+    pub(super) fn run_into(
+        &self,
+        line: &CommandLine,
+        output: Box<dyn Write>,
+        stop: &Shutdown,
+    ) -> Result<Printed, String> {
+        let input = match &line.input {
+            Input::None => Vec::new(),
+            Input::Text(text) => text.clone().into_bytes(),
+            Input::Record(source) => {
+                let pipe = Pipe::default();
+                self.run_into(source, Box::new(pipe.clone()), stop)?;
+                Some(pipe.0.take())
+                    .filter(|it| !it.is_empty())
+                    .ok_or("there is no record at this offset any more")?
+            }
+        };
+        let invocation = Invocation {
+            client: self.client.clone(),
+            schemas: self.schemas.clone(),
+            input,
+            output,
+            stop: stop.clone(),
+        };
+        invocation::run(&line.words(), invocation)
+    }
+}
+
+#[derive(Clone, Default)]
+struct Pipe(Rc<RefCell<Vec<u8>>>);
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let mut piped = self.0.borrow_mut();
+        if piped.len() + bytes.len() > MAX_PIPED {
+            let reason = format!(
+                "the record has more than {} MiB as JSON, so run the command yourself",
+                MAX_PIPED >> 20
+            );
+            return Err(io::Error::other(reason));
+        }
+        piped.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Whether the status page has actions, and who may use them.
+
+use super::{BrokerConfig, Listener, Origin, Password, Value};
+
+/// The key that turns the console on.
+pub const KEY: &str = "ottla.http.console.enable";
+/// The key of its password, which also turns it on.
+pub const PASSWORD_KEY: &str = "ottla.http.console.password";
+
+/// How the visitors of the console log in.
+#[derive(Clone, Debug)]
+pub enum ConsoleLogin<'a> {
+    /// Not at all. They have to be on this machine, and are anonymous.
+    Local,
+    /// With the password of the console. They are anonymous.
+    Password(&'a Password),
+    /// As the users of this listener.
+    Users(&'a Listener),
+}
+
+impl BrokerConfig {
+    /// `None` if the console is off. The error says what to change.
+    #[doc(hidden)]
+    pub fn console(&self) -> Result<Option<ConsoleLogin<'_>>, String> {
+        let password = self.setting(PASSWORD_KEY).and_then(|it| match &it.value {
+            Value::Password(password) => Some(password),
+            _ => None,
+        });
+        let enabled = self
+            .setting(KEY)
+            .map(|it| (it.value == Value::Boolean(true), &it.origin));
+        match (enabled, password) {
+            _ if !self.is_broker() || self.http_listener().is_none() => Ok(None),
+            (Some((false, _)), _) | (None, None) => Ok(None),
+            // The default of an ephemeral broker gives way to any protection.
+            (Some((true, Origin::Image(_))), None) => {
+                let is_open = self.security.authorizer_class_name.is_empty();
+                Ok(self
+                    .console_login(None)
+                    .ok()
+                    .filter(|it| is_open && matches!(it, ConsoleLogin::Local)))
+            }
+            _ => self.console_login(password).map(Some),
+        }
+    }
+
+    fn console_login<'a>(
+        &'a self,
+        password: Option<&'a Password>,
+    ) -> Result<ConsoleLogin<'a>, String> {
+        let internal = self
+            .inter_broker_listener()
+            .map(|it| it.name)
+            .unwrap_or_default();
+        let protected = self
+            .open_listeners()
+            .filter(|it| !it.is_controller && self.authenticates(it));
+        let listener =
+            protected.min_by_key(|it| (self.requires_certificate(it), it.name == internal));
+        let of_page = self.ottla.ottla_http_password.as_ref();
+        match (listener, password) {
+            (Some(listener), _) if self.requires_certificate(listener) => Err(format!(
+                "the listener {} requires client certificates, with which nobody can log in to the console. Add a listener with SASL, or set {KEY}=false",
+                listener.name
+            )),
+            (Some(listener), Some(_)) => Err(format!(
+                "{PASSWORD_KEY} would bypass the logins of the listener {}. Set {KEY}=true instead, and visitors log in as its users",
+                listener.name
+            )),
+            (Some(listener), None) => Ok(ConsoleLogin::Users(listener)),
+            (None, Some(password)) if password.reveal().is_empty() => {
+                Err(format!("{PASSWORD_KEY} is empty"))
+            }
+            (None, Some(_)) if password == of_page => Err(format!(
+                "{PASSWORD_KEY} must differ from ottla.http.password, which allows no changes"
+            )),
+            (None, Some(password)) => Ok(ConsoleLogin::Password(password)),
+            (None, None) if of_page.is_some() => Err(format!(
+                "the console needs {PASSWORD_KEY}, because ottla.http.password allows no changes"
+            )),
+            (None, None) if self.http_listener().is_some_and(|it| it.is_loopback()) => {
+                Ok(ConsoleLogin::Local)
+            }
+            (None, None) => Err(format!(
+                "the console needs {PASSWORD_KEY}, because other machines can reach ottla.http.listener"
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_console_is_never_more_open_than_was_asked_for() {
+        let (on, password) = ((KEY, "true"), (PASSWORD_KEY, "secret"));
+        let (reachable, of_page) = (
+            ("ottla.http.listener", ":9404"),
+            ("ottla.http.password", "secret"),
+        );
+        let (sasl, scram) = (
+            ("listeners", "SASL_PLAINTEXT://:9092"),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
+        );
+        for (settings, expected) in [
+            (&[][..], "None"),
+            (&[of_page], "None"),
+            (&[password, (KEY, "false")], "None"),
+            (&[on], "Local"),
+            (&[password, reachable], "Password"),
+            (&[on, sasl, scram, reachable], "Users"),
+            (&[on, reachable], "other machines"),
+            (&[on, of_page], "allows no changes"),
+            (&[password, of_page], "must differ"),
+            (&[on, (PASSWORD_KEY, "")], "is empty"),
+            (&[password, sasl, scram], "would bypass"),
+        ] {
+            let found = match BrokerConfig::with_overrides(settings.iter().copied()) {
+                Ok(config) => format!("{:?}", config.console()),
+                Err(error) => error.to_string(),
+            };
+            assert!(found.contains(expected), "{settings:?}: {found}");
+        }
+    }
+}
