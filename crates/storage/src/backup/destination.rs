@@ -128,6 +128,7 @@ impl Destination {
     ) -> io::Result<(PathBuf, Stored)> {
         let unfinished = self.dir.join(UNFINISHED);
         self.fs.create_dir(&unfinished)?;
+        let file_system = FileSystemSync::open(&*self.fs, &unfinished);
         let mut store = Store::new(&self.fs, progress);
         for (index, dir) in image.dirs.iter().enumerate() {
             let place = |backup: &Path| match image.dirs.len() {
@@ -138,7 +139,7 @@ impl Destination {
             store.dir(dir, &place(&unfinished), previous.as_deref())?;
         }
         let stored = store.stored;
-        sync_all(&*self.fs, &unfinished, stored.new_files)?;
+        sync_all(&*self.fs, &file_system, &unfinished, stored.new_files)?;
         let path = self.free_path(name)?;
         self.fs.rename(&unfinished, &path)?;
         if let Err(error) = self.fs.sync_dir(&self.dir) {
@@ -168,9 +169,13 @@ impl Destination {
     }
 }
 
-/// Sync a directory tree, including files that it shares with another one.
-pub(super) fn sync_all(fs: &dyn Fs, dir: &Path, new_files: usize) -> io::Result<()> {
-    let file_system = FileSystemSync::open(fs, dir);
+/// Sync a directory tree, including files that it shares with another one. `file_system` was opened before the writes.
+pub(super) fn sync_all(
+    fs: &dyn Fs,
+    file_system: &FileSystemSync,
+    dir: &Path,
+    new_files: usize,
+) -> io::Result<()> {
     if !file_system.is_worth(new_files) {
         return sync_tree(fs, dir);
     }

@@ -20,7 +20,8 @@ use super::files::{is_metadata, stays_behind};
 use super::finished::{Backup, segments};
 use super::{invalid, manifest, restored};
 use crate::fs::{
-    EntryKind, Fs, LockError, LockGuard, create_durably, read_small, write_atomically,
+    EntryKind, FileSystemSync, Fs, LockError, LockGuard, create_durably, read_small,
+    write_atomically,
 };
 use crate::log::producer_state::snapshot;
 use crate::log_dir::meta_properties::{FILE_NAME as META, MetaProperties};
@@ -137,6 +138,7 @@ impl Copier<'_> {
                 fs.remove_dir(&copy)?;
             }
             fs.create_dir(&copy)?;
+            let file_system = FileSystemSync::open(fs, &copy);
             if let Some(from) = backup.dirs.get(index) {
                 self.data_dir(from, &copy)?;
             } else if let Some(meta) = &to.separate {
@@ -146,7 +148,7 @@ impl Copier<'_> {
                 let from = backup.metadata_log(fs)?;
                 self.log(&from, &copy.join(from.file_name().unwrap_or_default()))?;
             }
-            sync_all(fs, &copy, self.files)?;
+            sync_all(fs, &file_system, &copy, self.files)?;
             fs.sync_dir(dir)?;
         }
         Ok(())

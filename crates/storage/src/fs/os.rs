@@ -276,7 +276,12 @@ impl OsFile {
 
     fn sync(&self) -> io::Result<()> {
         self.has_unsynced_writes.store(false, Ordering::Relaxed);
-        platform::sync_data(&self.file).or_else(|error| self.after_write(Err(error)))
+        platform::sync_data(&self.file).or_else(|error| {
+            // Linux keeps the pages that it could not write, as if they were on disk. A restarted broker would append
+            // behind them, and lose those records too.
+            platform::current().drop_pages(self.file.as_fd(), 0, None);
+            self.after_write(Err(error))
+        })
     }
 
     fn read_without_nowait(

@@ -151,7 +151,6 @@ impl Log {
         let file = self.active.log.get().map_err(|e| self.io_error(e))?;
         let size: usize = bytes.iter().map(|piece| piece.len()).sum();
         self.reserve(&*file, u64::from(position), size as u64);
-        self.request_writeback();
         match write_all_at(&*file, bytes, position.into()) {
             Ok(()) => Ok(position),
             Err(error) => Err(self.undo_write(&*file, position, error)),
@@ -234,6 +233,7 @@ impl Log {
             .newest
             .remember(boundary(header.base_offset(), position), generation);
         self.active.publish(position + size, self.end);
+        self.request_writeback();
         self.assert_invariants();
         Ok(())
     }

@@ -281,7 +281,7 @@ fn logs_that_have_grown_are_written_back_one_at_a_time_while_the_journal_is_in_u
     assert!(writeback.flush_next() && !writeback.flush_next());
     assert_eq!(are_flushed(), [true, false, true]);
     drop(writeback);
-    grow(2);
+    produce(&broker.logs[2], 400_000);
     assert!(broker.journal().take_writeback().is_some());
 }
 

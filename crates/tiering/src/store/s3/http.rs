@@ -163,8 +163,18 @@ impl HttpService for Http {
         }
         let body = collect(body).await.unwrap_or_default();
         let region = head.headers.get("x-amz-bucket-region");
-        let text = reason(&body, region.and_then(|region| region.to_str().ok()));
+        let mut text = reason(&body, region.and_then(|region| region.to_str().ok()));
         if head.status.is_redirection() {
+            if let Some(target) = head
+                .headers
+                .get(LOCATION)
+                .and_then(|it| it.to_str().ok()?.split('?').next())
+            {
+                text += &format!(
+                    " (status {} to {target}, which is not followed)",
+                    head.status.as_u16()
+                );
+            }
             // The library would drop the reason.
             head.status = StatusCode::MISDIRECTED_REQUEST;
         } else if head.status == StatusCode::BAD_REQUEST && text == "RequestTimeout" {
