@@ -17,28 +17,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, PartitionIndex, Sequence, Timestamp, TopicId};
+use ottla_protocol::ids::{Offset, PartitionIndex, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use ottla_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
-};
+use ottla_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use ottla_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse, TransactionalId};
 use ottla_protocol::produce_request;
-use ottla_protocol::record::{BatchHeader, InvalidBatch, Validation, validate};
+use ottla_protocol::record::{BatchHeader, Validation, validate};
 use ottla_storage::append::AppendInfo;
 use ottla_storage::error::AppendError;
 
 use super::current_leader::CurrentLeaders;
 use super::{Api, Reply, RequestError, ResponseFuture};
 use crate::broker::Broker;
-use crate::broker::first_batches::Overtaking;
 use crate::client_usage::handles::Direction;
 use crate::client_usage::refusal::{Cause, Refusal};
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, is_retriable, produce_error,
 };
-use crate::error_code;
 use crate::faults;
 use crate::partition::topic::Topic;
 use crate::partition::{NotAppended, Partition, Produced};
@@ -48,9 +44,11 @@ use crate::security::{Operation, Resource};
 use crate::telemetry::topic::RejectedBatch;
 
 mod delayed_produce;
+mod failure;
 mod transaction;
 
 use delayed_produce::{DelayedProduce, ProduceCommits};
+use failure::{Failure, refuse};
 use transaction::{Position, TransactionalWrites};
 
 /// First version whose responses name the current leader.
@@ -558,132 +556,6 @@ fn take_base_offset(batch: &mut Bytes) -> Offset {
     offset
 }
 
-/// Why a partition's batch was not appended.
-#[derive(Debug)]
-struct Failure {
-    code: ResponseError,
-    /// The error in the log line. It differs from `code` if the client would not understand it.
-    cause: ResponseError,
-    /// The error message for the producer, if any.
-    message: Option<String>,
-    /// The reason in the log line.
-    reason: String,
-    record_errors: Vec<(i32, String)>,
-    /// The metric to increment, and by how much.
-    refusal: Option<(RejectedBatch, u64)>,
-    /// The disk is full.
-    no_space: bool,
-    /// Another node of the schema registry has written first, which is no fault.
-    is_lost_race: bool,
-    /// It only has to wait for an earlier batch of its producer.
-    is_behind_refused: bool,
-    /// Log start offset of the partition, set if validation got as far as the records.
-    log_start_offset: Option<Offset>,
-}
-
-impl Failure {
-    fn response(self, index: i32) -> PartitionProduceResponse {
-        let record_errors = self
-            .record_errors
-            .into_iter()
-            .map(|(batch_index, message)| {
-                BatchIndexAndErrorMessage::default()
-                    .with_batch_index(batch_index)
-                    .with_batch_index_error_message(Some(StrBytes::from_string(message)))
-            });
-        refuse(index, self.code, self.message)
-            .with_record_errors(record_errors.collect())
-            .with_log_start_offset(self.log_start_offset.map_or(-1, |offset| offset.0))
-    }
-}
-
-impl From<ResponseError> for Failure {
-    fn from(code: ResponseError) -> Self {
-        Self {
-            code,
-            cause: code,
-            message: None,
-            reason: code.to_string(),
-            record_errors: Vec::new(),
-            refusal: None,
-            no_space: false,
-            is_lost_race: false,
-            is_behind_refused: false,
-            log_start_offset: None,
-        }
-    }
-}
-
-impl Failure {
-    fn of_batch(invalid: &InvalidBatch, partition: &Partition) -> Self {
-        let record_errors = invalid.record_errors().to_vec();
-        Self {
-            code: invalid.error_code(),
-            cause: invalid.error_code(),
-            message: Some(invalid.to_string()),
-            reason: invalid.to_string(),
-            refusal: refusal(invalid),
-            no_space: false,
-            is_lost_race: false,
-            is_behind_refused: false,
-            log_start_offset: (!record_errors.is_empty()).then(|| partition.offsets().log_start),
-            record_errors,
-        }
-    }
-
-    fn of_overtaking(overtaking: Overtaking, batch: &BatchHeader, partition: &Partition) -> Self {
-        match overtaking {
-            Overtaking::BehindRefused => {
-                let reason = "an earlier batch of the producer was refused, and has to come first";
-                Self {
-                    message: Some(format!("Try again: {reason}")),
-                    reason: reason.to_owned(),
-                    is_behind_refused: true,
-                    ..ResponseError::NotEnoughReplicas.into()
-                }
-            }
-            Overtaking::NotFirst => {
-                let error = AppendError::OutOfOrderSequence {
-                    producer_id: batch.producer_id(),
-                    found: batch.base_sequence(),
-                    last: Sequence::NONE,
-                };
-                Self::of_append(&error, partition)
-            }
-        }
-    }
-
-    /// Apache Kafka returns a message only for malformed batches, so there is none here.
-    fn of_append(error: &AppendError, partition: &Partition) -> Self {
-        Self {
-            code: error_code::of_append(error),
-            cause: error_code::of_append(error),
-            message: None,
-            reason: error.to_string(),
-            record_errors: Vec::new(),
-            refusal: matches!(error, AppendError::OutOfOrderSequence { .. })
-                .then_some((RejectedBatch::OffsetOrSequence, 1)),
-            no_space: matches!(error, AppendError::NoSpace(_)),
-            is_lost_race: false,
-            is_behind_refused: false,
-            log_start_offset: Some(partition.offsets().log_start),
-        }
-    }
-}
-
-/// The metric for a batch that is rejected because of its content (`LogValidator.MetricsRecorder`).
-fn refusal(invalid: &InvalidBatch) -> Option<(RejectedBatch, u64)> {
-    match invalid {
-        InvalidBatch::Crc { .. } => Some((RejectedBatch::Crc, 1)),
-        InvalidBatch::Magic(_) | InvalidBatch::UnknownMagic(_) => Some((RejectedBatch::Magic, 1)),
-        InvalidBatch::Count { .. } | InvalidBatch::Control | InvalidBatch::Sequence { .. } => {
-            Some((RejectedBatch::OffsetOrSequence, 1))
-        }
-        InvalidBatch::Keys(records) => Some((RejectedBatch::NoKey, records.len() as u64)),
-        _ => None,
-    }
-}
-
 /// The setters of the response would copy it each time.
 fn accept(index: i32, info: &AppendInfo) -> PartitionProduceResponse {
     let mut response = PartitionProduceResponse::default();
@@ -692,16 +564,6 @@ fn accept(index: i32, info: &AppendInfo) -> PartitionProduceResponse {
     response.log_append_time_ms = info.log_append_time.0;
     response.log_start_offset = info.log_start_offset.0;
     response
-}
-
-fn refuse(index: i32, code: ResponseError, message: Option<String>) -> PartitionProduceResponse {
-    PartitionProduceResponse::default()
-        .with_index(index)
-        .with_error_code(code.code())
-        .with_base_offset(-1)
-        .with_log_append_time_ms(Timestamp::NONE.0)
-        .with_log_start_offset(-1)
-        .with_error_message(message.map(StrBytes::from_string))
 }
 
 /// Name the leaders of the partitions that this broker does not lead.

@@ -25,13 +25,12 @@ use ottla_protocol::messages::ApiKey;
 use tokio::time::{Instant, Sleep};
 
 use crate::broker::Broker;
-use crate::client_usage::refusal::{Cause, Refusal};
-use crate::client_usage::{Client, handles};
+use crate::client_usage::handles;
 use crate::computation::relay;
 use crate::faults;
 use crate::handlers::{self, Api};
 use crate::network::NetworkResources;
-use crate::network::connection_handle::{ConnectionHandle, Eviction, LentSocket};
+use crate::network::connection_handle::{ConnectionHandle, LentSocket};
 use crate::network::drop_behind::{DropBehind, Stale};
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::frame_reader::{Frame, FrameError, FrameReader};
@@ -41,18 +40,18 @@ use crate::network::send::{Sender, Unreadable};
 use crate::network::socket_memory::SendBuffer;
 use crate::network::transport::Transport;
 use crate::quota::{QuotaClient, QuotaKind, Throttle};
-use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::response::{DeferredReply, Part, Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
 use crate::request::{ConnectionContext, RequestContext, Waited};
-use crate::security::sasl::AuthenticationError;
 use crate::security::{Operation, Resource};
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
-use authentication::{OpenSession, claimed_user};
+use authentication::OpenSession;
+use closed::Closed;
 use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
 mod authentication;
+mod closed;
 mod on_behalf;
 mod own_thread;
 mod sole_producer;
@@ -65,65 +64,6 @@ const TURN_BYTES: usize = 64 << 10;
 
 /// A JoinGroup request up to this size is not charged while it waits for the rebalance.
 const USUAL_JOIN_BYTES: usize = 1 << 20;
-
-/// Rate-limits log lines about client errors.
-static REFUSALS: RepeatsByPeer = RepeatsByPeer::new();
-
-/// Why a connection was closed.
-#[derive(Debug, thiserror::Error)]
-enum Closed {
-    #[error("closed by the client")]
-    ByClient,
-    #[error("idle for longer than connections.max.idle.ms")]
-    Idle,
-    #[error("the broker is shutting down")]
-    Shutdown,
-    #[error("the broker has stepped aside, because a disk hangs")]
-    SteppedAside,
-    #[error("a fault has lost the response")]
-    Fault,
-    #[error(transparent)]
-    Evicted(#[from] Eviction),
-    #[error(transparent)]
-    Frame(#[from] FrameError),
-    #[error(transparent)]
-    Refused(#[from] RequestError),
-    #[error(transparent)]
-    Unauthenticated(#[from] AuthenticationError),
-    #[error(
-        "the session has expired, and the client did not re-authenticate (connections.max.reauth.ms)"
-    )]
-    SessionExpired,
-    #[error("sending failed: {0}")]
-    Send(std::io::Error),
-}
-
-impl Closed {
-    /// Why the broker refuses the client, as a label of `ottla_clients_refused_total`. `None` if the connection ended for
-    /// another reason.
-    fn refusal(&self) -> Option<&'static str> {
-        match self {
-            Self::ByClient
-            | Self::Idle
-            | Self::Shutdown
-            | Self::SteppedAside
-            | Self::Fault
-            | Self::Send(_) => None,
-            Self::Frame(FrameError::Io(_) | FrameError::Truncated { .. }) => None,
-            Self::Frame(FrameError::Foreign(_)) => Some("foreign_protocol"),
-            Self::Frame(FrameError::Stalled { .. }) | Self::Evicted(Eviction::SlowRequest) => {
-                Some("slow_request")
-            }
-            Self::Frame(_) => Some("invalid_request"),
-            Self::Evicted(_) => Some("connection_limit"),
-            Self::Refused(
-                RequestError::UnknownApi(_) | RequestError::UnsupportedVersion { .. },
-            ) => Some("unsupported_version"),
-            Self::Refused(_) => Some("invalid_request"),
-            Self::Unauthenticated(_) | Self::SessionExpired => Some("authentication"),
-        }
-    }
-}
 
 /// A client connection and its state.
 #[derive(Debug)]
@@ -274,27 +214,7 @@ impl Connection {
         {
             self.broker.partitions().suspect_file(file);
         }
-        let peer = self.context.peer_addr;
-        if matches!(closed, Closed::Idle) {
-            self.metrics.idle_connection_closed();
-        }
-        if let Some(refusal) = closed.refusal() {
-            let software = self.context.software.get().map(String::as_str);
-            self.metrics.refused_clients.count(refusal, software);
-            self.note_refusal(refusal, &closed);
-            let foreign = match &closed {
-                Closed::Frame(FrameError::Foreign(protocol)) => Some(*protocol),
-                _ => None,
-            };
-            let lines = REFUSALS.of_cause(peer.ip(), foreign);
-            if let Some(suppressed) = lines.pass(self.broker.now()) {
-                let client = self.refused_client.as_deref().unwrap_or("-");
-                let software = software.unwrap_or("-");
-                tracing::info!(%peer, listener = %self.context.listener, client, software, reason = %closed, suppressed, "connection closed by the broker");
-            }
-        } else {
-            tracing::debug!(%peer, reason = %closed, "connection closed");
-        }
+        self.report(&closed);
         let last: &[u8] = match closed {
             Closed::Frame(FrameError::Foreign(ForeignProtocol::Http)) => HTTP_RESPONSE,
             Closed::Unauthenticated(_) | Closed::SteppedAside => &[],
@@ -303,31 +223,6 @@ impl Connection {
         if let Transport::Tcp(socket) = &self.stream {
             linger::close(socket, last).await;
         }
-    }
-
-    /// Note in the client's row why the broker closes its connection. `label` is that of [`Closed::refusal`].
-    fn note_refusal(&self, label: &'static str, closed: &Closed) {
-        let name = self.handle.client();
-        let refusal = match closed {
-            // Produce has noted the cause, unless that was only a leader that has moved.
-            Closed::Refused(RequestError::UnacknowledgedFailure(_)) => return,
-            Closed::Frame(FrameError::Length { length: 1.., .. }) if name.is_some() => {
-                Refusal::new(Cause::TooLarge, "", closed.to_string())
-            }
-            _ => {
-                let software = self.context.software.get().map(String::as_str);
-                Refusal::of_connection(label, software, closed)
-            }
-        };
-        let uses_sasl = (self.broker.config().sasl_listener(&self.context.listener)).is_some();
-        let user = match closed {
-            Closed::Unauthenticated(error) => claimed_user(error),
-            _ if uses_sasl && self.session.is_none() => "",
-            _ => self.context.user(),
-        };
-        let id = (self.refused_client.as_deref()).or(name.map(|name| &*name.id));
-        let client = Client::new(user, id.unwrap_or_default(), self.context.peer_addr.ip());
-        self.broker.usage.refused_client(client, &refusal);
     }
 
     async fn finish(&mut self, closed: Closed) -> Closed {
@@ -670,8 +565,12 @@ impl Connection {
         let quotas = self.broker.quotas();
         let answer = (api.run)(&self.broker, &context, prefix.api_version, body);
         let reply = if faults::are_on() {
-            let answer =
-                faults::answer(&self.broker, &context, context.thread_time.measure(answer));
+            let answer = faults::answer(
+                &self.broker,
+                &context,
+                self.stream.as_fd(),
+                context.thread_time.measure(answer),
+            );
             Box::pin(answer).await?.ok_or(Closed::Fault)?
         } else if quotas.is_set(QuotaKind::Request) {
             context.thread_time.measure(answer).await?

@@ -1,0 +1,121 @@
+//! Why a connection ends, and how that is logged and counted.
+
+use super::Connection;
+use super::authentication::claimed_user;
+use crate::client_usage::Client;
+use crate::client_usage::refusal::{Cause, Refusal};
+use crate::network::connection_handle::Eviction;
+use crate::network::frame_reader::FrameError;
+use crate::request::repeats_by_peer::RepeatsByPeer;
+use crate::request::response::RequestError;
+use crate::security::sasl::AuthenticationError;
+
+/// Rate-limits log lines about client errors.
+static REFUSALS: RepeatsByPeer = RepeatsByPeer::new();
+
+/// Why a connection was closed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Closed {
+    #[error("closed by the client")]
+    ByClient,
+    #[error("idle for longer than connections.max.idle.ms")]
+    Idle,
+    #[error("the broker is shutting down")]
+    Shutdown,
+    #[error("the broker has stepped aside, because a disk hangs")]
+    SteppedAside,
+    #[error("a fault has lost the response")]
+    Fault,
+    #[error(transparent)]
+    Evicted(#[from] Eviction),
+    #[error(transparent)]
+    Frame(#[from] FrameError),
+    #[error(transparent)]
+    Refused(#[from] RequestError),
+    #[error(transparent)]
+    Unauthenticated(#[from] AuthenticationError),
+    #[error(
+        "the session has expired, and the client did not re-authenticate (connections.max.reauth.ms)"
+    )]
+    SessionExpired,
+    #[error("sending failed: {0}")]
+    Send(std::io::Error),
+}
+
+impl Closed {
+    /// Why the broker refuses the client, as a label of `ottla_clients_refused_total`. `None` if the connection ended for
+    /// another reason.
+    fn refusal(&self) -> Option<&'static str> {
+        match self {
+            Self::ByClient
+            | Self::Idle
+            | Self::Shutdown
+            | Self::SteppedAside
+            | Self::Fault
+            | Self::Send(_) => None,
+            Self::Frame(FrameError::Io(_) | FrameError::Truncated { .. }) => None,
+            Self::Frame(FrameError::Foreign(_)) => Some("foreign_protocol"),
+            Self::Frame(FrameError::Stalled { .. }) | Self::Evicted(Eviction::SlowRequest) => {
+                Some("slow_request")
+            }
+            Self::Frame(_) => Some("invalid_request"),
+            Self::Evicted(_) => Some("connection_limit"),
+            Self::Refused(
+                RequestError::UnknownApi(_) | RequestError::UnsupportedVersion { .. },
+            ) => Some("unsupported_version"),
+            Self::Refused(_) => Some("invalid_request"),
+            Self::Unauthenticated(_) | Self::SessionExpired => Some("authentication"),
+        }
+    }
+}
+
+impl Connection {
+    pub(super) fn report(&self, closed: &Closed) {
+        let peer = self.context.peer_addr;
+        if matches!(closed, Closed::Idle) {
+            self.metrics.idle_connection_closed();
+        }
+        if let Some(refusal) = closed.refusal() {
+            let software = self.context.software.get().map(String::as_str);
+            self.metrics.refused_clients.count(refusal, software);
+            self.note_refusal(refusal, closed);
+            let foreign = match closed {
+                Closed::Frame(FrameError::Foreign(protocol)) => Some(*protocol),
+                _ => None,
+            };
+            let lines = REFUSALS.of_cause(peer.ip(), foreign);
+            if let Some(suppressed) = lines.pass(self.broker.now()) {
+                let client = self.refused_client.as_deref().unwrap_or("-");
+                let software = software.unwrap_or("-");
+                tracing::info!(%peer, listener = %self.context.listener, client, software, reason = %closed, suppressed, "connection closed by the broker");
+            }
+        } else {
+            tracing::debug!(%peer, reason = %closed, "connection closed");
+        }
+    }
+
+    /// Note in the client's row why the broker closes its connection. `label` is that of [`Closed::refusal`].
+    fn note_refusal(&self, label: &'static str, closed: &Closed) {
+        let name = self.handle.client();
+        let refusal = match closed {
+            // Produce has noted the cause, unless that was only a leader that has moved.
+            Closed::Refused(RequestError::UnacknowledgedFailure(_)) => return,
+            Closed::Frame(FrameError::Length { length: 1.., .. }) if name.is_some() => {
+                Refusal::new(Cause::TooLarge, "", closed.to_string())
+            }
+            _ => {
+                let software = self.context.software.get().map(String::as_str);
+                Refusal::of_connection(label, software, closed)
+            }
+        };
+        let uses_sasl = (self.broker.config().sasl_listener(&self.context.listener)).is_some();
+        let user = match closed {
+            Closed::Unauthenticated(error) => claimed_user(error),
+            _ if uses_sasl && self.session.is_none() => "",
+            _ => self.context.user(),
+        };
+        let id = (self.refused_client.as_deref()).or(name.map(|name| &*name.id));
+        let client = Client::new(user, id.unwrap_or_default(), self.context.peer_addr.ip());
+        self.broker.usage.refused_client(client, &refusal);
+    }
+}
