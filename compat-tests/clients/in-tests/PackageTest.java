@@ -49,6 +49,12 @@ class PackageTest {
         assertTrue(failure.getMessage().contains("produce, fetch"));
     }
 
+    @Test
+    void aFailedStartHasItsReason() {
+        var failure = assertThrows(OttlaException.class, () -> OttlaBroker.start("--override=num.partitions=many"));
+        assertTrue(failure.getMessage().contains("num.partitions"));
+    }
+
     @Nested
     class Inner {
         @Test

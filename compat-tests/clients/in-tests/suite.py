@@ -202,8 +202,8 @@ def spring(context: Context) -> None:
     """Maven installs the jar as the manual says, and runs the tests of a Spring Boot application."""
     built, folder = jar(context), project(context, "spring")
     with tools.installing("maven"):
-        run("mvn", "-q", "-B", "install:3.1.4:install-file", f"-Dfile={built}", cwd=built.parent)
-        assert "Tests run: 2, Failures: 0" in run("mvn", "-B", "test", cwd=folder)
+        run("mvn", "-q", "-B", "org.apache.maven.plugins:maven-install-plugin:3.1.4:install-file", f"-Dfile={built}", cwd=built.parent)
+        assert "Tests run: 3, Failures: 0" in run("mvn", "-B", "test", cwd=folder)
 
 
 @LONG.case

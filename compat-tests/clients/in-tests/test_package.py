@@ -64,6 +64,18 @@ def test_no_batch_overtakes_a_refused_first_one(faulty_kafka):
     consumer.close()
 
 
+def test_closed_consumer_uses_up_no_fault(faulty_kafka):
+    write(faulty_kafka, "a")
+    settings = {"group.id": "closed", "auto.offset.reset": "earliest", "fetch.wait.max.ms": 30_000}
+    consumer = Consumer({"bootstrap.servers": faulty_kafka.bootstrap_servers, **settings})
+    consumer.subscribe(["orders"])
+    assert consumer.poll(60) and consumer.poll(0.2) is None
+    consumer.close()
+    with pytest.raises(ottla.FaultError, match="not fired"), faulty_kafka.refuse(on="fetch") as fault:
+        write(faulty_kafka, "b")
+        fault.wait(0.3)
+
+
 def test_evicted_member_of_the_new_protocol_reads_again(faulty_kafka):
     write(faulty_kafka, "a")
     consumer = member(faulty_kafka, "consumer")

@@ -7,10 +7,13 @@
 //! A fault changes real state, so that clients recover from it as they would in production. A refused batch is not
 //! stored, an evicted member has left its group, and a fenced producer has a successor.
 
+use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::Mutex;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, PartitionIndex};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 
 use crate::broker::Broker;
 use crate::computation::relay;
@@ -40,14 +43,26 @@ tokio::task_local! {
 
 struct Current {
     client: String,
+    socket: Option<OwnedFd>,
     /// The work that has succeeded, whose response can be lost or held.
     done: Mutex<Option<Candidate>>,
+}
+
+impl Current {
+    /// Whether the client has closed its connection.
+    fn has_left(&self) -> bool {
+        self.socket.as_ref().is_some_and(|socket| {
+            let peeked = recv(socket, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+            matches!(peeked, Ok((0, _)) | Err(Errno::CONNRESET))
+        })
+    }
 }
 
 /// Handle a request with `handler`. `None` if its response is lost, and the connection has to be closed.
 pub(crate) async fn answer(
     broker: &Broker,
     context: &RequestContext<'_>,
+    socket: BorrowedFd<'_>,
     handler: impl Future<Output = Result<Reply, RequestError>>,
 ) -> Result<Option<Reply>, RequestError> {
     if context.throttle.is_of_node() {
@@ -55,13 +70,14 @@ pub(crate) async fn answer(
     }
     let current = Current {
         client: context.client_id.as_deref().unwrap_or_default().to_owned(),
+        socket: socket.try_clone_to_owned().ok(),
         done: Mutex::new(None),
     };
     let handled = async { (handler.await, CURRENT.with(|it| lock(&it.done).take())) };
     let (reply, done) = CURRENT.scope(current, handled).await;
     let reply = match reply? {
         Reply::None => return Ok(Some(Reply::None)),
-        // Only the response for committed records may be lost.
+        // The records are committed before their response is lost or held.
         Reply::Deferred(pending) => {
             pending.wait().done().await;
             relay::return_to_runtime().await;
@@ -99,7 +115,10 @@ pub(crate) async fn produce<P, E: From<ResponseError>>(
 
 /// Whether a consumer may get the records that were read for it.
 pub(crate) async fn fetch(topic: &str, partition: i32, from: Offset) -> Result<(), ResponseError> {
-    if let Some(read) = candidate(On::Fetch, vec![Place::new(topic, partition, Some(from.0))]) {
+    // The last fetch of a consumer that was closed still waits for records. No application would notice its fault.
+    if let Some(read) = candidate(On::Fetch, vec![Place::new(topic, partition, Some(from.0))])
+        && !CURRENT.with(Current::has_left)
+    {
         before(&read, async { false }).await?;
         note_done(read);
     }

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::connect::{CommandError, conclude};
+use super::connect::{CommandError, conclude, notice};
 use super::exit::Exit;
 use super::{ServeArgs, ephemeral, fault, load};
 use crate::computation::spawn;
@@ -54,6 +54,16 @@ fn plan(
     dir: &Path,
     rules: &watch::Sender<Rules>,
 ) -> Result<Vec<Arc<Node>>, CommandError> {
+    let names_listeners = args
+        .config
+        .overrides
+        .iter()
+        .any(|it| it.starts_with("listeners="));
+    if args.nodes.is_some() && args.port.is_none() && names_listeners {
+        notice(
+            "warning: each node needs its own listeners, so yours are not used. Choose the ports with --port",
+        );
+    }
     let controllers = ports::free_addresses(args.nodes.unwrap_or(0))?;
     let voters = (1..).zip(&controllers).map(|(id, it)| format!("{id}@{it}"));
     let voters = voters.collect::<Vec<_>>().join(",");

@@ -134,7 +134,7 @@ fn a_refused_record_is_not_stored_and_a_fault_has_to_fire() {
 #[test]
 fn faults_are_only_for_data_that_is_thrown_away() {
     let dir = tempfile::tempdir().unwrap();
-    let foreign = "--override=process.roles=broker --override=node.id=1 --override=controller.quorum.voters=9@127.0.0.1:1";
+    let foreign = "--override=process.roles=broker --override=controller.listener.names=CONTROLLER --override=node.id=1 --override=controller.quorum.voters=9@127.0.0.1:1";
     for (options, expected) in [
         ("--faults", "--ephemeral"),
         (

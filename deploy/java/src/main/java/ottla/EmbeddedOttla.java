@@ -21,6 +21,9 @@ public @interface EmbeddedOttla {
     /** The number of nodes: 1, or 3 to 9. */
     int count() default 1;
 
+    /** The ports of the nodes, which have to follow each other. By default they take free ones. */
+    int[] ports() default {0};
+
     /** Topics that exist from the start. */
     String[] topics() default {};
 
@@ -38,4 +41,13 @@ public @interface EmbeddedOttla {
 
     /** Allows faults, and the control of nodes. After each test, its faults are removed and all nodes run again. */
     boolean faults() default false;
+
+    /** Accepted for tests that were written for {@code @EmbeddedKafka}. It has no effect. */
+    boolean controlledShutdown() default false;
+
+    /** The same. */
+    boolean kraft() default true;
+
+    /** The same. */
+    int adminTimeout() default 10;
 }

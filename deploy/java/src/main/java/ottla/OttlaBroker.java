@@ -6,16 +6,23 @@ import java.io.IOException;
 import java.net.HttpURLConnection;
 import java.net.Proxy;
 import java.net.URI;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.UnaryOperator;
+import java.util.stream.IntStream;
 
 /** A running broker on free ports of this machine. It removes its data when it is closed, and it stops with the JVM. */
 public final class OttlaBroker implements AutoCloseable {
+    private static final int LAST_LINES = 10;
+
     private final Process process;
     private final Map<?, ?> ready;
+    /** The faults that were left when it was closed. */
+    private List<?> left = List.of();
 
     private OttlaBroker(Process process, Map<?, ?> ready) {
         this.process = process;
@@ -29,15 +36,35 @@ public final class OttlaBroker implements AutoCloseable {
             builder.command().addAll(List.of(options));
             // The variables of the application under test are not meant for the broker.
             builder.environment().keySet().removeIf(name -> name.startsWith("KAFKA_") || name.equals("CLUSTER_ID"));
-            var process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            var process = builder.start();
+            var log = copyLog(process);
             var line = process.inputReader(UTF_8).readLine();
             if (line == null) {
-                throw new OttlaException("ottla has exited with " + process.onExit().join().exitValue() + "; the reason is on standard error");
+                throw new OttlaException("ottla has exited with " + process.onExit().join().exitValue() + ":\n" + log.join());
             }
             return new OttlaBroker(process, (Map<?, ?>) Json.parse(line));
         } catch (IOException failure) {
             throw new OttlaException("cannot start ottla", failure);
         }
+    }
+
+    /** Copies the broker's log to standard error, and yields its last lines at the end. */
+    private static CompletableFuture<String> copyLog(Process process) {
+        return CompletableFuture.supplyAsync(() -> {
+            var last = new ArrayDeque<String>();
+            process.errorReader(UTF_8).lines().forEach(line -> {
+                System.err.println(line);
+                last.add(line);
+                if (last.size() > LAST_LINES) {
+                    last.remove();
+                }
+            });
+            return String.join("\n", last);
+        }, work -> {
+            var thread = new Thread(work, "ottla-log");
+            thread.setDaemon(true);
+            thread.start();
+        });
     }
 
     static OttlaBroker start(EmbeddedOttla wanted, UnaryOperator<String> resolvePlaceholders) {
@@ -47,7 +74,14 @@ public final class OttlaBroker implements AutoCloseable {
         options.add("--override=num.partitions=" + wanted.partitions());
         options.add("--override=ottla.create.topics=" + String.join(",", topics));
         for (var property : wanted.brokerProperties()) {
-            options.add("--override=" + resolvePlaceholders.apply(property));
+            options.add("--override=" + resolvePlaceholders.apply(property).strip().replaceFirst("\\s*[=:]\\s*", "="));
+        }
+        var ports = wanted.ports();
+        if (ports.length > 0 && ports[0] != 0) {
+            if (IntStream.range(0, ports.length).anyMatch(index -> ports[index] != ports[0] + index)) {
+                throw new OttlaException("the ports have to follow each other, such as 9092, 9093, 9094");
+            }
+            options.add("--port=" + ports[0]);
         }
         if (wanted.count() != 1) {
             options.add("--nodes=" + wanted.count());
@@ -83,9 +117,7 @@ public final class OttlaBroker implements AutoCloseable {
 
     /** Removes all faults, and fails if one of them has not fired. */
     public void removeFaults() {
-        for (var rule : (List<?>) call("DELETE", "rules", null)) {
-            Fault.checkFired((Map<?, ?>) rule);
-        }
+        checkFired((List<?>) call("DELETE", "rules", null));
     }
 
     /** Ends a node at once, as a crash does. Nodes are numbered from 1. */
@@ -118,7 +150,8 @@ public final class OttlaBroker implements AutoCloseable {
     public void close() {
         try {
             if (ready.containsKey("faults") && process.isAlive()) {
-                removeFaults();
+                left = (List<?>) call("DELETE", "rules", null);
+                checkFired(left);
             }
         } finally {
             // Process.destroy would also close standard input, which the broker takes as a second signal.
@@ -127,11 +160,17 @@ public final class OttlaBroker implements AutoCloseable {
         }
     }
 
-    /** Has all nodes run, whether they were stopped or paused. */
-    void startNodes() {
-        for (int number = 1; number <= ((List<?>) ready.get("nodes")).size(); number++) {
-            startNode(number);
+    /** Has all nodes run again, and removes the faults. Spring may have closed the broker already, and ignored its failure. */
+    void endTest() {
+        checkFired(left);
+        if (process.isAlive()) {
+            IntStream.rangeClosed(1, ((List<?>) ready.get("nodes")).size()).forEach(this::startNode);
+            removeFaults();
         }
+    }
+
+    private static void checkFired(List<?> rules) {
+        rules.forEach(rule -> Fault.checkFired((Map<?, ?>) rule));
     }
 
     Object call(String method, String path, String body) {

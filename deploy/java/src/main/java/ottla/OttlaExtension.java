@@ -9,14 +9,16 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
+import org.junit.jupiter.api.extension.BeforeTestExecutionCallback;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
 
 /** What {@link EmbeddedOttla} does in JUnit. In a Spring test, {@link SpringSupport} owns the broker instead. */
-final class OttlaExtension implements BeforeAllCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
+final class OttlaExtension implements BeforeAllCallback, BeforeTestExecutionCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(OttlaExtension.class);
+    private static final String END_OF_TEST = "end of test";
 
     /** A broker, and the system property that has its address. */
     private record Running(OttlaBroker broker, String property, String earlierValue) {
@@ -35,12 +37,16 @@ final class OttlaExtension implements BeforeAllCallback, AfterEachCallback, Afte
     }
 
     @Override
-    public void afterEach(ExtensionContext context) {
+    public void beforeTestExecution(ExtensionContext context) {
         if (findAnnotation(owner(context).getTestClass(), EmbeddedOttla.class).orElseThrow().faults()) {
-            var broker = broker(context);
-            broker.startNodes();
-            broker.removeFaults();
+            // After the test, Spring may have replaced the context and its broker.
+            context.getStore(NAMESPACE).put(END_OF_TEST, (Runnable) broker(context)::endTest);
         }
+    }
+
+    @Override
+    public void afterEach(ExtensionContext context) {
+        context.getStore(NAMESPACE).getOrDefault(END_OF_TEST, Runnable.class, () -> {}).run();
     }
 
     @Override

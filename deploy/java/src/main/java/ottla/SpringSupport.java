@@ -1,7 +1,9 @@
 package ottla;
 
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
+import java.util.stream.Collectors;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
@@ -44,6 +46,10 @@ final class SpringSupport implements ContextCustomizerFactory {
             var beans = (DefaultSingletonBeanRegistry) context.getBeanFactory();
             beans.registerSingleton(NAME, broker);
             beans.registerDisposableBean(NAME, broker::close);
+            var topics = Arrays.stream(wanted.topics()).map(environment::resolveRequiredPlaceholders).collect(Collectors.toSet());
+            new EmbeddedKafkaBean(broker, topics, wanted.partitions()).create(context.getClassLoader())
+                .ifPresent(bean -> beans.registerSingleton("embeddedKafka", bean));
+            System.setProperty("spring.embedded.kafka.brokers", broker.bootstrapServers());
 
             var properties = new HashMap<String, Object>();
             properties.put("spring.kafka.bootstrap-servers", broker.bootstrapServers());
