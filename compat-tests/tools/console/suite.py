@@ -232,10 +232,12 @@ def reset_and_delete_a_group(context: Context) -> None:
     site.shell('ottla group reset-offsets "$(cat)" --topic orders --to beginning --execute', MARKUP)
     site.open(page, "reset-offsets")
     site.send("--execute", to="end")
-    site.send("--to 1 --execute", "#execute", to="1")
+    site.send("orders:2=1 --execute", "#execute", to="1")
     assert committed() == [0, 0, 0]
+    site.send("orders:2=2 --execute", to="end")
+    site.shell("echo late | ottla produce orders")
     site.send(button="#execute")
-    assert committed() == [1, 1, 1]
+    assert committed() == [1, 1, 2]
     site.open(page, "delete-group")
     site.send(confirmation=MARKUP)
     assert committed() == []
@@ -260,8 +262,10 @@ def empty_and_delete_a_topic(context: Context) -> None:
     site = scene(context)
     for form in ("empty", "delete-topic"):
         site.open("/topics/copies", form)
+        command = site.browser.value("document.getElementById('command').innerText")
         site.shell("ottla topic delete copies && ottla topic create copies && echo new | ottla produce copies")
         site.send("created again", confirmation="copies")
+        assert "created again" in site.shell(command, status=1)
         assert site.shell("ottla consume copies") == "new\n"
     site.open("/topics/orders", "empty")
     site.send("differs", confirmation="order")

@@ -243,10 +243,13 @@ impl Pages {
         visitor: Option<&Visitor>,
     ) -> Option<StatusPage> {
         let broker = self.broker.upgrade()?;
-        let cluster = Cluster {
-            visitor,
-            ..self.cluster(&broker, may_see_records)
-        };
+        let schemas = visitor.map_or_else(
+            || self.schemas.clone(),
+            |it| it.schemas_in(self.schemas.as_ref()),
+        );
+        let mut cluster = self.cluster(&broker, may_see_records);
+        cluster.visitor = visitor;
+        cluster.reader.schemas = schemas.as_deref();
         let prefix = broker.config().http_path_prefix();
         Some(under(&prefix, || {
             routes::page(&cluster, self.address, path, query)

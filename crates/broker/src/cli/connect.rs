@@ -118,14 +118,18 @@ type Running<'a> = Pin<Box<dyn Future<Output = Result<Exit, CommandError>> + 'a>
 
 /// [`run`], compiled once for all commands.
 fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<'a> + 'a>) -> Exit {
-    if let Some((config, stop)) =
-        surroundings::console(|it, _| (it.client.clone(), it.stop.clone()))
+    if let Some((config, stop, limit)) =
+        surroundings::console(|it, _| (it.client.clone(), it.stop.clone(), it.limit))
     {
         let outcome = spawn::block_on(&tokio::runtime::Handle::current(), async {
-            tokio::select! {
-                outcome = async { command(Client::connect(config).await?).await } => outcome,
-                () = stop.requested() => Err(CommandError::Interrupted("the broker is stopping".to_owned())),
-            }
+            let cause = tokio::select! {
+                outcome = async { command(Client::connect(config).await?).await } => return outcome,
+                () = stop.requested() => "the broker is stopping".to_owned(),
+                () = tokio::time::sleep(limit) => format!("a broker or a partition has not answered for {} s", limit.as_secs()),
+            };
+            Err(CommandError::Interrupted(format!(
+                "{cause}. A change may have been made all the same, so look before you try again"
+            )))
         });
         return outcome.unwrap_or_else(|error| {
             notice(&error.to_string());

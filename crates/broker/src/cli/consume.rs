@@ -441,6 +441,10 @@ impl Reading<'_> {
                             self.report_gap(held_back::notice(self.client, &held).await);
                         } else if consumer.has_skipped() && membership.is_none() {
                             self.report_gap("some were deleted in the meantime".to_owned());
+                        } else if let Ok(now) = subscription.resolve(self.client).await
+                            && self.reached.iter().any(|(it, (id, _))| now.id_of(it).is_some_and(|now| now != *id))
+                        {
+                            self.report_gap("the topic was deleted and created again in the meantime".to_owned());
                         }
                         return Ok(Turn::End(Ok(Exit::Success)));
                     };

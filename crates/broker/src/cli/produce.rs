@@ -152,6 +152,9 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         Err(Stop::Input(reason)) => reason,
         Err(Stop::Cluster(ProducerError { record, error })) => match record {
             Some(record) => format!("record {record}: {error}"),
+            None if error.is_retriable() => {
+                format!("{error}; records without a confirmation may be written too")
+            }
             None => error.to_string(),
         },
     };

@@ -12,6 +12,14 @@ thread_local! {
 
 /// Run `command` for the console, and return what it has printed for people.
 pub(super) fn in_console(invocation: Invocation, command: impl FnOnce()) -> Printed {
+    /// The thread outlives a panic, and must not keep a download open then.
+    struct Leave;
+    impl Drop for Leave {
+        fn drop(&mut self) {
+            CONSOLE.set(None);
+        }
+    }
+    let _leave = Leave;
     CONSOLE.set(Some((invocation, Printed::default())));
     command();
     CONSOLE

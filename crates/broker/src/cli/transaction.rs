@@ -17,6 +17,7 @@ use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
 use super::table::{Table, report};
 use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_partition};
+use crate::metadata::topic_name::TRANSACTIONS_TOPIC;
 use crate::telemetry::log::rfc3339;
 
 mod hanging;
@@ -141,7 +142,21 @@ async fn list(client: &Client, all: bool, json: bool) -> Result<(), CommandError
             json!(partitions),
         ]);
     }
-    Ok(table.print()?)
+    table.print()?;
+    let topics = client
+        .metadata(Some(&[TRANSACTIONS_TOPIC.to_owned()]), false)
+        .await?
+        .topics;
+    if topics
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .any(|it| it.leader_id.0 < 0)
+    {
+        connect::notice(&format!(
+            "transactions may be missing: partitions of {TRANSACTIONS_TOPIC} have no leader"
+        ));
+    }
+    Ok(())
 }
 
 fn time(ms: i64) -> Option<String> {

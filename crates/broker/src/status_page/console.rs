@@ -73,6 +73,7 @@ pub(super) struct Console {
     connector: Connector,
     tickets: Tickets,
     commands: Arc<Semaphore>,
+    new_forms: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
     renderings: Arc<Semaphore>,
 }
@@ -129,6 +130,7 @@ impl Console {
             },
             tickets: Tickets::default(),
             commands: Arc::new(Semaphore::new(MAX_COMMANDS)),
+            new_forms: Arc::new(Semaphore::new(MAX_COMMANDS)),
             downloads: Arc::new(Semaphore::new(MAX_DOWNLOADS)),
             renderings: Arc::new(Semaphore::new(MAX_PAGES)),
         };
@@ -178,6 +180,10 @@ impl Console {
         }
         let (turns, limit) = match route {
             Route::Download => (&self.downloads, MAX_DOWNLOADS),
+            // These run no command, so they need not wait for those that hang.
+            Route::Home | Route::Done | Route::Form(_) if head.method != Method::POST => {
+                (&self.new_forms, MAX_COMMANDS)
+            }
             _ => (&self.commands, MAX_COMMANDS),
         };
         let Ok(Ok(permit)) = timeout(TURN_TIMEOUT, Arc::clone(turns).acquire_owned()).await else {

@@ -166,7 +166,12 @@ impl<'a> Producer<'a> {
         let producer = Retry::within(REQUEST_LIMIT)
             .run(async || {
                 let response = connection.call(&request, 4).await?;
-                check(response.error_code, None, "a producer id").map(|()| response)
+                check(
+                    response.error_code,
+                    None,
+                    format!("a producer id for writing to {topic}"),
+                )
+                .map(|()| response)
             })
             .await?;
         let partitions = leaders.into_keys().map(|name| Partition {

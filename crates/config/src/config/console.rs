@@ -78,6 +78,9 @@ impl BrokerConfig {
             (None, None) if of_page.is_some() => Err(format!(
                 "the console needs {PASSWORD_KEY}, because ottla.http.password allows no changes"
             )),
+            (None, None) if !self.http_path_prefix().is_empty() => Err(format!(
+                "the console needs {PASSWORD_KEY}, because ottla.http.path.prefix says that it is behind a proxy"
+            )),
             (None, None) if self.http_listener().is_some_and(|it| it.is_loopback()) => {
                 Ok(ConsoleLogin::Local)
             }
@@ -111,6 +114,10 @@ mod tests {
             (&[password, reachable], "Password"),
             (&[on, sasl, scram, reachable], "Users"),
             (&[on, reachable], "other machines"),
+            (
+                &[on, ("ottla.http.path.prefix", "/kafka")],
+                "behind a proxy",
+            ),
             (&[on, of_page], "allows no changes"),
             (&[password, of_page], "must differ"),
             (&[on, (PASSWORD_KEY, "")], "is empty"),

@@ -202,6 +202,8 @@ fn source_code() -> String {
                     "ssl.rs",
                     "remote_storage.rs",
                     "schema_registry.rs",
+                    "console.rs",
+                    "http.rs",
                     "startup_topics.rs",
                     "tiered_topic.rs",
                 ]

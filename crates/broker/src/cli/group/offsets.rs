@@ -17,10 +17,10 @@ use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
 use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
-use crate::client::{Client, GroupMember, check, group_id, topic_name};
+use crate::client::{Client, GroupMember, check, group_id, topic_name, topic_partition};
 
 /// Where a group is to continue.
-#[derive(Args, Clone, Copy, Debug)]
+#[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub(in crate::cli) struct Target {
     /// Where the group continues: `beginning`, `end`, an offset, -N for the last N records of each partition, or a
@@ -32,6 +32,19 @@ pub(in crate::cli) struct Target {
     /// --shift-by 1 with --topic TOPIC:PARTITION
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     shift_by: Option<i64>,
+    /// An offset for each partition, separated by commas, such as orders:0=17,orders:1=20
+    #[arg(long, value_name = "TOPIC:PARTITION=OFFSET", value_delimiter = ',', value_parser = exact_offset, conflicts_with = "topics")]
+    offsets: Vec<(TopicPartition, Offset)>,
+}
+
+fn exact_offset(text: &str) -> Result<(TopicPartition, Offset), &'static str> {
+    let parse = || {
+        let (partition, offset) = text.trim().split_once('=')?;
+        let (topic, index) = partition.split_once(':')?;
+        let offset = offset.parse().ok().filter(|it| *it >= 0)?;
+        Some((topic_partition(topic, index.parse().ok()?), Offset(offset)))
+    };
+    parse().ok_or("it must be TOPIC:PARTITION=OFFSET")
 }
 
 /// The partitions of `--topic`, by topic. `None` stands for all of a topic.
@@ -109,7 +122,12 @@ pub(super) async fn reset(
     json: bool,
 ) -> Result<Exit, CommandError> {
     let (is_share, committed) = committed(client, group).await?;
-    let mut wanted = Selected::parse(topics)?;
+    let exact = BTreeMap::from_iter(target.offsets);
+    let named = exact
+        .keys()
+        .map(|it| format!("{}:{}", it.topic, it.partition));
+    let topics: Vec<_> = topics.iter().cloned().chain(named).collect();
+    let mut wanted = Selected::parse(&topics)?;
     if topics.is_empty() {
         wanted
             .0
@@ -141,7 +159,9 @@ pub(super) async fn reset(
     for (partition, located) in located.into_iter().filter(|(it, _)| wanted.has(it)) {
         let old = committed.get(&partition).map(|offset| offset.0);
         let new = match (target.shift_by, old) {
-            (None, _) => located.offset,
+            (None, _) => exact
+                .get(&partition)
+                .map_or(located.offset, |it| located.end.min(*it).max(located.start)),
             (Some(shift), Some(old)) => Offset(old.saturating_add(shift))
                 .min(located.end)
                 .max(located.start),
@@ -158,9 +178,9 @@ pub(super) async fn reset(
     }
     let unmatched = wanted.unmatched(&offsets);
     if let Some(name) = unmatched.filter(|_| !topics.is_empty() || offsets.is_empty()) {
-        return Err(match target.to {
-            Some(_) => CommandError::Failed(format!("{name}: there is no such partition")),
-            None => none_committed(group, &name),
+        return Err(match target.shift_by {
+            None => CommandError::Failed(format!("{name}: there is no such partition")),
+            Some(_) => none_committed(group, &name),
         });
     }
     if execute && is_share {

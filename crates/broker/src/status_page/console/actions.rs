@@ -26,7 +26,7 @@ pub(super) enum Guard {
     None,
     /// The visitor types the name of the topic or the group.
     TypedName,
-    /// The visitor sees the table of the command, which then runs again with `--execute`.
+    /// The visitor sees the table of the command, and then confirms the offsets in it.
     Preview,
 }
 
@@ -43,7 +43,6 @@ pub(super) struct Action {
     pub(super) result: fn(&Values) -> Link,
 }
 
-const ID: Field = Field("id", Hidden, "", "");
 const CONFIGS: Field = Field(
     "configs",
     Text(6),
@@ -56,7 +55,7 @@ const PARTITION: Field = Field(
     "Partition",
     "by default, the key decides",
 );
-const SCHEMA_HINT: &str = "latest, or another subject; then type JSON above";
+const SCHEMA_HINT: &str = "latest, a subject or an id; then type JSON above";
 
 pub(super) const CREATE_TOPIC: Action = Action {
     title: "Create a topic",
@@ -88,6 +87,9 @@ pub(super) const CONFIGURE: Action = Action {
     // Only what the visitor has changed, so that the changes of others in the meantime stay.
     command: |form| {
         let (before, now) = (form.pairs("before")?, form.pairs("configs")?);
+        if before == now {
+            return Err("no config is changed".to_owned());
+        }
         let removed = before
             .iter()
             .map(|it| it.0)
@@ -120,10 +122,15 @@ pub(super) const ADD_PARTITIONS: Action = Action {
 pub(super) const EMPTY: Action = Action {
     title: "Delete all records",
     about: About::Topic,
-    explanation: "The topic stays. You can get its records back only from a backup.",
-    fields: &[ID],
+    explanation: "The topic stays. You can get its records back only from a backup. Its cleanup.policy has to include delete.",
+    fields: &[],
     guard: Guard::TypedName,
-    command: |form| with_id("topic trim --before end --execute", form),
+    command: |form| {
+        Ok(
+            CommandLine::on("topic trim --before end --execute", form.get("topic"))
+                .option("id", form.get("id")),
+        )
+    },
     done: "The records are deleted.",
     result: topic_url,
 };
@@ -132,9 +139,11 @@ pub(super) const DELETE_TOPIC: Action = Action {
     title: "Delete the topic",
     about: About::Topic,
     explanation: "This deletes its records, its configs and the offsets that groups have in it.",
-    fields: &[ID],
+    fields: &[],
     guard: Guard::TypedName,
-    command: |form| with_id("topic delete", form),
+    command: |form| {
+        Ok(CommandLine::on("topic delete", form.get("topic")).option("id", form.get("id")))
+    },
     done: "The topic is deleted.",
     result: |_| link("/topics"),
 };
@@ -178,7 +187,7 @@ pub(super) const WRITE: Action = Action {
 pub(super) const SEND_AGAIN: Action = Action {
     title: "Send again",
     about: About::Record,
-    explanation: "Key, value and headers are copied byte for byte.",
+    explanation: "Key, value and headers are copied byte for byte, also if the transaction of the record was aborted.",
     fields: &[
         Field("to-topic", Required, "To the topic", ""),
         PARTITION,
@@ -283,29 +292,27 @@ impl About {
         Ok(())
     }
 
-    /// What no broker checks: a write would create a misspelt topic, and the registry is read with the node's rights.
+    /// The topic has to be the one for which the form was opened. And a write must not create a misspelt topic.
     pub(super) fn check(self, session: &Session, form: &Values) -> Result<(), String> {
-        if matches!(self, Self::Topic | Self::Record) {
-            session.topic(form.get("topic"))?;
+        if matches!(self, Self::Topic | Self::Record)
+            && session.topic(form.get("topic"))?.id().to_string() != form.get("id")
+        {
+            return Err(
+                "the topic was created again after you opened this form. Open it anew".to_owned(),
+            );
         }
         if self == Self::Record {
             session.topic(form.get("to-topic"))?;
         }
-        for side in ["key", "value"] {
-            let subject = match form.get(&format!("{side}-schema")) {
-                "" => continue,
-                id if id.parse::<i32>().is_ok() => {
-                    return Err("name a schema by its subject, not by its id".to_owned());
-                }
-                "latest" => format!("{}-{side}", form.get("topic")),
-                subject => subject.to_owned(),
-            };
-            if !session.visitor.may_read_subject(&subject) {
-                return Err(format!("you may not read the subject {subject}"));
-            }
-        }
         Ok(())
     }
+}
+
+/// The command that commits the offsets of a preview. A place such as `end` may have moved since then.
+pub(super) fn previewed_reset(form: &Values) -> CommandLine {
+    CommandLine::on("group reset-offsets", form.exact("group"))
+        .option("offsets", form.get("previewed"))
+        .flag("execute", true)
 }
 
 fn topic_url(form: &Values) -> Link {
@@ -314,14 +321,6 @@ fn topic_url(form: &Values) -> Link {
 
 fn joined((key, value): &(&str, &str)) -> String {
     format!("{key}={value}")
-}
-
-/// A command that fails if the topic was created again after the form was opened.
-fn with_id(command: &'static str, form: &Values) -> Result<CommandLine, String> {
-    match form.get("id") {
-        "" => Err("the form lacks the id of the topic".to_owned()),
-        id => Ok(CommandLine::on(command, form.get("topic")).option("id", id)),
-    }
 }
 
 /// The key or the value of a record for `ottla produce --json`: a string, or the typed JSON if it has a schema.

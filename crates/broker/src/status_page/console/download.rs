@@ -59,7 +59,7 @@ pub(super) async fn start(
     let reader = StopsOnDrop(stop.clone());
     spawn::blocking(move || {
         let (_held_to_the_end, output) = (permit, Output(Rc::new(Cell::new(Some(sender)))));
-        let outcome = session.run_into(&line, Box::new(output.clone()), &stop);
+        let outcome = session.run_into(&line, Box::new(output.clone()), &stop, Duration::MAX);
         drop(output.send(Piece::End(outcome.map_or_else(Some, |printed| printed.gap))));
     });
     let first = match pieces.recv().await {

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use maud::{Markup, html};
 
-use super::actions::{About, Action, Guard};
+use super::actions::{About, Action, Guard, previewed_reset};
 use super::command_line::CommandLine;
 use super::fields::{Field, Kind, Values};
 use super::lists::{self, alert};
@@ -67,7 +67,7 @@ pub(super) fn answer(
             &alert(&reason),
         );
     }
-    let form = Form {
+    let mut form = Form {
         session,
         tickets,
         action,
@@ -91,8 +91,15 @@ pub(super) fn done(session: &Session, tickets: &Tickets, query: &str) -> Answer 
         return session.page(StatusCode::NOT_FOUND, "", "Not found", &alert(reason));
     };
     let content = html! {
-        h1 { "Done" }
-        p.state.good role="status" { (sentence) }
+        @if parameter(query, "repeated").is_some() {
+            h1 { "Already sent" }
+            p.state role="status" {
+                "This form was carried out when you first sent it, and is not repeated. To do it again, open the form anew."
+            }
+        } @else {
+            h1 { "Done" }
+            p.state.good role="status" { (sentence) }
+        }
         p { a.button #result href=(result) autofocus { "Show the result" } }
     };
     session.page(StatusCode::OK, "", "Done", &content)
@@ -112,35 +119,50 @@ impl Form<'_> {
             .map_or("", |it| self.values.exact(it))
     }
 
-    fn send(&self) -> Result<Answer, String> {
-        let Self {
-            session,
-            action,
-            values,
-            ..
-        } = self;
+    fn send(&mut self) -> Result<Answer, String> {
+        let (session, action, values) = (self.session, self.action, &self.values);
         let ticket = self.tickets.find(self.user(), values.get("ticket")).ok_or(
             "this form has expired, or is from another node. Check that it was not carried out before, and send it again",
         )?;
-        let line = (action.command)(values)?;
-        if action.guard == Guard::TypedName && values.get("confirmation") != self.name().trim() {
-            return Err("the name that you have typed differs".to_owned());
-        }
-        if action.guard == Guard::Preview && !(values.has("execute") && ticket.has_previewed(&line))
-        {
-            let rows = session.run(&line)?.rows;
-            return Ok(self.page(&State::Previewed(line, rows)));
-        }
-        let line = line.flag("execute", action.guard == Guard::Preview);
+        let typed = (action.command)(values)?;
+        let line = match action.guard {
+            Guard::TypedName if values.get("confirmation") != self.name().trim() => {
+                return Err("the name that you have typed differs".to_owned());
+            }
+            Guard::None | Guard::TypedName => typed,
+            Guard::Preview => {
+                let reset = previewed_reset(values);
+                if !(values.has("execute") && ticket.has_previewed([&typed, &reset])) {
+                    return self.preview(typed);
+                }
+                reset
+            }
+        };
+        let mut is_repeated = true;
         ticket.spend(&line, || {
+            is_repeated = false;
             action.about.check(session, values)?;
             session
                 .run(&line)
                 .map(|_| (action.done, (action.result)(values)))
         })?;
-        Ok(Answer::SeeOther(
-            link("/console/done").with("ticket", &ticket.id),
-        ))
+        let done = link("/console/done").with("ticket", &ticket.id);
+        Ok(Answer::SeeOther(if is_repeated {
+            done.with("repeated", 1)
+        } else {
+            done
+        }))
+    }
+
+    fn preview(&mut self, line: CommandLine) -> Result<Answer, String> {
+        let rows = self.session.run(&line)?.rows;
+        let offsets = rows.iter().filter_map(|row| match &row[..] {
+            [_, topic, partition, _, new] => Some(format!("{topic}:{partition}={new}")),
+            _ => None,
+        });
+        self.values
+            .set("previewed", offsets.collect::<Vec<_>>().join(","));
+        Ok(self.page(&State::Previewed(line, rows)))
     }
 
     fn page(&self, state: &State) -> Answer {
@@ -153,9 +175,11 @@ impl Form<'_> {
         let (status, ticket) = match state {
             State::New => (StatusCode::OK, self.tickets.issue(self.user(), None)),
             State::Unsent => (StatusCode::OK, values.get("ticket").to_owned()),
-            State::Previewed(line, _) => {
-                (StatusCode::OK, self.tickets.issue(self.user(), Some(line)))
-            }
+            State::Previewed(line, _) => (
+                StatusCode::OK,
+                self.tickets
+                    .issue(self.user(), Some([line, &previewed_reset(values)])),
+            ),
             State::Refused(_) => (
                 StatusCode::UNPROCESSABLE_ENTITY,
                 self.tickets.issue(self.user(), None),
@@ -164,14 +188,17 @@ impl Form<'_> {
         let typed_name = (action.guard == Guard::TypedName).then_some(&TYPED_NAME);
         let fields = typed_name.into_iter().chain(action.fields);
         let fields = fields.filter(|it| it.1 != Kind::Schema || session.schemas.is_some());
-        let command = (action.command)(values)
-            .map(|it| it.flag("execute", matches!(state, State::Previewed(..))));
+        let command = match state {
+            State::Previewed(..) => Ok(previewed_reset(values)),
+            _ => (action.command)(values),
+        };
         let content = html! {
             (self.heading())
             @if let State::Refused(reason) = state { (alert(reason)) }
             form.action method="post" {
                 @if !action.explanation.is_empty() { p { (action.explanation) } }
                 @for (number, field) in fields.enumerate() { (field.render(values, number == 0)) }
+                @for name in ["id", "previewed"] { input type="hidden" name=(name) value=(values.get(name)); }
                 input type="hidden" name="ticket" value=(ticket);
                 p.actions {
                     @if action.guard == Guard::Preview {

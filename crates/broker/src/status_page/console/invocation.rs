@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use crate::client::ClientConfig;
 use crate::client::schema_decoder::SchemaSource;
@@ -13,6 +14,8 @@ pub(crate) struct Invocation {
     pub(crate) schemas: Option<Arc<dyn SchemaSource>>,
     pub(crate) input: Vec<u8>,
     pub(crate) output: Box<dyn Write>,
+    /// How long the command may take.
+    pub(crate) limit: Duration,
     /// Ends the command at once.
     pub(crate) stop: Shutdown,
 }

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 
 use super::command_line::CommandLine;
+use super::invocation::Printed;
 use super::session::{Answer, Session};
 use crate::status_page::layout::schema_url;
 use crate::status_page::table::{self, Column, Listing};
@@ -78,29 +79,32 @@ pub(super) const TRANSACTIONS: List = List {
 impl List {
     /// The table of its command. Blocks.
     pub(super) fn answer(&self, session: &Session, query: &str) -> Answer {
-        let rows = session
-            .run(&CommandLine::new(self.command))
-            .map(|it| it.rows);
-        self.page(session, query, rows, |rows| table(self.columns, rows))
+        let printed = session.run(&CommandLine::new(self.command));
+        self.page(session, query, printed, |rows| table(self.columns, rows))
     }
 
     fn page(
         &self,
         session: &Session,
         query: &str,
-        rows: Result<Vec<Row>, String>,
+        printed: Result<Printed, String>,
         table: impl Fn(&[Row]) -> Markup,
     ) -> Answer {
         let listing = Listing::of(query);
-        let selection = rows.map(|mut rows| {
-            rows.retain(|row| row.iter().any(|cell| listing.matches(cell)));
-            listing.select(rows, &[])
-        });
+        let selection = printed.map(
+            |Printed {
+                 mut rows, notices, ..
+             }| {
+                rows.retain(|row| row.iter().any(|cell| listing.matches(cell)));
+                (listing.select(rows, &[]), notices)
+            },
+        );
         let content = html! {
             h1 { (self.title) }
             @match &selection {
                 Err(reason) => { p.state role="alert" { (with_commands(reason)) } }
-                Ok(selection) => {
+                Ok((selection, notices)) => {
+                    @for notice in notices { p.state { (notice) } }
                     (listing.form::<Row>("any text", &[]))
                     @if selection.rows.is_empty() { p { "There are none to show." } } @else { (table(&selection.rows)) }
                     (selection.pages(&listing))
@@ -127,10 +131,13 @@ pub(super) fn subjects(session: &Session, query: &str) -> Answer {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str);
-        Ok(all
-            .filter(|it| session.visitor.may_read_subject(it))
-            .map(|it| vec![it.to_owned()])
-            .collect())
+        Ok(Printed {
+            rows: all
+                .filter(|it| session.visitor.may_read_subject(it))
+                .map(|it| vec![it.to_owned()])
+                .collect(),
+            ..Printed::default()
+        })
     };
     let link =
         |row: &Row| vec![html! { a href=(schema_url("latest", &row[0])) { (name(&row[0])) } }];

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::io::{self, Write};
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use hyper::StatusCode;
 use maud::Markup;
@@ -24,6 +25,8 @@ use crate::status_page::layout::Frame;
 use crate::status_page::visitor::Visitor;
 use crate::telemetry::http::html::Link;
 
+/// Proxies usually wait for a minute.
+const TIME_LIMIT: Duration = Duration::from_secs(45);
 /// Limit of what one command passes to the next, which is a record as JSON.
 const MAX_PIPED: usize = 32 << 20;
 
@@ -82,7 +85,7 @@ impl Connector {
         Session {
             client: client.on_behalf_of(&visitor.principal, visitor.host, Arc::new(own_node)),
             image: broker.metadata().cache.image(),
-            schemas: self.schemas.clone(),
+            schemas: visitor.schemas_in(self.schemas.as_ref()),
             shutdown: broker.shutdown().clone(),
             frame: Frame {
                 node_id: broker.config().node.node_id,
@@ -138,22 +141,23 @@ impl Session {
 
     /// Run a command as the visitor. Blocks.
     pub(super) fn run(&self, line: &CommandLine) -> Result<Printed, String> {
-        self.run_into(line, Box::new(io::sink()), &self.shutdown)
+        self.run_into(line, Box::new(io::sink()), &self.shutdown, TIME_LIMIT)
     }
 
-    /// The same, with its standard output and a signal that ends it.
+    /// The same, with its standard output, a signal that ends it, and its time limit.
     pub(super) fn run_into(
         &self,
         line: &CommandLine,
         output: Box<dyn Write>,
         stop: &Shutdown,
+        limit: Duration,
     ) -> Result<Printed, String> {
         let input = match &line.input {
             Input::None => Vec::new(),
             Input::Text(text) => text.clone().into_bytes(),
             Input::Record(source) => {
                 let pipe = Pipe::default();
-                self.run_into(source, Box::new(pipe.clone()), stop)?;
+                self.run_into(source, Box::new(pipe.clone()), stop, limit)?;
                 Some(pipe.0.take())
                     .filter(|it| !it.is_empty())
                     .ok_or("there is no record at this offset any more")?
@@ -164,6 +168,7 @@ impl Session {
             schemas: self.schemas.clone(),
             input,
             output,
+            limit,
             stop: stop.clone(),
         };
         invocation::run(&line.words(), invocation)

@@ -36,7 +36,7 @@ const SECURED: [(&str, &str); 7] = [
 const OWN_ORIGIN: &str = "Origin: http://localhost\r\n";
 /// These fit every form.
 const QUERY: &str = "topic=orders&group=billing&partition=0&offset=0";
-const FIELDS: &str = "topic=new&partitions=2&configs=retention.ms%3D1d&value=confidential&to-partition=0&to-topic=orders&to=end&topics=orders&execute=on";
+const FIELDS: &str = "topic=new&partitions=2&configs=retention.ms%3D1d&value=confidential&to-partition=0&to-topic=orders&to=end&topics=orders&previewed=orders:0%3D2,orders:1%3D0&execute=on";
 
 struct Site {
     broker: RunningBroker,
@@ -103,14 +103,12 @@ impl Site {
         let ticket = page
             .split_once("name=\"ticket\" value=\"")
             .map_or("", |(_, rest)| &rest[..32]);
-        let id = self
-            .broker
-            .metadata()
-            .image()
+        let image = self.broker.metadata().image();
+        let id = image
             .topics
             .by_name("orders")
-            .unwrap()
-            .id();
+            .map(|it| it.id().to_string())
+            .unwrap_or_default();
         let name = if path.contains("group") {
             "billing"
         } else {
@@ -155,6 +153,12 @@ fn every_route_is_guarded() {
             );
         };
         refuses(&off, "", "", [403, 405]);
+        refuses(
+            &local,
+            "",
+            "Origin: https://proxy.test\r\nSec-Fetch-Site: same-origin\r\n",
+            [403; 2],
+        );
         refuses(&local, "", "Host: rebound.test\r\n", [403; 2]);
         refuses(&local, "", "X-Forwarded-For: 192.0.2.1\r\n", [403; 2]);
         for (site, owner) in [(&secured, &admin), (&with_password, &login("ottla:c"))] {
@@ -262,8 +266,9 @@ fn a_form_is_carried_out_once_and_has_a_limit() {
         .0,
         413
     );
-    for _ in 0..2 {
-        assert_eq!(site.ask("POST", path, OWN_ORIGIN, &form).0, 303);
+    for is_repeated in [false, true] {
+        let (status, response) = site.ask("POST", path, OWN_ORIGIN, &form);
+        assert_eq!((status, response.contains("repeated")), (303, is_repeated));
     }
     assert_eq!(
         site.ask("GET", "/console/download", "", "")

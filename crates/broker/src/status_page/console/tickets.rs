@@ -21,7 +21,7 @@ type Outcome = Result<(&'static str, Link), String>;
 pub(super) struct Ticket {
     pub(super) id: String,
     user: String,
-    /// The digest of the command whose preview the form has.
+    /// The digest of the command whose preview the form has, and of the one that carries that out.
     previewed: Option<u64>,
     spent: OnceLock<(u64, Outcome)>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Ticket {
 pub(super) struct Tickets(Mutex<VecDeque<Arc<Ticket>>>);
 
 impl Tickets {
-    pub(super) fn issue(&self, user: &str, previewed: Option<&CommandLine>) -> String {
+    pub(super) fn issue(&self, user: &str, previewed: Option<[&CommandLine; 2]>) -> String {
         let (id, mut all) = (Uuid::new_v4().simple().to_string(), lock(&self.0));
         all.truncate(MAX_TICKETS - 1);
         all.push_front(Arc::new(Ticket {
@@ -51,8 +51,8 @@ impl Tickets {
 }
 
 impl Ticket {
-    pub(super) fn has_previewed(&self, line: &CommandLine) -> bool {
-        self.previewed == Some(digest(line))
+    pub(super) fn has_previewed(&self, lines: [&CommandLine; 2]) -> bool {
+        self.previewed == Some(digest(lines))
     }
 
     /// Call `run`, unless the ticket is spent. The same form, sent again, waits for the first outcome and gets that.
@@ -72,7 +72,7 @@ impl Ticket {
     }
 }
 
-fn digest(line: &CommandLine) -> u64 {
+fn digest(line: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     line.hash(&mut hasher);
     hasher.finish()
