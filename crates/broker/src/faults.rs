@@ -12,8 +12,7 @@ use std::sync::Mutex;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{Offset, PartitionIndex};
-use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::broker::Broker;
 use crate::computation::relay;
@@ -49,11 +48,17 @@ struct Current {
 }
 
 impl Current {
-    /// Whether the client has closed its connection.
+    /// Whether the client has closed its connection, even if further requests of it are still unread.
     fn has_left(&self) -> bool {
+        #[cfg(target_os = "linux")]
+        let closed = PollFlags::RDHUP;
+        #[cfg(not(target_os = "linux"))]
+        let closed = PollFlags::HUP;
         self.socket.as_ref().is_some_and(|socket| {
-            let peeked = recv(socket, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT);
-            matches!(peeked, Ok((0, _)) | Err(Errno::CONNRESET))
+            poll(
+                &mut [PollFd::new(socket, closed)],
+                Some(&Timespec::default()),
+            ) == Ok(1)
         })
     }
 }
