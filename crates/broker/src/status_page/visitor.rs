@@ -92,8 +92,14 @@ impl SchemaSource for ReadableSchemas {
         }
     }
 
-    /// The pages check the subjects that they show.
+    /// Lists of subjects pass, because the pages filter them.
     fn look_up(&self, path: &str) -> Result<Value, Error> {
-        self.registry.look_up(path)
+        let answer = self.registry.look_up(path)?;
+        match answer["subject"].as_str() {
+            Some(it) if path.starts_with("/subjects/") && !self.visitor.may_read_subject(it) => {
+                Err(Code::Forbidden.because(format!("you may not read the subject {it}")))
+            }
+            _ => Ok(answer),
+        }
     }
 }
