@@ -69,6 +69,7 @@ fn properties(dir: &Path) -> PathBuf {
     let mut text = String::from(
         "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0\n\
          ottla.http.listener=127.0.0.1:0\nottla.log.level=trace\nottla.log.format=json\n\
+         ottla.http.console.enable=false\n\
          sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\nssl.keystore.type=PEM\nssl.truststore.type=PEM\n",
     );
     for key in password_keys() {
@@ -297,6 +298,7 @@ fn structures_show_no_secret() {
     let mut settings = vec![
         ("listeners", "SASL_PLAINTEXT://127.0.0.1:0".to_owned()),
         ("sasl.enabled.mechanisms", "PLAIN".to_owned()),
+        ("ottla.http.console.enable", "false".to_owned()),
     ];
     for key in password_keys() {
         settings.push((key, format!("{MODULE} user_alice={SECRET};")));

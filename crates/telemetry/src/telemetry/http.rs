@@ -334,11 +334,17 @@ async fn route(
         request.uri().path(),
     );
     let has_page_login = lack.is_none() && shared.login.is_some();
-    if let Some(asset) = asset(path).filter(|_| !lacks_tls) {
+    let console = shared
+        .context
+        .telemetry
+        .console
+        .get()
+        .filter(|_| !lacks_tls);
+    // The visitors of the console need these files too, and do not have the login of the page.
+    if let Some(asset) = asset(path).filter(|_| lack.is_none() || console.is_some()) {
         return asset.map(|body| Either::Left(Either::Left(body)));
     }
-    if let Some(console) = shared.context.telemetry.console.get()
-        && !lacks_tls
+    if let Some(console) = console
         && (is_status_page(path) || console::is_its_path(path))
     {
         let arrival = console::Arrival {
@@ -654,7 +660,7 @@ fn page(status: StatusCode, body: String) -> Response<Full<Bytes>> {
     response
 }
 
-/// The files that all pages use. They need no login, because the pages have two kinds of it.
+/// The files that all pages use.
 fn asset(path: &str) -> Option<Response<Full<Bytes>>> {
     let (content_type, body) = match path {
         "/status.css" => ("text/css; charset=utf-8", include_str!("http/status.css")),
