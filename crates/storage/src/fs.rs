@@ -347,9 +347,13 @@ pub(crate) fn temporary(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Open a file for writing if it exists.
-pub(crate) fn open_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<Option<Arc<dyn File>>> {
-    match fs.open(path, OpenMode::Write) {
+/// Open a file if it exists.
+pub(crate) fn open_if_exists(
+    fs: &dyn Fs,
+    path: &Path,
+    mode: OpenMode,
+) -> io::Result<Option<Arc<dyn File>>> {
+    match fs.open(path, mode) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         file => file.map(Some),
     }
@@ -361,6 +365,13 @@ pub fn remove_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
+}
+
+/// Size of the files in a directory, in bytes.
+pub(crate) fn size_of_dir(fs: &dyn Fs, dir: &Path) -> u64 {
+    let entries = fs.list(dir).unwrap_or_default();
+    let stats = (entries.iter()).filter_map(|entry| fs.stat(&dir.join(&entry.name)).ok()?);
+    stats.filter(|stat| !stat.is_dir).map(|stat| stat.len).sum()
 }
 
 #[cfg(test)]

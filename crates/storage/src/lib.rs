@@ -47,7 +47,7 @@
 //!
 //! | Question | File |
 //! |---|---|
-//! | Which files can a power cut damage, and who mends them? | `log/recovery.rs`, `log/inherited.rs` and `segment/index_check.rs` |
+//! | Which files can a power cut damage, and who repairs them? | `log/recovery.rs`, `log/inherited.rs` and `segment/index_check.rs` |
 //! | What if an index, a snapshot or the leader epochs are removed or old? | `log/recovery/aborted.rs`, `log/read/abort_check.rs` and `log/recovery/epochs.rs`; `tests/log/derived.rs` tries every file |
 //! | Why does the journal bring back nothing that was removed? | `log/journal_mark.rs` |
 //! | Why is a transaction marker not counted as a record? | `segment/marker_index.rs` |

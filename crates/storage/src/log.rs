@@ -11,6 +11,7 @@ pub mod append;
 mod append_origin;
 pub(crate) mod closed_segment;
 pub(crate) mod dir_name;
+mod disk_state;
 mod early_roll;
 pub(crate) mod flush;
 mod follower_append;
@@ -44,12 +45,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use crate::error::AppendError;
 use crate::fs::Fs;
+use crate::log::disk_state::DiskState;
 use crate::log::journal_mark::Mark;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
@@ -76,50 +78,15 @@ pub struct Log {
     producers: ProducerState,
     /// Offsets of the producer snapshots in the directory.
     snapshots: BTreeSet<Offset>,
-    /// Base offsets of the segments whose producer snapshots have not been synced yet. Recovery can do without any other
-    /// snapshot, but these are all that is left of a producer once the segments before them are deleted.
-    unsynced_snapshots: Vec<Offset>,
     /// Offsets of the producer snapshots that an earlier process has written, and that were not checked yet.
     unchecked_snapshots: Vec<Offset>,
     /// Log end offset.
     end: Offset,
-    /// Everything below this offset is on disk.
-    recovery_point: Offset,
-    /// The log start offset at the time when the last completed flush was planned.
-    flushed_start: Offset,
-    /// Number of bytes that this process had appended when the segments were last synced.
-    synced_bytes: i64,
-    /// Counts what a shared flush must not overlap with: other flushes, truncations and moves. They all may write the
-    /// leader epochs.
-    flush_conflicts: u64,
-    /// Base offset of the last segment during which a write or a roll was taken back, without a sync. If a power failure
-    /// brought back what was left of it, recovery would end the log there.
-    undone_in: Option<Offset>,
+    disk: DiskState,
     /// Set while the journal of the data directory takes the batches.
     mark: Option<Mark>,
-    /// Inactive segments that have not been synced yet.
-    unsynced: Vec<Arc<Segment>>,
-    /// Number of files created, renamed or deleted in the directory, and how many of these changes are on disk.
-    dir_changes: u64,
-    dir_synced: u64,
-    /// The directory or its `partition.metadata` is new and has not been synced yet.
-    new_dir: bool,
     /// Some of the files were symbolic links when the log was opened, so they may be on another file system.
     linked: bool,
-    /// Version of the leader epochs in memory, and of those on disk. A flush writes them; recovery restores later
-    /// changes from the batches.
-    epochs_version: u64,
-    saved_epochs: Arc<Mutex<u64>>,
-    /// The file may have epochs below the log start offset. Whoever opens the log drops these, as Apache Kafka does, so
-    /// flushes leave the file to the next checkpoint.
-    has_trimmed_epochs: bool,
-    /// When [`Log::flush_due`] first found unflushed records.
-    unflushed_since: Option<Timestamp>,
-    /// The log has been appended to or truncated since it was opened or last checkpointed.
-    changed: bool,
-    /// The log was checkpointed since it was opened or closed. That leaves the indexes of the active segment incomplete and
-    /// not synced.
-    needs_close: bool,
     /// Segments below the log start offset whose files still exist, oldest first, each with its end offset. Readers do
     /// not see them.
     hidden: Vec<(Arc<Segment>, Offset)>,
@@ -223,7 +190,7 @@ impl Log {
 
     /// Everything below this offset is on disk.
     pub fn recovery_point(&self) -> Offset {
-        self.recovery_point
+        self.disk.recovery_point
     }
 
     /// The leader epochs and their start offsets.
@@ -267,7 +234,7 @@ impl Log {
     /// records.
     pub fn start_epoch(&mut self, epoch: LeaderEpoch) {
         if self.epochs.assign(epoch, self.end) {
-            self.epochs_version += 1;
+            self.disk.epochs_version += 1;
             self.show_epochs_to_readers();
         }
     }
@@ -300,8 +267,8 @@ impl Log {
     pub fn close_idle_files(&self) {
         let set = self.reader.segments.load();
         let unsynced =
-            |segment: &Arc<Segment>| self.unsynced.iter().any(|s| Arc::ptr_eq(s, segment));
-        let clean = self.recovery_point == self.end;
+            |segment: &Arc<Segment>| self.disk.unsynced.iter().any(|s| Arc::ptr_eq(s, segment));
+        let clean = self.disk.recovery_point == self.end;
         for segment in set.all() {
             // Keep descriptors with unsynced writes open: a sync reports failed writes only on these.
             if !unsynced(segment) && (clean || !Arc::ptr_eq(segment, &self.active)) {
@@ -318,8 +285,8 @@ impl Log {
 
     /// Make the epochs visible to readers. The next flush writes them to disk.
     pub(crate) fn publish_epochs(&mut self) {
-        self.epochs_version += 1;
-        self.changed = true;
+        self.disk.epochs_version += 1;
+        self.disk.changed = true;
         self.show_epochs_to_readers();
     }
 

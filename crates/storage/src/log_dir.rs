@@ -7,6 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_protocol::ids::TopicPartition;
+
 use crate::checkpoint::{self, Offsets};
 use crate::fs::{
     Entry, EntryKind, Fs, LockError, LockGuard, create_durably, read_small, remove_if_exists,
@@ -166,6 +168,21 @@ impl LogDir {
     /// Replace a checkpoint file.
     pub(crate) fn write_checkpoint(&self, file: &str, offsets: &Offsets) -> io::Result<()> {
         checkpoint::write_offsets(&*self.fs, &self.path, file, offsets)
+    }
+
+    /// Write a checkpoint with only those of its `offsets` for which `keep` is true. If that fails, `offsets` stays as it
+    /// is, so that the next attempt removes the same entries.
+    fn retain_in_checkpoint(
+        &self,
+        name: &str,
+        offsets: &mut Offsets,
+        keep: impl Fn(&TopicPartition) -> bool,
+    ) -> io::Result<()> {
+        let mut kept = offsets.clone();
+        kept.retain(|partition, _| keep(partition));
+        self.write_checkpoint(name, &kept)?;
+        *offsets = kept;
+        Ok(())
     }
 
     /// Free space on the file system, in bytes.

@@ -1,4 +1,4 @@
-//! Finds damage in the segments of an open log, and mends it with the batches of other replicas.
+//! Finds damage in the segments of an open log, and repairs it with the batches of other replicas.
 //!
 //! | Function | Reads | Does |
 //! |---|---|---|
@@ -28,7 +28,7 @@ pub use mend::{Mended, mend};
 
 use crate::checkpoint::{CLEANER_FILE, Offsets};
 use crate::error::ReadError;
-use crate::fs::File;
+use crate::fs::{File, OpenMode};
 use crate::lock::lock;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
 use crate::segment::{LOG_SUFFIX, file_name, segment_of_error};
@@ -231,6 +231,23 @@ impl LogManager {
             here.retain(|id, _| self.get(id).is_some_and(|log| log.dir_index() == index));
             if failure.error().is_none() {
                 dir.write_checkpoint(CHECKPOINT_FILE, &here)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Make the checkpoints look as if they were written at `written`, because a start takes that for the end of a pass.
+    ///
+    /// # Errors
+    /// A file cannot be changed.
+    #[doc(hidden)]
+    pub fn backdate_scrub_checkpoint(&self, written: Timestamp) -> io::Result<()> {
+        for (dir, failure) in self.dirs().zip(self.dir_failures()) {
+            if failure.error().is_none() {
+                let path = dir.path().join(CHECKPOINT_FILE);
+                self.fs()
+                    .open(&path, OpenMode::Write)?
+                    .set_modified(written)?;
             }
         }
         Ok(())

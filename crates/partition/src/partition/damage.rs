@@ -1,6 +1,6 @@
 //! What a replica knows about damage in its log.
 //!
-//! A reader that fails, the scrubber or a follower makes a segment *suspect*. `replica/repair.rs` examines it, and mends it
+//! A reader that fails, the scrubber or a follower makes a segment *suspect*. `replica/repair.rs` examines it, and repairs it
 //! from the other replicas. Meanwhile a leader steps down (`write_health.rs`), and nobody reads the damaged offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,16 +18,16 @@ use crate::partition::Partition;
 const MAX_SUSPECTS: usize = 1024;
 /// A segment that was found to be whole is not examined again for this long, however many reads fail.
 const TRUST_TIME: Duration = Duration::from_secs(30);
-/// The leader of an internal topic steps down even if it is mended sooner than this, because its coordinator may have
+/// The leader of an internal topic steps down even if it is repaired sooner than this, because its coordinator may have
 /// failed to load.
 const STEP_DOWN_TIME: Duration = Duration::from_secs(5);
-/// The pause after the first failed attempt to mend a segment. It doubles, because each attempt reads the segment.
+/// The pause after the first failed attempt to repair a segment. It doubles, because each attempt reads the segment.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(900);
 /// Consumers wait at a gap until the pauses have grown beyond this.
 const GAP_PATIENCE: Duration = Duration::from_secs(16);
 
-/// Whether damage can be mended.
+/// Whether damage can be repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outlook {
     /// The other replicas were not asked yet.
@@ -220,7 +220,7 @@ impl Partition {
         self.waiters.wake_all();
     }
 
-    /// Wait longer before the next attempt to mend the damage at these offsets.
+    /// Wait longer before the next attempt to repair the damage at these offsets.
     pub fn postpone_mend(&self, offsets: Range<Offset>) {
         let now = self.context().now();
         for (_, known) in lock(&self.damage).known.range_mut(offsets) {

@@ -21,12 +21,23 @@ use crate::partition::leader_state::{
 };
 use crate::partition::replica::ReplicaFetch;
 use crate::partition::replica_context::ALONE;
-use crate::partition::returning_follower::CatchUp;
 use crate::partition::role::Assignment;
 use crate::partition::write_health::RefusedWrite;
 use crate::partition::{NotAppended, Partition, Uncommitted};
 
 pub use crate::partition::replica_context::{ReplicaContext, ReplicaEvent};
+
+/// How far a follower has come since it was last behind the high watermark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum CatchUp {
+    /// It has all committed records, or has not fetched yet.
+    #[default]
+    Done,
+    /// It has missed no tombstone.
+    AfterShortAbsence,
+    /// It may have.
+    AfterLongAbsence,
+}
 
 /// The replicas of a partition, apart from its own log.
 #[derive(Default)]

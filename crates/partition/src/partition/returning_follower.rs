@@ -13,18 +13,7 @@ use ottla_protocol::record::BatchHeader;
 use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::follower::FetchedFromLeader;
-
-/// How far a follower has come since it was last behind the high watermark.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum CatchUp {
-    /// It has all committed records, or has not fetched yet.
-    #[default]
-    Done,
-    /// It has missed no tombstone.
-    AfterShortAbsence,
-    /// It may have.
-    AfterLongAbsence,
-}
+use crate::partition::replication::CatchUp;
 
 impl Partition {
     /// Whether the log has to be copied again instead of appending `fetched`. The follower is then not in the ISR, because

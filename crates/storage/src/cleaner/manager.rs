@@ -30,14 +30,14 @@ struct State {
     cleaned: HashMap<TopicPartition, CleanedLog>,
     /// Logs that are being cleaned.
     in_progress: HashSet<TopicPartition>,
-    /// Logs that cannot be cleaned until they are mended or opened again, each with its number of mends so far.
+    /// Logs that cannot be cleaned until they are repaired or opened again, each with its number of repairs so far.
     uncleanable: HashMap<TopicPartition, (Weak<PartitionLog>, u64)>,
     last_run: Option<Timestamp>,
     /// The data directories whose checkpoint lacks a run.
     unsaved: BTreeSet<usize>,
 }
 
-/// End of the last run on a log. It does not apply to a new log with the same name, nor after a mend: a copy from another
+/// End of the last run on a log. It does not apply to a new log with the same name, nor after a repair: a copy from another
 /// replica may have records that this one had removed.
 struct CleanedLog {
     log: Weak<PartitionLog>,
@@ -157,7 +157,7 @@ impl LogCleaner {
     /// it.
     ///
     /// # Errors
-    /// After an error that is not transient, the log is not cleaned again until it is mended or reopened.
+    /// After an error that is not transient, the log is not cleaned again until it is repaired or reopened.
     pub fn clean(
         &self,
         logs: &LogManager,

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use ottla_protocol::ids::{Offset, ProducerId, TopicId};
 
 use crate::checkpoint::partition_metadata;
-use crate::fs::{EntryKind, Fs, OpenMode};
+use crate::fs::{EntryKind, Fs, OpenMode, open_if_exists};
 use crate::log::journal_mark::MARK_SUFFIX;
 use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
@@ -388,9 +388,6 @@ impl LogCheck<'_> {
         if !self.names.contains(name) {
             return Ok(None);
         }
-        match self.fs.open(&self.dir.join(name), OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            opened => opened.map(Some),
-        }
+        open_if_exists(self.fs, &self.dir.join(name), OpenMode::Read)
     }
 }

@@ -27,7 +27,8 @@ use crate::checkpoint::{
 };
 use crate::error::ReadError;
 use crate::fs::{
-    File, FileSystemSync, Fs, OpenMode, Source, read_up_to, remove_if_exists, write_all_at,
+    File, FileSystemSync, Fs, OpenMode, Source, open_if_exists, read_up_to, remove_if_exists,
+    write_all_at,
 };
 use crate::lock::{lock, unpoisoned};
 use crate::log::dir_name::DirName;
@@ -120,9 +121,8 @@ impl Replay {
             noting: Mutex::default(),
         };
         for path in paths {
-            let file = match fs.open(&path, OpenMode::Read) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                file => file?,
+            let Some(file) = open_if_exists(fs, &path, OpenMode::Read)? else {
+                continue;
             };
             let summary = frames::read(&*file, &mut |entry, at| replay.add(entry, at));
             let summary = summary.map_err(|error| {

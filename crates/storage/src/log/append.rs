@@ -159,7 +159,7 @@ impl Log {
 
     fn undo_write(&mut self, file: &dyn File, position: u32, error: io::Error) -> AppendError {
         let undone = file.set_len(position.into());
-        self.undone_in = Some(self.active.base());
+        self.disk.undone_in = Some(self.active.base());
         self.reserved = position.into();
         if undone.is_ok() && crate::fs::is_no_space(&error) {
             return AppendError::NoSpace(Arc::new(error));
@@ -219,7 +219,7 @@ impl Log {
             self.reader.note_transactions();
         }
         self.end = header.next_offset();
-        self.changed = true;
+        self.disk.changed = true;
         let reader = &self.reader;
         reader.appended.fetch_add(size.into(), Ordering::Relaxed);
         let boundary = |offset, position| Boundary {
@@ -250,7 +250,7 @@ impl Log {
         }
         if let Some(txn) = completed.and_then(|txn| txn.index_entry()) {
             // The first entry creates the index file.
-            self.dir_changes += u64::from(self.active.txn_index.is_empty()?);
+            self.disk.dir_changes += u64::from(self.active.txn_index.is_empty()?);
             self.active.txn_index.append(&txn)?;
         }
         self.publish_first_unstable();

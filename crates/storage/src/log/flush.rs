@@ -91,7 +91,7 @@ impl FlushPlan {
 
     fn sync_closed_files(&self) -> io::Result<()> {
         for path in &self.closed_files {
-            let file = open_if_exists(&*self.fs, path)
+            let file = open_if_exists(&*self.fs, path, OpenMode::Write)
                 .inspect_err(|_| self.failed_before_sync.store(true, Ordering::Relaxed))?;
             match file {
                 Some(file) => file.sync_data()?,
@@ -145,26 +145,27 @@ impl Log {
             self.check_unsynced_segments_exist()
                 .map_err(|error| self.postpone_flush(error))?;
         }
-        self.dir_synced = self.dir_synced.max(plan.dir_changes.unwrap_or(0));
-        self.new_dir &= !plan.new_dir;
+        self.disk.dir_synced = self.disk.dir_synced.max(plan.dir_changes.unwrap_or(0));
+        self.disk.new_dir &= !plan.new_dir;
         // The log may have been truncated in the meantime.
         let upto = plan.upto().min(self.end);
-        self.recovery_point = self.recovery_point.max(upto);
-        self.flushed_start = self
+        self.disk.recovery_point = self.disk.recovery_point.max(upto);
+        self.disk.flushed_start = self
+            .disk
             .flushed_start
             .max(plan.start)
             .min(self.log_start_offset());
         self.segments_synced(&plan.end);
-        (self.unsynced_snapshots).retain(|at| !plan.snapshots.contains(at));
+        (self.disk.unsynced_snapshots).retain(|at| !plan.snapshots.contains(at));
         // A segment that was rolled meanwhile has its batches on disk, but not its indexes.
-        self.unsynced.retain(|segment| {
+        self.disk.unsynced.retain(|segment| {
             let synced = plan.segments.contains(&segment.id());
             if synced {
                 segment.close_files();
             }
             !synced
         });
-        self.unflushed_since = None;
+        self.disk.unflushed_since = None;
         self.assert_invariants();
         self.advance_mark(plan.end.segment.base())
     }
@@ -177,7 +178,7 @@ impl Log {
 
     /// Fail if another program has removed a segment that the log still has. The journal must then keep its batches.
     fn check_unsynced_segments_exist(&self) -> io::Result<()> {
-        (self.unsynced.iter()).try_for_each(|segment| segment.log.get_once().map(drop))
+        (self.disk.unsynced.iter()).try_for_each(|segment| segment.log.get_once().map(drop))
     }
 
     /// Flush everything appended so far on this thread.
@@ -190,22 +191,22 @@ impl Log {
     /// Number of bytes that this process has appended since the segments were last synced.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
         let appended = self.active.appended_before + i64::from(self.active.size());
-        u64::try_from(appended - self.synced_bytes).unwrap_or(0)
+        u64::try_from(appended - self.disk.synced_bytes).unwrap_or(0)
     }
 
     /// Whether the number of unflushed records has reached `flush.messages`. The caller of an append must then flush
     /// before it acknowledges the batch (`UnifiedLog.append`).
     pub fn flush_messages_reached(&self) -> bool {
-        self.end.0 - self.recovery_point.0 >= self.config.flush_messages
+        self.end.0 - self.disk.recovery_point.0 >= self.config.flush_messages
     }
 
     /// Whether `flush.ms` has elapsed since the first call that found unflushed records.
     pub fn flush_due(&mut self, now: Timestamp) -> bool {
-        if self.recovery_point == self.end {
-            self.unflushed_since = None;
+        if self.disk.recovery_point == self.end {
+            self.disk.unflushed_since = None;
             return false;
         }
-        let since = *self.unflushed_since.get_or_insert(now);
+        let since = *self.disk.unflushed_since.get_or_insert(now);
         now.0.saturating_sub(since.0) >= self.config.flush_ms
     }
 
@@ -213,21 +214,20 @@ impl Log {
     /// later records. `None` if nothing has changed since the last checkpoint.
     pub fn checkpoint_plan(&mut self) -> Result<Option<FlushPlan>, AppendError> {
         self.check_online()?;
-        if !self.changed {
+        if !self.disk.changed {
             return Ok(None);
         }
         let prepared = self.prepare_checkpoint();
         let deleted_snapshot = prepared.map_err(|error| self.io_error(error))?;
         let mut plan = self.flush_plan()?;
         plan.deleted_snapshot = deleted_snapshot;
-        self.changed = false;
-        self.needs_close = true;
+        self.disk.checkpointed();
         Ok(Some(plan))
     }
 
     /// Whether the next checkpoint has anything to do.
     pub(crate) fn needs_checkpoint(&self) -> bool {
-        self.changed && self.failure().is_none()
+        self.disk.changed && self.failure().is_none()
     }
 
     /// The first half of [`Self::checkpoint_plan`], for many logs that share their flush. If the flush then fails, the caller
@@ -239,14 +239,13 @@ impl Log {
         // There may be ten thousand logs.
         self.active.offset_index.file().close();
         self.active.time_index.file().close();
-        self.changed = false;
-        self.needs_close = true;
+        self.disk.checkpointed();
         Ok(deleted_snapshot)
     }
 
     /// Let the next checkpoint do what this one could not.
     pub(crate) fn repeat_checkpoint(&mut self) {
-        self.changed = true;
+        self.disk.changed = true;
     }
 
     /// Close the log so that it needs no recovery: complete the indexes, release preallocated space, write a producer
@@ -257,7 +256,7 @@ impl Log {
             if let Some(plan) = plan {
                 let outcome = plan.run().and_then(|()| self.sync_active_indexes());
                 self.flushed(&plan, outcome)?;
-                self.needs_close = false;
+                self.disk.needs_close = false;
             }
         }
         self.leave_journal()?;
@@ -270,12 +269,11 @@ impl Log {
     /// [`Self::close_synced`], or calls `close`.
     pub(crate) fn prepare_close(&mut self) -> Result<bool, AppendError> {
         self.check_online()?;
-        self.flush_conflicts += 1;
-        let names_changed = self.dir_synced < self.dir_changes || self.new_dir;
-        if !self.changed && !self.needs_close && !names_changed && self.recovery_point == self.end {
+        self.disk.flush_conflicts += 1;
+        if self.disk.is_closed_at(self.end) {
             return Ok(false);
         }
-        self.changed = true;
+        self.disk.changed = true;
         let prepared = self.seal_active().and_then(|()| self.prepare_checkpoint());
         prepared.map_err(|error| self.fail(error))?;
         // Keep the `.log` file open until it is synced: a sync reports failed writes only on this descriptor.
@@ -286,7 +284,7 @@ impl Log {
 
     /// Write changed leader epochs to a temporary file, without a sync.
     pub(crate) fn write_temporary_epochs(&mut self) -> Result<(), AppendError> {
-        if self.unsaved_epochs() {
+        if self.disk.has_unsaved_epochs() {
             let written = self.epochs.write_temporary(&*self.fs, &self.dir.get());
             written.map_err(|error| self.fail(error))?;
         }
@@ -297,28 +295,19 @@ impl Log {
     /// in this method is not synced yet.
     pub(crate) fn close_synced(&mut self) -> Result<(), AppendError> {
         self.check_online()?;
-        if self.unsaved_epochs() {
+        if self.disk.has_unsaved_epochs() {
             let placed = LeaderEpochs::rename_temporary(&*self.fs, &self.dir.get());
             placed.map_err(|error| self.fail(error))?;
-            *lock(&self.saved_epochs) = self.epochs_version;
         }
-        self.dir_synced = self.dir_changes;
-        self.new_dir = false;
-        self.recovery_point = self.end;
-        self.flushed_start = self.log_start_offset();
-        self.unsynced.clear();
-        self.unsynced_snapshots.clear();
-        self.unflushed_since = None;
-        self.needs_close = false;
-        self.changed = false;
+        self.disk.all_synced(self.end);
+        self.disk.flushed_start = self.log_start_offset();
+        self.disk.unflushed_since = None;
+        self.disk.needs_close = false;
+        self.disk.changed = false;
         self.segments_synced(&self.active_end());
         self.leave_journal()?;
         self.close_files();
         Ok(())
-    }
-
-    fn unsaved_epochs(&self) -> bool {
-        *lock(&self.saved_epochs) < self.epochs_version
     }
 
     fn close_files(&self) {
@@ -328,12 +317,12 @@ impl Log {
 
     fn plan_files(&mut self) -> io::Result<FlushPlan> {
         let mut files = Vec::new();
-        if self.new_dir && self.topic_id.is_some() {
+        if self.disk.new_dir && self.topic_id.is_some() {
             let path = self.dir.join(partition_metadata::FILE_NAME);
             files.push(self.fs.open(&path, OpenMode::Write)?);
         }
         let mut closed_files = Vec::new();
-        for segment in &self.unsynced {
+        for segment in &self.disk.unsynced {
             let always = [
                 &segment.log,
                 segment.offset_index.file(),
@@ -346,10 +335,10 @@ impl Log {
                 }
             }
         }
-        for at in &self.unsynced_snapshots {
+        for at in &self.disk.unsynced_snapshots {
             closed_files.push(self.dir.join(&snapshot::file_name(*at)));
         }
-        if self.recovery_point < self.end {
+        if self.disk.recovery_point < self.end {
             files.push(self.active.log.get()?);
             files.extend(txn_index(&self.active)?.map(LazyFile::get).transpose()?);
         }
@@ -361,23 +350,28 @@ impl Log {
     }
 
     pub(super) fn plan_without_files(&mut self) -> FlushPlan {
-        self.flush_conflicts += 1;
-        let epochs_changed = self.unsaved_epochs();
-        let names_change = self.dir_synced < self.dir_changes;
+        self.disk.flush_conflicts += 1;
+        let epochs_changed = self.disk.has_unsaved_epochs();
+        let names_change = self.disk.has_unsynced_names();
         FlushPlan {
             start: self.log_start_offset(),
             end: self.active_end(),
             files: Vec::new(),
             closed_files: Vec::new(),
             has_missed_files: AtomicBool::new(false),
-            segments: self.unsynced.iter().map(|segment| segment.id()).collect(),
-            snapshots: self.unsynced_snapshots.clone(),
+            segments: self
+                .disk
+                .unsynced
+                .iter()
+                .map(|segment| segment.id())
+                .collect(),
+            snapshots: self.disk.unsynced_snapshots.clone(),
             fs: Arc::clone(&self.fs),
             dir: self.dir.get(),
-            dir_changes: names_change.then_some(self.dir_changes),
-            new_dir: self.new_dir,
-            epochs: epochs_changed.then(|| (self.epochs.clone(), self.epochs_version)),
-            saved_epochs: Arc::clone(&self.saved_epochs),
+            dir_changes: names_change.then_some(self.disk.dir_changes),
+            new_dir: self.disk.new_dir,
+            epochs: epochs_changed.then(|| (self.epochs.clone(), self.disk.epochs_version)),
+            saved_epochs: Arc::clone(&self.disk.saved_epochs),
             failed_before_sync: AtomicBool::new(false),
             deleted_snapshot: None,
         }
@@ -385,7 +379,7 @@ impl Log {
 
     /// Returns one of the snapshots that it has deleted. There is seldom more than one.
     fn prepare_checkpoint(&mut self) -> io::Result<Option<Arc<dyn File>>> {
-        self.epochs_version += u64::from(std::mem::take(&mut self.has_trimmed_epochs));
+        self.disk.epochs_version += u64::from(std::mem::take(&mut self.disk.has_trimmed_epochs));
         self.active.offset_index.write_out()?;
         self.active.time_index.write_out()?;
         if self.snapshots.last() != Some(&self.end) {
@@ -395,7 +389,7 @@ impl Log {
         for old in self.obsolete_snapshots() {
             deleted = self.open_snapshot(old).unwrap_or_default();
             self.remove_snapshot(old)?;
-            self.dir_changes += 1;
+            self.disk.dir_changes += 1;
         }
         Ok(deleted)
     }
@@ -434,7 +428,11 @@ impl Log {
 
     /// Open the producer snapshot as of `at`, if there is one.
     fn open_snapshot(&self, at: Offset) -> io::Result<Option<Arc<dyn File>>> {
-        open_if_exists(&*self.fs, &self.dir.join(&snapshot::file_name(at)))
+        open_if_exists(
+            &*self.fs,
+            &self.dir.join(&snapshot::file_name(at)),
+            OpenMode::Write,
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! Mends the indexes and producer snapshots that an earlier process has left damaged, while the log is open.
+//! Repairs the indexes and producer snapshots that an earlier process has left damaged, while the log is open.
 //!
 //! A start checks only the files that the last process may not have synced. Older ones can be damaged too, because older
 //! releases went on with what a power cut had left. These are checked when they are used, and a few at each checkpoint.
@@ -31,7 +31,7 @@ impl Log {
         if self.snapshots.contains(&at) && load_or_delete(&*self.fs, &self.dir.get(), at)?.is_none()
         {
             self.snapshots.remove(&at);
-            self.dir_changes += 1;
+            self.disk.dir_changes += 1;
         }
         Ok(true)
     }

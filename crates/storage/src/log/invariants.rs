@@ -11,7 +11,7 @@ impl Log {
         if !cfg!(debug_assertions) || self.failure().is_some() {
             return;
         }
-        let (start, flushed, end) = (self.log_start_offset(), self.recovery_point, self.end);
+        let (start, flushed, end) = (self.log_start_offset(), self.disk.recovery_point, self.end);
         assert!(
             start <= end,
             "invariant: log start {start} <= log end {end}"
@@ -47,7 +47,7 @@ impl Log {
             );
         }
         assert!(
-            self.dir_synced <= self.dir_changes,
+            self.disk.dir_synced <= self.disk.dir_changes,
             "invariant: only changes that were made are synced"
         );
     }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | Apache Kafka or any release of Ottla opens the log | both delete all `.cleaned` files before they change anything |
 //! | truncation, the trash, a clean stop | sync the segments and delete the mark |
-//! | compaction, mending, the deletion of tiered segments | flush the log, which renames the mark to the active segment, and sync the directory |
+//! | compaction, repairing, the deletion of tiered segments | flush the log, which renames the mark to the active segment, and sync the directory |
 //! | retention | checkpoints the log start offset, below which a replay creates no segment |
 //! | deletion, a move, a restore | the directory with the partition's name is another one, without the mark |
 //!
@@ -249,7 +249,7 @@ impl Log {
     /// Everything below this offset survives a power failure: it is flushed, or in the journal.
     pub fn durable_offset(&self) -> Offset {
         let journaled = self.mark.as_ref().map(|mark| mark.durable.offset);
-        self.recovery_point.max(journaled.unwrap_or_default())
+        self.disk.recovery_point.max(journaled.unwrap_or_default())
     }
 
     /// The end of the active segment.
@@ -288,12 +288,12 @@ impl Log {
 
     /// Whether it has rolled so often that it should be flushed in the background.
     pub(crate) fn has_many_unflushed_segments(&self) -> bool {
-        self.unsynced.len() >= MANY_UNFLUSHED
+        self.disk.unsynced.len() >= MANY_UNFLUSHED
     }
 
     /// Whether it has rolled so often that nothing can take the place of a flush.
     pub(crate) fn has_too_many_unflushed_segments(&self) -> bool {
-        self.unsynced.len() >= MAX_UNFLUSHED
+        self.disk.unsynced.len() >= MAX_UNFLUSHED
     }
 
     /// Keep the batch that was just appended until the next [`Self::journal_run`] or sync.
@@ -327,12 +327,12 @@ impl Log {
                 return None;
             }
             // A replay takes nothing back, so only a sync can make a later segment safe.
-            if Some(mark.durable.segment.base()) <= self.undone_in {
+            if Some(mark.durable.segment.base()) <= self.disk.undone_in {
                 return None;
             }
             // It is not among them if it was empty, and so was replaced.
-            let first = self.unsynced.iter().position(is_durable)?;
-            let mut segments = &self.unsynced[first..];
+            let first = self.disk.unsynced.iter().position(is_durable)?;
+            let mut segments = &self.disk.unsynced[first..];
             // No entry can tell of an empty segment, so the run ends as if the roll had come after it.
             if self.active.size() == 0 {
                 let last = segments.split_off_last()?;
@@ -383,6 +383,7 @@ impl Log {
         let mark = mark.filter(|mark| mark.synced < mark.durable.place())?;
         let closed = mark.synced.0..mark.durable.segment.base();
         let segments = self
+            .disk
             .unsynced
             .iter()
             .filter(|it| closed.contains(&it.base()));
@@ -395,7 +396,7 @@ impl Log {
 
     /// The segments and their names were synced up to `end`. The log was not truncated since it ended there.
     pub(crate) fn segments_synced(&mut self, end: &SegmentEnd) {
-        self.synced_bytes = self.synced_bytes.max(end.appended());
+        self.disk.synced_bytes = self.disk.synced_bytes.max(end.appended());
         if let Some(mark) = &mut self.mark {
             mark.synced = mark.synced.max(end.place());
             if (mark.kept.segment, mark.kept.positions.start) < end.place() {

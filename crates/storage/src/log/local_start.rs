@@ -112,7 +112,7 @@ impl Log {
         let mut epochs = remote.epochs.clone();
         epochs.truncate_from_end(base);
         epochs.truncate_from_start(start);
-        self.flush_conflicts += 1;
+        self.disk.flush_conflicts += 1;
         let snapshot_path = dir.join(snapshot::file_name(base));
         write_atomically(&*self.fs, &snapshot_path, &remote.producer_snapshot)?;
         epochs.save(&*self.fs, &dir)?;
@@ -127,7 +127,7 @@ impl Log {
         self.reader.remote_below.store(base.0, Ordering::Release);
         let set = SegmentSet::new(vec![Arc::clone(&self.active)]);
         self.reader.segments.store(Arc::new(set));
-        (self.end, self.recovery_point, self.reserved) = (base, base, 0);
+        (self.end, self.disk.recovery_point, self.reserved) = (base, base, 0);
         self.roll = self.fresh_roll_state(now);
         let expiration_ms = self.config.producer_id_expiration_ms;
         self.producers = ProducerState::restore(base, producers, expiration_ms, now);
@@ -147,7 +147,7 @@ impl Log {
         let [first, next, ..] = set.all() else {
             return Ok(None);
         };
-        let is_due = next.base() <= below.min(self.recovery_point) && self.hidden.is_empty();
+        let is_due = next.base() <= below.min(self.disk.recovery_point) && self.hidden.is_empty();
         if !is_due || !self.reader.is_tiered() || self.failure().is_some() || first.is_pinned() {
             return Ok(None);
         }
@@ -157,7 +157,9 @@ impl Log {
         // This comes first, so that no reader skips from an offset in the segment to the next one.
         (self.reader.remote_below).store(next.base().0, Ordering::Release);
         self.reader.segments.store(Arc::new(set.without_first(1)));
-        self.unsynced.retain(|other| other.base() >= next.base());
+        self.disk
+            .unsynced
+            .retain(|other| other.base() >= next.base());
         let path = first.log.path();
         let mut to = path.clone().into_os_string();
         to.push(DELETED_SUFFIX);

@@ -20,10 +20,9 @@ use super::Log;
 use crate::checkpoint::partition_metadata;
 use crate::error::ReadError;
 use crate::fs::{
-    EntryKind, File, Fs, OpenMode, Source, read_small, read_up_to, remove_if_exists, temporary,
-    write_all_at, write_atomically,
+    EntryKind, File, Fs, OpenMode, Source, open_if_exists, read_small, read_up_to,
+    remove_if_exists, temporary, write_all_at, write_atomically,
 };
-use crate::lock::lock;
 use crate::log::leader_epoch::{self, LeaderEpochs};
 use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
@@ -175,9 +174,8 @@ impl LogCopy {
             return Ok(true);
         }
         let name = snapshot::file_name(at);
-        let file = match self.fs.open(&self.from.join(&name), OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            file => file?,
+        let Some(file) = open_if_exists(&*self.fs, &self.from.join(&name), OpenMode::Read)? else {
+            return Ok(false);
         };
         let copy = self.fs.open(&self.dir.join(&name), OpenMode::Truncate)?;
         copy_range(&*file, &*copy, 0, file.len()?, &|_| Ok(()))?;
@@ -264,9 +262,8 @@ impl LogCopy {
     fn has_equal(&self, segment: &Segment, pace: &Pace<'_>) -> io::Result<bool> {
         for (suffix, file) in files_of(segment)? {
             let path = self.dir.join(file_name(segment.base(), suffix));
-            let copy = match self.fs.open(&path, OpenMode::Read) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-                copy => copy?,
+            let Some(copy) = open_if_exists(&*self.fs, &path, OpenMode::Read)? else {
+                return Ok(false);
             };
             let len = match suffix {
                 LOG_SUFFIX => segment.size().into(),
@@ -406,17 +403,12 @@ impl Log {
         self.reader.cursors.clear();
         self.reader.remembered.clear();
         self.hidden.clear();
-        self.unsynced.clear();
-        self.unsynced_snapshots.clear();
-        self.recovery_point = self.end;
+        self.disk.all_synced(self.end);
         self.mark = None;
-        self.flush_conflicts += 1;
+        self.disk.flush_conflicts += 1;
         self.reserved = 0;
-        self.dir_synced = self.dir_changes;
-        self.new_dir = false;
         self.linked = false;
-        self.changed = true;
-        *lock(&self.saved_epochs) = self.epochs_version;
+        self.disk.changed = true;
         std::mem::replace(&mut self.dir, path)
     }
 }

@@ -15,10 +15,11 @@ use ottla_protocol::ids::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use crate::error::ReadError;
 use crate::fs::{File, Source};
+use crate::lock::lock;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::position_cache::{Boundary, PositionCache};
 use crate::log::retention_cache::RetentionCache;
-use crate::log::split::Splits;
+use crate::log::split::{self, Splits, WholeSegment};
 use crate::segment::Segment;
 use crate::segment::segment_set::SegmentSet;
 
@@ -67,7 +68,7 @@ pub struct LogReader {
     /// The first batch, cached by retention.
     pub(super) remembered: RetentionCache,
     pub(super) splits: Mutex<Splits>,
-    /// Ranges of offsets that are not read, because they are about to be mended.
+    /// Ranges of offsets that are not read, because they are about to be repaired.
     withheld: ArcSwapOption<Vec<Range<Offset>>>,
 }
 
@@ -157,6 +158,11 @@ impl LogReader {
     /// Log start offset: the first offset that can be read.
     pub fn log_start_offset(&self) -> Offset {
         Offset(self.log_start.load(Ordering::Acquire))
+    }
+
+    /// The segments of `set` as they would be without splits.
+    pub(crate) fn whole_segments<'a>(&self, set: &'a SegmentSet) -> Vec<WholeSegment<'a>> {
+        split::whole_segments(&lock(&self.splits), set)
     }
 
     /// The offset at which new readers and searches by time begin. The records between the log start offset and this one

@@ -12,7 +12,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ottla_protocol::ids::{Offset, Timestamp, TopicId};
 
@@ -20,6 +20,7 @@ use crate::checkpoint::{LOG_START_FILE, partition_metadata};
 use crate::error::{OpenError, ReadError};
 use crate::fs::{Fs, Source};
 use crate::log::append::RESERVE_AFTER;
+use crate::log::disk_state::DiskState;
 use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::log_config::LogConfig;
 use crate::log::log_dir_failure::is_disk_error;
@@ -129,7 +130,7 @@ impl Log {
         let found = partition_metadata::read(&*fs, dir)?;
         let (mut log, recovered) =
             Self::open_found(fs, dir, found, topic_id, config, opening, now)?;
-        log.new_dir |= new_dir;
+        log.disk.new_dir |= new_dir;
         Ok((log, recovered))
     }
 
@@ -177,7 +178,7 @@ impl Log {
         let recovered = loading.recovered.clone();
         let mut log = Self::assemble(loading, topic_id, start, end, producers, now);
         // A killed process may have created the directory and never synced it.
-        log.new_dir = id_written || !opening.clean && opening.recovery_point == Offset(0);
+        log.disk.new_dir = id_written || !opening.clean && opening.recovery_point == Offset(0);
         log.linked = files.linked;
         if files.names.contains(crate::own_files::SPLITS) {
             log.load_splits();
@@ -262,25 +263,19 @@ impl Log {
             producers,
             unchecked_snapshots: snapshots.iter().copied().collect(),
             snapshots,
-            unsynced_snapshots,
             end,
-            recovery_point,
-            flushed_start: start,
-            synced_bytes: 0,
-            flush_conflicts: 0,
-            undone_in: None,
+            disk: DiskState {
+                recovery_point,
+                flushed_start: start,
+                unsynced,
+                unsynced_snapshots,
+                dir_changes: u64::from(changed),
+                epochs_version: u64::from(loading.epochs_changed),
+                changed: changed || loading.epochs_changed,
+                ..DiskState::default()
+            },
             mark: None,
-            unsynced,
-            dir_changes: u64::from(changed),
-            dir_synced: 0,
-            new_dir: false,
             linked: false,
-            epochs_version: u64::from(loading.epochs_changed),
-            saved_epochs: Arc::new(Mutex::new(0)),
-            has_trimmed_epochs: false,
-            unflushed_since: None,
-            changed: changed || loading.epochs_changed,
-            needs_close: false,
             hidden: Vec::new(),
             garbage: Vec::new(),
             failure: Arc::default(),
@@ -451,7 +446,7 @@ impl Loading<'_> {
 }
 
 /// The result of a read that the log can be opened without, or `None` if `segment` is damaged there. An open log serves
-/// its other records, and is mended without copying all of it.
+/// its other records, and is repaired without copying all of it.
 fn unless_damaged<T>(segment: &Segment, read: Result<T, ReadError>) -> io::Result<Option<T>> {
     match read {
         Ok(value) => Ok(Some(value)),

@@ -65,8 +65,8 @@ impl Log {
         self.producers = derived;
         self.publish_first_unstable();
         let outdated = Vec::from_iter(self.snapshots.range(self.active.base().plus(1)..).copied());
-        self.changed = true;
-        self.dir_changes += 1;
+        self.disk.changed = true;
+        self.disk.dir_changes += 1;
         Ok(outdated
             .into_iter()
             .try_for_each(|at| self.remove_snapshot(at))?)

@@ -28,7 +28,7 @@ impl Log {
     /// if all of them are.
     pub(crate) fn replace(&mut self, new: &Arc<Segment>, old: &[Arc<Segment>]) {
         let is_old = |segment: &Arc<Segment>| old.iter().any(|o| Arc::ptr_eq(o, segment));
-        self.unsynced.retain(|segment| !is_old(segment));
+        self.disk.unsynced.retain(|segment| !is_old(segment));
         let set = self.reader.segments.load_full();
         let mut segments = set.all().to_vec();
         if let Some(place) = segments.iter().position(is_old) {

@@ -37,7 +37,8 @@ impl Log {
     }
 
     fn is_first_segment_unsynced(&self) -> bool {
-        self.dir_synced == 0 && self.recovery_point <= self.reader.segments.load().first().base()
+        self.disk.dir_synced == 0
+            && self.disk.recovery_point <= self.reader.segments.load().first().base()
     }
 
     /// Whether to roll before a batch of `size` bytes is appended: the segment or one of its indexes is full, its first
@@ -118,13 +119,13 @@ impl Log {
             let kept = &set.all()[..set.all().len() - 1];
             SegmentSet::new([kept, &[next]].concat())
         } else {
-            self.unsynced.push(old);
+            self.disk.unsynced.push(old);
             set.with(next)
         };
         self.reader.segments.store(Arc::new(set));
         self.end = base;
-        self.changed = true;
-        self.dir_changes += 1;
+        self.disk.changed = true;
+        self.disk.dir_changes += 1;
         self.reserved = 0;
         self.roll = self.fresh_roll_state(now);
         self.preallocate();
@@ -136,7 +137,7 @@ impl Log {
     /// missing first segment looks like retention, and a gap in a compacted log like compaction. A replica with such a log
     /// would count as complete.
     fn sync_before_roll(&mut self) -> Result<(), AppendError> {
-        let (active, flushed) = (Arc::clone(&self.active), self.recovery_point);
+        let (active, flushed) = (Arc::clone(&self.active), self.disk.recovery_point);
         let is_quick = || {
             let first = active.find(flushed.max(active.base()), active.size(), Source::Disk);
             let position = first.ok().flatten().map_or(0, |batch| batch.position);
@@ -148,11 +149,10 @@ impl Log {
             file.sync_data().map_err(|error| self.fail(error))?;
         }
 
-        if (syncs_records || self.is_first_segment_unsynced()) && self.dir_synced < self.dir_changes
-        {
+        if (syncs_records || self.is_first_segment_unsynced()) && self.disk.has_unsynced_names() {
             let synced = self.fs.sync_dir(&self.dir.get());
             synced.map_err(|error| self.io_error(error))?;
-            self.dir_synced = self.dir_changes;
+            self.disk.dir_synced = self.disk.dir_changes;
         }
         Ok(())
     }
@@ -207,7 +207,7 @@ impl Log {
             self.fs.open(&path, OpenMode::Write)?.sync_data()?;
             self.fs.sync_dir(&dir)?;
         }
-        self.unsynced_snapshots.push(base);
+        self.disk.unsynced_snapshots.push(base);
         create_empty_files(&*self.fs, &dir, base)?;
         let appended = self.reader.appended.load(Ordering::Relaxed);
         let segment = Segment::new(&self.fs, &self.dir, base, 0, appended);
@@ -218,7 +218,7 @@ impl Log {
     pub(crate) fn save_snapshot(&mut self) -> io::Result<()> {
         snapshot::save(&*self.fs, &self.dir.get(), &self.producers)?;
         self.snapshots.insert(self.producers.end());
-        self.dir_changes += 1;
+        self.disk.dir_changes += 1;
         Ok(())
     }
 
@@ -233,7 +233,7 @@ impl Log {
     }
 
     fn discard_files(&mut self, base: Offset) {
-        self.undone_in = Some(self.active.base());
+        self.disk.undone_in = Some(self.active.base());
         let dir = self.dir.get();
         for suffix in SUFFIXES {
             let path = dir.join(file_name(base, suffix));

@@ -44,7 +44,7 @@ impl Log {
         if plan.epochs_version().is_some() {
             (self.epochs.write_temporary(&*self.fs, &self.dir.get())).ok()?;
         }
-        let conflicts = self.flush_conflicts;
+        let conflicts = self.disk.flush_conflicts;
         Some(SharedFlush { plan, conflicts })
     }
 
@@ -60,13 +60,13 @@ impl Log {
             return false;
         }
         if let Some(version) = flush.plan.epochs_version() {
-            *lock(&self.saved_epochs) = version;
+            *lock(&self.disk.saved_epochs) = version;
         }
         self.flushed(&flush.plan, Ok(())).is_ok()
     }
 
     fn has_no_conflict_with(&self, flush: &SharedFlush) -> bool {
-        self.flush_conflicts == flush.conflicts && self.failure().is_none()
+        self.disk.flush_conflicts == flush.conflicts && self.failure().is_none()
     }
 
     /// Begin to make everything durable that was appended so far, and to give the log a mark. `None` if it has to be flushed
@@ -77,7 +77,7 @@ impl Log {
         let created = (!self.has_mark()).then(create).transpose().ok()?;
         Some(SharedCommit {
             end: self.active_end(),
-            dir_changes: self.dir_changes,
+            dir_changes: self.disk.dir_changes,
             generation: self.reader.generation(),
             mark: created.map(|(mark, _)| mark),
         })
@@ -97,11 +97,11 @@ impl Log {
             unused.discard(&*self.fs, &self.dir.get());
         }
         if is_valid {
-            self.dir_synced = self.dir_synced.max(commit.dir_changes);
-            self.new_dir = false;
+            self.disk.dir_synced = self.disk.dir_synced.max(commit.dir_changes);
+            self.disk.new_dir = false;
             self.segments_synced(&commit.end);
             let is_synced = |segment: &&Arc<Segment>| segment.base() < commit.end.segment.base();
-            (self.unsynced.iter().filter(is_synced)).for_each(|segment| segment.close_files());
+            (self.disk.unsynced.iter().filter(is_synced)).for_each(|segment| segment.close_files());
         }
         is_valid && self.has_mark()
     }

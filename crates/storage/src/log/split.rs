@@ -14,7 +14,6 @@ use std::sync::Arc;
 use ottla_protocol::ids::{Offset, Timestamp};
 
 use super::Log;
-use super::read::LogReader;
 use crate::error::AppendError;
 use crate::fs::{OpenMode, read_small, temporary, write_all_at};
 use crate::lock::lock;
@@ -73,21 +72,18 @@ impl WholeSegment<'_> {
     }
 }
 
-impl LogReader {
-    /// The segments of `set` as they would be without splits.
-    pub(crate) fn whole_segments<'a>(&self, set: &'a SegmentSet) -> Vec<WholeSegment<'a>> {
-        let splits = lock(&self.splits);
-        let split_before = |part: &Segment| splits.get(&part.base()).copied();
-        // A split no longer counts once compaction has merged the parts before it with an earlier segment.
-        let belong_together = |part: &Arc<Segment>, next: &Arc<Segment>| {
-            split_before(next).is_some_and(|split| split.first_base <= part.base())
-        };
-        let whole = |parts: &'a [Arc<Segment>]| WholeSegment {
-            parts,
-            earlier: split_before(&parts[0]).filter(|_| Arc::ptr_eq(&parts[0], set.first())),
-        };
-        set.all().chunk_by(belong_together).map(whole).collect()
-    }
+/// The segments of `set` as they would be without splits.
+pub(super) fn whole_segments<'a>(splits: &Splits, set: &'a SegmentSet) -> Vec<WholeSegment<'a>> {
+    let split_before = |part: &Segment| splits.get(&part.base()).copied();
+    // A split no longer counts once compaction has merged the parts before it with an earlier segment.
+    let belong_together = |part: &Arc<Segment>, next: &Arc<Segment>| {
+        split_before(next).is_some_and(|split| split.first_base <= part.base())
+    };
+    let whole = |parts: &'a [Arc<Segment>]| WholeSegment {
+        parts,
+        earlier: split_before(&parts[0]).filter(|_| Arc::ptr_eq(&parts[0], set.first())),
+    };
+    set.all().chunk_by(belong_together).map(whole).collect()
 }
 
 impl Log {

@@ -35,7 +35,7 @@ impl Log {
             // A leader epoch that has no records may not exist in the log of the next leader.
             if self.epochs.truncate_from_end(self.end) {
                 self.publish_epochs();
-                self.flush_conflicts += 1;
+                self.disk.flush_conflicts += 1;
                 // Usually it was never saved, and a broker may become the follower of thousands of idle partitions.
                 let saved = LeaderEpochs::load(&*self.fs, &self.dir.get());
                 if !saved.is_ok_and(|mut saved| !saved.truncate_from_end(self.end)) {
@@ -91,9 +91,9 @@ impl Log {
     pub(crate) fn start_at(&mut self, offset: Offset) {
         if offset > self.log_start_offset() {
             self.reader.log_start.store(offset.0, Ordering::Release);
-            self.changed = true;
+            self.disk.changed = true;
             if self.epochs.truncate_from_start(offset) {
-                self.has_trimmed_epochs = true;
+                self.disk.has_trimmed_epochs = true;
                 self.show_epochs_to_readers();
             }
         }
@@ -119,12 +119,12 @@ impl Log {
 
     /// Whether a flush has to come before the log start offset is checkpointed and the segments below it are deleted.
     pub(crate) fn must_flush_to_release(&self) -> bool {
-        let is_ahead = self.log_start_offset() > self.recovery_point;
+        let is_ahead = self.log_start_offset() > self.disk.recovery_point;
         match self.hidden.last() {
             Some((_, end)) => {
                 is_ahead
-                    || *end >= self.recovery_point
-                    || self.unsynced_snapshots.iter().any(|at| at <= end)
+                    || *end >= self.disk.recovery_point
+                    || self.disk.unsynced_snapshots.iter().any(|at| at <= end)
             }
             // Recovery takes a start above the end for a sign of damage.
             None if self.reader.is_tiered() => is_ahead,
@@ -137,7 +137,7 @@ impl Log {
     pub(crate) fn start_to_checkpoint(&self, known: Option<Offset>) -> Offset {
         let start = self.log_start_offset();
         match self.must_flush_to_release() {
-            true => start.min(self.flushed_start.max(known.unwrap_or(Offset(0)))),
+            true => start.min(self.disk.flushed_start.max(known.unwrap_or(Offset(0)))),
             false => start,
         }
     }
@@ -149,22 +149,24 @@ impl Log {
     /// A segment is kept while the next one may be missing after a power failure, because its directory entry was not
     /// synced yet. Otherwise the log could start with a gap.
     pub(crate) fn discard_below(&mut self, durable_start: Offset) -> io::Result<usize> {
-        let names_synced = self.dir_synced == self.dir_changes;
+        let names_synced = !self.disk.has_unsynced_names();
         let due = self.hidden.iter().take_while(|(segment, end)| {
-            let follows = names_synced || *end < self.recovery_point;
+            let follows = names_synced || *end < self.disk.recovery_point;
             // Compaction is renaming the files of a pinned segment. The next call renames them for deletion.
             *end <= durable_start && follows && !segment.is_pinned()
         });
         let due = due.count();
         let hidden: Vec<_> = self.hidden.drain(..due).collect();
         for (segment, end) in &hidden {
-            self.unsynced.retain(|unsynced| unsynced.base() >= *end);
+            self.disk
+                .unsynced
+                .retain(|unsynced| unsynced.base() >= *end);
             self.discard(segment)?;
             let old: Vec<Offset> = self.snapshots.range(..*end).copied().collect();
             for at in old {
                 self.discard_snapshot(at)?;
             }
-            self.dir_changes += 1;
+            self.disk.dir_changes += 1;
         }
         Ok(hidden.len())
     }
@@ -274,7 +276,7 @@ impl Log {
             self.remove_snapshot(at)?;
         }
         self.producers = ProducerState::starting_at(offset);
-        self.unsynced.clear();
+        self.disk.unsynced.clear();
         let active = self.create_segment(offset)?;
         self.reader.log_start.store(offset.0, Ordering::Release);
         self.reader.remote_below.store(0, Ordering::Release);
@@ -282,7 +284,7 @@ impl Log {
         self.reader.segments.store(Arc::new(fresh));
         self.epochs = LeaderEpochs::default();
         self.after_cut(active, offset, now)?;
-        self.flushed_start = offset;
+        self.disk.flushed_start = offset;
         self.publish_first_unstable();
         // Delete the oldest first, so that a power failure leaves no gap.
         let dir = self.dir.get();
@@ -298,18 +300,16 @@ impl Log {
     fn after_cut(&mut self, active: Arc<Segment>, end: Offset, now: Timestamp) -> io::Result<()> {
         active.log.get()?.sync_data()?;
         self.fs.sync_dir(&self.dir.get())?;
-        self.unsynced
+        self.disk
+            .unsynced
             .retain(|segment| segment.base() < active.base());
         self.active = active;
         self.end = end;
-        self.flush_conflicts += 1;
+        self.disk.truncate_to(end);
         self.reader.expired_below.fetch_min(end.0, Ordering::AcqRel);
-        self.recovery_point = self.recovery_point.min(end);
-        self.flushed_start = self.flushed_start.min(end);
         self.reserved = 0;
         self.truncate_splits();
         self.roll = self.fresh_roll_state(now);
-        self.changed = true;
         self.epochs.truncate_from_end(end);
         self.publish_epochs();
         self.save_epochs()
@@ -319,9 +319,9 @@ impl Log {
     /// full disk they are left to the next flush: a truncation frees space and must not fail for lack of it, and until
     /// that flush recovery compares the file with the new batches.
     fn save_epochs(&self) -> io::Result<()> {
-        let mut saved = lock(&self.saved_epochs);
+        let mut saved = lock(&self.disk.saved_epochs);
         match self.epochs.save(&*self.fs, &self.dir.get()) {
-            Ok(()) => *saved = self.epochs_version,
+            Ok(()) => *saved = self.disk.epochs_version,
             Err(error) if is_no_space(&error) => {}
             Err(error) => return Err(error),
         }

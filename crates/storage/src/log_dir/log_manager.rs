@@ -82,9 +82,9 @@ pub struct PartitionLog {
     journals: Arc<[Arc<Journal>]>,
     /// Held while compaction renames files, mostly without the log's lock, and while the log is truncated.
     swapping: Mutex<()>,
-    /// Held while a segment is written anew, by compaction or to mend it. Both use the same file names.
+    /// Held while a segment is written anew, by compaction or to repair it. Both use the same file names.
     rewriting: Mutex<()>,
-    /// Number of segments that were mended.
+    /// Number of segments that were repaired.
     mends: AtomicU64,
     /// Where the last compaction ended, while the cleaner's checkpoint lacks it.
     pub(crate) unsaved_compaction: Mutex<Option<Offset>>,
@@ -175,7 +175,7 @@ impl PartitionLog {
         lock(&self.rewriting)
     }
 
-    /// The number of segments that were mended since the log was opened.
+    /// The number of segments that were repaired since the log was opened.
     pub fn mends(&self) -> u64 {
         self.mends.load(Ordering::Relaxed)
     }

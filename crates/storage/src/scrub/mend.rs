@@ -40,7 +40,7 @@ pub enum Mended {
     NoCopy,
 }
 
-/// Mend the segment that has `offset`. `pace` is called with the number of bytes written, and returns false to cancel. It
+/// Repair the segment that has `offset`. `pace` is called with the number of bytes written, and returns false to cancel. It
 /// is first called when the copies are known to exist.
 ///
 /// # Errors
@@ -214,7 +214,7 @@ impl Mending<'_> {
         Ok(())
     }
 
-    /// Replace the segment. `plan` has the damage to mend, each with the replica to ask first.
+    /// Replace the segment. `plan` has the damage to repair, each with the replica to ask first.
     fn rewrite(
         &self,
         walk: &mut Walk<'_>,

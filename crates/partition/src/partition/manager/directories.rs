@@ -105,7 +105,7 @@ impl PartitionManager {
                     ottla_runtime::info!(%partition, suppressed, "handing over the leadership, because a disk is slow")
                 }
                 Some(WriteHealth::Damaged) => {
-                    ottla_runtime::warn!(%partition, suppressed, "the replica is damaged: other replicas lead until it is mended")
+                    ottla_runtime::warn!(%partition, suppressed, "the replica is damaged: other replicas lead until it is repaired")
                 }
                 _ => {
                     ottla_runtime::warn!(%partition, suppressed, "cannot write the replica: it leaves the ISR, and other replicas lead until it can be written again")

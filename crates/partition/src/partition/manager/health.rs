@@ -186,7 +186,7 @@ fn describe(partition: &TopicPartition, damage: &[(Damage, Outlook)]) -> String 
     };
     let ways_out = "you can read these records from a backup with `ottla restore --topic`, or give them up with `ottla log repair` on the stopped broker";
     let outlook = match outlook {
-        Outlook::Unknown | Outlook::Mending => "It is being mended".to_owned(),
+        Outlook::Unknown | Outlook::Mending => "It is being repaired".to_owned(),
         Outlook::Waiting => format!(
             "No replica that answers has a good copy. Start the other replicas; if all are running, {ways_out}"
         ),

@@ -208,7 +208,10 @@ impl PartitionManager {
             scrubbed
                 .suspect
                 .inspect(|offset| partition.suspect(*offset));
-            partition.log().lock().close_idle_files();
+            // This walks all segments. Until then, the limit of open files closes those that were read.
+            if scrubbed.next.is_none() {
+                partition.log().lock().close_idle_files();
+            }
             (next, bytes) = (scrubbed.next, scrubbed.bytes);
         }
         let mut state = lock(&self.scrubber.state);
@@ -243,8 +246,11 @@ impl PartitionManager {
         }
         state.saved_damage = damage;
         state.save_at = (!state.next.is_empty()).then_some(now + CHECKPOINT_PERIOD);
+        let last_pass = state.last_pass;
         drop(state);
-        if let Err(error) = self.logs.write_scrub_checkpoint(&entries) {
+        let written = self.logs.write_scrub_checkpoint(&entries);
+        let backdate = |()| last_pass.map_or(Ok(()), |at| self.logs.backdate_scrub_checkpoint(at));
+        if let Err(error) = written.and_then(backdate) {
             ottla_runtime::warn!(%error, "cannot save the progress of the scrubber");
         }
     }

@@ -77,8 +77,9 @@ fn check_batches(
     let mut end = base;
     let mut epoch_fault = None;
     let mut has_cleared_epochs = false;
-    let index = log.open(&file_name(base, INDEX_SUFFIX))?;
-    let mut index = index.as_deref().map(|it| entries::offset_index(it, base));
+    let mut index = positions
+        .as_ref()
+        .map(|it| entries::offset_index(it.file, base));
     while let Some(batch) = next_batch(log, &path, &mut walk, index.as_mut(), aborted, active)? {
         let header = &batch.header;
         log.report.batches += 1;
@@ -212,6 +213,7 @@ fn check_epoch(log: &LogCheck<'_>, batch: &Batch) -> Option<Finding> {
 /// Checks the offset index against the batches. Only the first fault is reported, since the whole index is then
 /// rebuilt.
 struct IndexCheck<'a> {
+    file: &'a dyn File,
     entries: Entries<'a, OffsetPosition>,
     path: PathBuf,
     next: Option<OffsetPosition>,
@@ -222,6 +224,7 @@ struct IndexCheck<'a> {
 impl<'a> IndexCheck<'a> {
     fn new(log: &LogCheck<'_>, base: Offset, file: &'a dyn File) -> Self {
         Self {
+            file,
             entries: entries::offset_index(file, base),
             path: log.dir.join(file_name(base, INDEX_SUFFIX)),
             next: None,

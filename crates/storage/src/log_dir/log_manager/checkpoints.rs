@@ -239,17 +239,13 @@ impl LogManager {
         if !(known(&checkpoints.starts) || known(&checkpoints.recovery_points)) {
             return Ok(());
         }
-        // `offsets` changes only after the file was written, so that the next attempt deletes the entries if this one
-        // fails.
-        let remove_stale = |offsets: &mut Offsets, file| {
-            let mut kept = offsets.clone();
-            kept.retain(|tp, _| exists(tp));
-            dir.log_dir.write_checkpoint(file, &kept)?;
-            *offsets = kept;
-            io::Result::Ok(())
-        };
-        remove_stale(&mut checkpoints.starts, LOG_START_FILE)?;
-        remove_stale(&mut checkpoints.recovery_points, RECOVERY_POINT_FILE)
+        dir.log_dir
+            .retain_in_checkpoint(LOG_START_FILE, &mut checkpoints.starts, exists)?;
+        dir.log_dir.retain_in_checkpoint(
+            RECOVERY_POINT_FILE,
+            &mut checkpoints.recovery_points,
+            exists,
+        )
     }
 }
 

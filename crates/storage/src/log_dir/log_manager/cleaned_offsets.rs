@@ -49,10 +49,8 @@ impl Dir {
         let read = || self.log_dir.read_checkpoint(CLEANER_FILE);
         let known = known.get_or_insert_with(|| read().unwrap_or_default());
         if known.contains_key(partition) {
-            let mut kept = known.clone();
-            kept.retain(|other, _| exists(other));
-            self.log_dir.write_checkpoint(CLEANER_FILE, &kept)?;
-            *known = kept;
+            self.log_dir
+                .retain_in_checkpoint(CLEANER_FILE, known, exists)?;
         }
         Ok(())
     }

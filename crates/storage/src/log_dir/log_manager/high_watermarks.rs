@@ -92,11 +92,8 @@ impl Dir {
         if !known.contains_key(partition) {
             return Ok(());
         }
-        let mut kept = known.clone();
-        kept.remove(partition);
-        self.log_dir.write_checkpoint(HIGH_WATERMARK_FILE, &kept)?;
-        *known = kept;
-        Ok(())
+        self.log_dir
+            .retain_in_checkpoint(HIGH_WATERMARK_FILE, known, |other| other != partition)
     }
 
     fn checkpointed_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {

@@ -1,7 +1,7 @@
 //! Checks a few of the indexes and producer snapshots that were found at the start, at each checkpoint and at the stop.
 //!
 //! This is not needed to serve or to keep records: each of these files is also checked before it decides anything. It lets a
-//! damaged file be mended although nobody uses it, so that `ottla log verify` and Apache Kafka find a sound directory.
+//! damaged file be repaired although nobody uses it, so that `ottla log verify` and Apache Kafka find a sound directory.
 
 use super::{LogManager, PartitionLog};
 use crate::error::ReadError;
@@ -12,7 +12,7 @@ const BYTES_PER_ROUND: u64 = 16 << 20;
 const BYTES_PER_FILE: u64 = 32 << 10;
 
 impl LogManager {
-    /// Check some files, and mend all that are known to be damaged.
+    /// Check some files, and repair all that are known to be damaged.
     pub(super) fn mend_inherited_files(&self) {
         let mut budget = BYTES_PER_ROUND;
         for log in self.list().iter().filter(|log| log.failure().is_none()) {

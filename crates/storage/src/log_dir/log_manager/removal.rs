@@ -14,11 +14,10 @@ use std::sync::atomic::Ordering;
 use ottla_protocol::ids::{Timestamp, TopicPartition};
 use uuid::Uuid;
 
-use super::trash::size_of_dir;
 use super::unopened::{Deleted, Found};
 use super::{LogManager, PartitionLog};
 use crate::checkpoint::partition_metadata;
-use crate::fs::EntryKind;
+use crate::fs::{EntryKind, size_of_dir};
 use crate::lock::{lock, unpoisoned};
 use crate::log::recovery::files::{is_of_a_log, remove_deleted_dirs};
 use crate::log::truncate::{remove_file, remove_garbage};

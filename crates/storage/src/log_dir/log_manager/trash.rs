@@ -25,7 +25,7 @@ use crate::checkpoint::{
     LOG_START_FILE, Offsets, RECOVERY_POINT_FILE, partition_metadata, read_offsets, write_offsets,
 };
 use crate::error::OpenError;
-use crate::fs::Fs;
+use crate::fs::{Fs, size_of_dir};
 use crate::lock::lock;
 use crate::log::Log;
 use crate::log_dir::{DELETE_SUFFIX, DirName};
@@ -483,11 +483,4 @@ impl Log {
             },
         }
     }
-}
-
-/// Size of the files in a directory, in bytes.
-pub(super) fn size_of_dir(fs: &dyn Fs, dir: &Path) -> u64 {
-    let entries = fs.list(dir).unwrap_or_default();
-    let stats = (entries.iter()).filter_map(|entry| fs.stat(&dir.join(&entry.name)).ok()?);
-    stats.filter(|stat| !stat.is_dir).map(|stat| stat.len).sum()
 }
