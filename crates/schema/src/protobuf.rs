@@ -20,7 +20,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DynamicMessage, FileDescriptor, Value};
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::Compiler;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
@@ -90,7 +90,7 @@ impl Protobuf {
     pub(crate) fn serialized(&self) -> String {
         let bytes = self.linked.encode_to_vec();
         let shortened =
-            options::reflect(self.linked.parent_pool(), &bytes).map(|mut file: DynamicMessage| {
+            reflect(self.linked.parent_pool(), &bytes).map(|mut file: DynamicMessage| {
                 file.clear_field_by_name("source_code_info");
                 names::unmark(&mut file);
                 file.encode_to_vec()
@@ -103,7 +103,7 @@ impl Protobuf {
 fn read(name: &str, text: &str) -> Result<File, Fault> {
     let file = match STANDARD.decode(text.trim()) {
         Ok(bytes) if !bytes.is_empty() => {
-            let file = options::reflect(&Default::default(), &bytes);
+            let file = reflect(&Default::default(), &bytes);
             let mut file = file.map_err(
                 |_| "it is neither the text of a .proto file nor a descriptor in base64",
             )?;
@@ -195,4 +195,12 @@ impl FileResolver for Files {
                 None => File::from_source(name, &built_in::source(name).ok_or(missing)?),
             })
     }
+}
+
+/// An encoded descriptor as a message that knows the custom options of `pool`.
+fn reflect(pool: &DescriptorPool, bytes: &[u8]) -> Result<DynamicMessage, String> {
+    let usual = FileDescriptorProto::default().descriptor();
+    let own = pool.get_message_by_name(usual.full_name());
+    let own = own.filter(|it| it.parent_file().name() == usual.parent_file().name());
+    DynamicMessage::decode(own.unwrap_or(usual), bytes).map_err(|error| error.to_string())
 }

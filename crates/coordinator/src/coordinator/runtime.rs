@@ -334,7 +334,7 @@ impl<S: Shard> fmt::Debug for CoordinatorRuntime<S> {
 }
 
 /// Load a shard and run it. A shard that panics is reloaded from its partition: only its pending requests fail, and
-/// its groups or transactions stay available. A load that fails is repeated, at the latest when a segment was mended.
+/// its groups or transactions stay available. A load that fails is repeated, at the latest when a segment was repaired.
 async fn serve<S: Shard>(
     new_task: impl Fn() -> ShardTask<S>,
     mut calls: mpsc::Receiver<Call<S>>,

@@ -6,10 +6,10 @@
 use std::mem::discriminant;
 
 use super::JsonSchema;
-use super::constraints::is_whole;
 use super::links::{Links, identity};
 use crate::comparison::{Verdict, Work};
 use crate::json::Json;
+use crate::number::Number;
 
 /// The keywords that imply a type in a schema without `type`.
 const IMPLIED: [(&str, &[&str]); 4] = [
@@ -269,4 +269,10 @@ impl Shape<'_> {
             Self::Schema(_) | Self::All(_) | Self::Any(..) => "a combination of schemas".to_owned(),
         }
     }
+}
+
+/// Whether a schema of this type has only whole numbers.
+pub(super) fn is_whole(of_type: &str, schema: &Json) -> bool {
+    let step = Number::of(&schema["multipleOf"]);
+    of_type == "integer" || (of_type == "number" && step.is_some_and(|it| it.is_whole()))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::compatibility::Comparison;
+use super::compatibility::{Comparison, is_whole};
 use super::links::ANYTHING;
 use crate::comparison::{Fault, Verdict, Work, require};
 use crate::json::Json;
@@ -173,12 +173,6 @@ pub(super) fn lacking<'a>(
         .filter_map(Json::text)
         .filter(|it| !present.contains(it))
         .collect())
-}
-
-/// Whether a schema of this type has only whole numbers.
-pub(super) fn is_whole(of_type: &str, schema: &Json) -> bool {
-    let step = Number::of(&schema["multipleOf"]);
-    of_type == "integer" || (of_type == "number" && step.is_some_and(|it| it.is_whole()))
 }
 
 fn numbers(wanted: &Json, written: &Json, is_whole: bool) -> Verdict {

@@ -9,7 +9,7 @@ use prost_reflect::prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use protox::file::File;
 
-use super::options::reflect;
+use super::reflect;
 use crate::comparison::Fault;
 
 /// No name in a `.proto` file can have it.

@@ -12,20 +12,13 @@ use protox::file::File;
 use super::built_in::CONFLUENT_META;
 use super::names::unmark;
 use super::print::quoted;
+use super::reflect;
 use crate::comparison::{Fault, Verdict, require};
 use crate::json::quoted_len;
 
 const UNINTERPRETED: &str = "uninterpreted_option";
 /// Levels in the name and the value of an option. The linker has no limit of its own.
 const MAX_OPTION_DEPTH: usize = 32;
-
-/// An encoded descriptor as a message that knows the custom options of `pool`.
-pub(super) fn reflect(pool: &DescriptorPool, bytes: &[u8]) -> Result<DynamicMessage, String> {
-    let usual = FileDescriptorProto::default().descriptor();
-    let own = pool.get_message_by_name(usual.full_name());
-    let own = own.filter(|it| it.parent_file().name() == usual.parent_file().name());
-    DynamicMessage::decode(own.unwrap_or(usual), bytes).map_err(|error| error.to_string())
-}
 
 /// Gets an `options` message, and may change the list of its uninterpreted options.
 type Edit<'a> = &'a mut dyn FnMut(&DynamicMessage, &mut Vec<UninterpretedOption>);

@@ -119,7 +119,7 @@ impl Turn<'_> {
         // All replicas delete their segments once the tier has this one.
         if !closed.is_intact().unwrap_or(false) && !self.replica.report_damage(first.base_offset) {
             return Err(io::Error::other(format!(
-                "the segment at offset {} is damaged, and is copied when it is mended",
+                "the segment at offset {} is damaged, and is copied when it is repaired",
                 first.base_offset
             )));
         }

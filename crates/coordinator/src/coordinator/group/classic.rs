@@ -6,6 +6,7 @@
 
 mod footprint;
 mod group;
+mod group_footprint;
 mod heartbeat;
 mod join;
 mod leave;

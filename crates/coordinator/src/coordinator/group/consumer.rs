@@ -12,6 +12,7 @@ mod downgrade;
 mod draft;
 mod footprint;
 mod group;
+mod group_footprint;
 mod heartbeat;
 mod member;
 mod regex;

@@ -10,6 +10,7 @@
 
 mod footprint;
 mod group;
+mod group_footprint;
 mod heartbeat;
 mod member;
 mod offsets;

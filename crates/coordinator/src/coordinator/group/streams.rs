@@ -14,6 +14,7 @@ mod draft;
 mod endpoint;
 mod footprint;
 mod group;
+mod group_footprint;
 mod heartbeat;
 mod member;
 mod reported_offsets;

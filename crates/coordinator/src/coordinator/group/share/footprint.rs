@@ -1,35 +1,15 @@
-//! The memory of a share group, with that of its progress in the share coordinator and in the leaders of its partitions.
+//! The memory of the parts of a share group, with that of its progress in the share coordinator and in the leaders
+//! of its partitions.
 
-use super::group::ShareGroup;
 use super::member::ShareMember;
 use super::progress::Progress;
 use crate::coordinator::group::assignor::Assignment;
-use crate::coordinator::group::footprint::{
-    self, ASSIGNED_TOPIC, Footprint, MEMBER_MAPS, bytes, texts,
-};
+use crate::coordinator::group::footprint::{self, ASSIGNED_TOPIC, bytes, texts};
 
 /// A partition in the target and the current assignment of one member.
 const ASSIGNED_PARTITION: usize = 32;
 /// The progress in one partition, without records in flight and without the copies of the group id.
 const PROGRESS: usize = 2048;
-/// The first nodes of the maps of the progress.
-const PROGRESS_MAPS: usize = 2048;
-
-impl ShareGroup {
-    /// The memory of the group.
-    pub(in crate::coordinator::group) fn footprint(&self) -> Footprint {
-        self.footprint_with(self.specific.progress_bytes)
-    }
-
-    /// The memory of the group if its progress took this many bytes.
-    pub(super) fn footprint_with(&self, progress_bytes: usize) -> Footprint {
-        let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        let members = maps + self.member_bytes + self.specific.subscribed.bytes();
-        let mut footprint = Footprint::of(&self.id, members);
-        footprint.offsets += PROGRESS_MAPS + progress_bytes;
-        footprint
-    }
-}
 
 /// The member `id` of `group`, with its partitions.
 pub(super) fn member_bytes(

@@ -1,16 +1,11 @@
-//! The memory of a streams group.
+//! The memory of the parts of a streams group.
 
 use std::collections::BTreeMap;
 
-use super::group::StreamsGroup;
 use super::member::Member;
-use crate::coordinator::group::footprint::{self, Footprint, MEMBER_MAPS, bytes, texts};
+use crate::coordinator::group::footprint::{self, bytes, texts};
 use crate::coordinator::group::records::{StreamsGroupTopologyValue, Subtopology};
 
-/// A task in the target assignment and in the current one, with its holder.
-const TASK: usize = 288;
-/// A subtopology in the target and the current assignment of one member, without the two copies of its id.
-const ASSIGNED_SUBTOPOLOGY: usize = 448;
 /// A subtopology without its topics, with the first node of its holders.
 const SUBTOPOLOGY: usize = 1280;
 /// An internal topic or a copartition group, without names and indexes.
@@ -24,33 +19,6 @@ pub(super) type TaskCounts<'a> = BTreeMap<&'a str, usize>;
 /// Changelog offsets for tasks of these subtopologies.
 pub(super) fn task_offsets<'a>(subtopologies: impl Iterator<Item = &'a str>) -> usize {
     subtopologies.map(|id| TASK_OFFSET + 2 * id.len()).sum()
-}
-
-impl StreamsGroup {
-    /// The memory of the group.
-    pub(in crate::coordinator::group) fn footprint(&self) -> Footprint {
-        self.footprint_with(TaskCounts::new())
-    }
-
-    /// The memory of the group if it had these tasks. It stays the same while tasks move between members.
-    pub(super) fn footprint_with(&self, wanted: TaskCounts<'_>) -> Footprint {
-        let mut counts: TaskCounts<'_> = wanted;
-        for (id, tasks) in self.specific.tasks.iter() {
-            let most = counts.entry(id).or_default();
-            *most = tasks.max(*most);
-        }
-        let assignments = counts.into_iter().map(|(id, tasks)| {
-            // A member can have active and standby tasks of it.
-            let sets = tasks.min(2 * self.members.len());
-            tasks * TASK + sets * (ASSIGNED_SUBTOPOLOGY + 3 * id.len())
-        });
-        let all = self.member_bytes
-            + assignments.sum::<usize>()
-            + self.specific.topology_bytes
-            + self.specific.volatile.offsets.bytes();
-        let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
-        Footprint::of(&self.id, maps + all)
-    }
 }
 
 /// A member of `group`, without its tasks.
