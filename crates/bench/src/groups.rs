@@ -17,6 +17,24 @@ use crate::server::Server;
 pub(crate) mod classic;
 pub(crate) mod consumer;
 
+/// A member of a group.
+pub(crate) trait Member: Send {
+    /// The kind of group, for names.
+    const KIND: &'static str;
+
+    /// A member that has not joined yet.
+    fn new(client: Client, group: &str, topics: &[String]) -> Self;
+
+    /// Sends a heartbeat. True if the member has an assignment, and nothing has changed.
+    fn heartbeat(&mut self) -> Result<bool>;
+
+    /// Its member epoch.
+    fn epoch(&self) -> i32;
+
+    /// Leaves the group.
+    fn leave(self) -> Result<()>;
+}
+
 /// Number of groups in the memory case, and members per group.
 const MANY: (usize, usize) = (1000, 10);
 /// Number of members in the group that rebalances, and of partitions.

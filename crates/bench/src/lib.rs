@@ -336,7 +336,8 @@ fn run(args: &RunArgs) -> Result<usize> {
     }
     if let Some(path) = &args.readme {
         let machine = machine::description(scratch.path())?;
-        let machine = format!("{machine}, Java {}", Kafka::java_version());
+        let version = machine::version_of(&find_broker(args.ottla.clone())?)?;
+        let machine = format!("{machine}, Java {}, {version}", Kafka::java_version());
         readme::add_missing(&mut outcomes);
         readme::write(path, args.part, &outcomes, &machine, &caveats.sentences())?;
     }

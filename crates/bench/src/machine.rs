@@ -1,6 +1,7 @@
 //! Describes the machine of a run, without its name or location.
 
 use std::path::Path;
+use std::process::Command;
 
 use crate::error::{Context, Result};
 
@@ -62,6 +63,15 @@ fn file_system(dir: &Path) -> Option<String> {
         .filter_map(of_mount)
         .max_by_key(|(len, _)| *len);
     nearest.map(|(_, kind)| kind)
+}
+
+/// The version and the commit of the broker that is measured.
+pub(crate) fn version_of(ottla: &Path) -> Result<String> {
+    let output = Command::new(ottla).arg("--version").output();
+    let printed = output.context("asking the broker for its version")?.stdout;
+    Ok(String::from_utf8_lossy(&printed)
+        .trim()
+        .replace("ottla", "Ottla"))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::markdown::{count, quotient, read, replaced, short, table, wrapped};
 use crate::sample::{Metric, Sample, middle, ratios};
 use crate::stage::Stage;
 use crate::stats::spread;
-use crate::{consume, journal, latency, produce, tls, tools, validation, versus};
+use crate::{tools, versus};
 
 mod defaults;
 
@@ -31,7 +31,7 @@ const VERSUS_COLUMNS: [(&str, Metric); 2] = [
 ];
 
 /// The heading of the first section after those of [`Part::Defaults`].
-const AFTER_DEFAULTS: &str = "## Many partitions on disk";
+const AFTER_DEFAULTS: &str = "## Compression and TLS";
 
 /// What a run measures and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -61,21 +61,13 @@ impl Part {
             (Stage::Single, Self::Defaults) => (300, 720),
             (Stage::Single, Self::All) => (420, 1000),
             (Stage::Cluster, _) => (150, 170),
-            (Stage::Raw, _) => (0, 80),
+            (Stage::Raw, _) => (0, 0),
         };
         (Duration::from_secs(warm_up), Duration::from_secs(repeats))
     }
 }
 
-/// A row of the comparison with raw loops.
-struct RawRow {
-    text: &'static str,
-    path: Path,
-    label: String,
-    metric: Metric,
-}
-
-/// Selects the cases and sides of a stage that the page shows. Fails if a case is missing.
+/// Selects the cases of a stage that the page shows. Fails if a case is missing.
 pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage, part: Part) -> Result<()> {
     let mut wanted = wanted();
     wanted.retain(|(path, _)| Stage::of(*path) == stage && part.has(*path));
@@ -83,11 +75,6 @@ pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage, part: Part) -> Res
         case.path == *path && case.label == *label
     };
     cases.retain(|case| wanted.iter().any(|one| is_it(case, one)));
-    for case in cases.iter_mut() {
-        if matches!(case.path, Path::Consume | Path::Produce | Path::Tls) {
-            case.sides.truncate(2);
-        }
-    }
     let lacks = |one: &&(Path, String)| !cases.iter().any(|case| is_it(case, one));
     match wanted.iter().find(lacks) {
         Some((_, label)) => Err(missing(label)),
@@ -95,17 +82,13 @@ pub(crate) fn choose(cases: &mut Vec<Case<'_>>, stage: Stage, part: Part) -> Res
     }
 }
 
-/// Group and label of each case on the page; some occur more than once.
+/// Group and label of each case on the page.
 fn wanted() -> Vec<(Path, String)> {
-    let raw = raw_rows().into_iter().map(|row| (row.path, row.label));
     let loads = versus::labels().into_iter();
     let loads = loads.map(|label| (Path::Versus, label));
     let start = (Path::VersusStart, versus::START.to_owned());
     let tools = tools::loads().map(|load| (load.path_with_floor(), load.label()));
-    let rounds = journal::rounds().map(|round| (Path::Journal, round.label()));
-    let codecs = validation::CODECS.map(|codec| (Path::Validation, codec.name().to_owned()));
-    let all = raw.chain(loads).chain(tools).chain(rounds).chain(codecs);
-    all.chain([start]).collect()
+    loads.chain(tools).chain([start]).collect()
 }
 
 fn missing(label: &str) -> BenchError {
@@ -219,10 +202,6 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
         found(outcomes, Path::Versus, &label)?;
     }
     let start = found(outcomes, Path::VersusStart, versus::START)?;
-    let mut raw = Vec::new();
-    for row in raw_rows() {
-        raw.push(raw_row(&row, found(outcomes, row.path, &row.label)?));
-    }
     // Each section has this line, because a run may write only some of them.
     let measured_on = |paths: &[Path]| {
         let measured = outcomes
@@ -239,9 +218,8 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
         BEGIN.to_owned(),
         "## The clients' defaults".to_owned(),
         wrapped(&format!(
-            "Ottla {} and Apache Kafka {} share all CPUs with the client. Latency is taken at a rate that both sustain, \
+            "Ottla and Apache Kafka {} share all CPUs with the client. Latency is taken at a rate that both sustain, \
              after the producer's warm-up. The tools round p99 down to whole ms.",
-            env!("CARGO_PKG_VERSION"),
             Kafka::pinned_version(),
         )),
         wrapped(&format!(
@@ -254,183 +232,19 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
         defaults::floor(outcomes)?,
         measured_on(&[Path::Floor]),
         AFTER_DEFAULTS.to_owned(),
-        wrapped(
-            "One client sends requests with acks=all and a batch for each of many partitions. The bare loop has no \
-             socket and no broker: it writes the batches to their files, and once more to a journal, directly and \
-             synchronously. Each side ends with a sync of the file system, which counts.",
-        ),
-        journal_table(outcomes)?,
-        measured_on(&[Path::Journal]),
-        "## Compression and TLS".to_owned(),
         wrapped(&versus::conditions()),
         versus_table(versus::KAFKA, outcomes),
-        wrapped(
-            "With [`ottla.produce.validation=header`](configuration.md#checking-only-headers), a compressed batch is \
-             compared with an uncompressed one of the same stored size. Each request has one batch with 64 KiB of \
-             records.",
-        ),
-        validation_table(outcomes)?,
-        measured_on(&[Path::Versus, Path::Validation]),
+        measured_on(&[Path::Versus]),
         "## Start and memory".to_owned(),
         table(
             &["", "Ottla", "Apache Kafka"],
             &process_rows(start, outcomes),
         ),
         measured_on(&[Path::VersusStart]),
-        "## Raw loops".to_owned(),
-        wrapped(
-            "These loops of system calls only move the same bytes: `sendfile` for a fetch; receive, CRC check and write \
-             for a produce; an echo server for a small request; rustls and a blocking socket for TLS. Server and clients \
-             share one CPU.",
-        ),
-        table(&["", "raw loop", "Ottla", "ratio (range)"], &raw),
-        measured_on(&[Path::Consume, Path::Produce, Path::Latency, Path::Tls]),
         format!("Written by `{COMMAND}`."),
         END.to_owned(),
     ];
     Ok(paragraphs.join("\n\n"))
-}
-
-fn journal_table(outcomes: &[Outcome]) -> Result<String> {
-    let row = |round: journal::Round| {
-        let outcome = found(outcomes, Path::Journal, &round.label())?;
-        let [bare, ottla, kafka] = &outcome.samples[..] else {
-            return Err(missing(&outcome.label));
-        };
-        let rate = |samples: &[Sample]| short(middle(samples, Metric::Throughput));
-        let times = |other: &[Sample]| ratio(other, ottla, Metric::Throughput);
-        let label = outcome.label.clone();
-        Ok(vec![
-            label,
-            rate(ottla),
-            rate(bare),
-            times(bare),
-            rate(kafka),
-            times(kafka),
-        ])
-    };
-    let rows = journal::rounds().map(row).collect::<Result<Vec<_>>>()?;
-    let head = [
-        "MB/s",
-        "Ottla",
-        "bare loop",
-        "ratio (range)",
-        "Kafka, flushing",
-        "ratio (range)",
-    ];
-    Ok(table(&head, &rows))
-}
-
-fn validation_table(outcomes: &[Outcome]) -> Result<String> {
-    let mut rows = Vec::new();
-    for codec in validation::CODECS {
-        let outcome = found(outcomes, Path::Validation, codec.name())?;
-        let [plain, header, records] = &outcome.samples[..] else {
-            return Err(missing(&outcome.label));
-        };
-        let cpu = |samples: &[Sample]| short(middle(samples, Metric::CpuPerGib));
-        let times = ratio(plain, header, Metric::CpuPerGib);
-        rows.push(vec![
-            outcome.label.clone(),
-            cpu(records),
-            cpu(header),
-            cpu(plain),
-            times,
-        ]);
-    }
-    let head = [
-        "CPU s/GiB",
-        "`records`",
-        "`header`",
-        "uncompressed",
-        "`header` to uncompressed (range)",
-    ];
-    Ok(table(&head, &rows))
-}
-
-fn raw_rows() -> Vec<RawRow> {
-    let row = |text, path, label, metric| RawRow {
-        text,
-        path,
-        label,
-        metric,
-    };
-    let fetch = |len: usize, consumers| consume::label(len, len, 1, consumers);
-    let (kib_64, mib) = (64 << 10, 1 << 20);
-    vec![
-        row(
-            "fetch of 1 MiB, 1 consumer: CPU s/GiB",
-            Path::Consume,
-            fetch(mib, 1),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "fetch of 1 MiB, 64 consumers: CPU s/GiB",
-            Path::Consume,
-            fetch(mib, 64),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "fetch of 64 KiB, 1 consumer: CPU us",
-            Path::Consume,
-            fetch(kib_64, 1),
-            Metric::CpuPerRequest,
-        ),
-        row(
-            "produce of 1 MiB: CPU s/GiB",
-            Path::Produce,
-            produce::label(mib, 1, 1),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "produce of 64 KiB: CPU s/GiB",
-            Path::Produce,
-            produce::label(kib_64, 1, 1),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "produce of 64 KiB to each of 6 partitions: CPU s/GiB",
-            Path::Produce,
-            produce::label(kib_64, 6, 1),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "produce of one record: CPU us",
-            Path::Latency,
-            latency::label(1),
-            Metric::CpuPerRequest,
-        ),
-        row(
-            "produce of one record: p50 us",
-            Path::Latency,
-            latency::label(1),
-            Metric::P50,
-        ),
-        row(
-            "fetch of 1 MiB over TLS, 1 consumer: CPU s/GiB",
-            Path::Tls,
-            tls::label(mib, 1),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "fetch of 1 MiB over TLS, 16 consumers: CPU s/GiB",
-            Path::Tls,
-            tls::label(mib, 16),
-            Metric::CpuPerGib,
-        ),
-        row(
-            "fetch of 64 KiB over TLS, 1 consumer: CPU us",
-            Path::Tls,
-            tls::label(kib_64, 1),
-            Metric::CpuPerRequest,
-        ),
-        row(
-            "connection with a full TLS handshake: CPU us",
-            Path::Tls,
-            tls::HANDSHAKE.to_owned(),
-            Metric::CpuPerRequest,
-        ),
-    ]
 }
 
 /// The comparison with the broker `name` as a table in Markdown, with the rows that were measured.
@@ -501,22 +315,18 @@ fn process_rows(start: &Outcome, outcomes: &[Outcome]) -> Vec<Vec<String>> {
     ]
 }
 
-fn raw_row(row: &RawRow, outcome: &Outcome) -> Vec<String> {
-    let (raw, ottla) = (&outcome.samples[0], &outcome.samples[1]);
-    vec![
-        row.text.to_owned(),
-        short(middle(raw, row.metric)),
-        short(middle(ottla, row.metric)),
-        ratio(raw, ottla, row.metric),
-    ]
-}
-
 /// The quotient of the two medians as they are printed, and the range of the ratios within the repeats.
 fn ratio(first: &[Sample], second: &[Sample], metric: Metric) -> String {
     let (low, high) = spread(&ratios(first, second, metric));
     match quotient(&figure(second, metric), &figure(first, metric)) {
         times if times.is_finite() => {
-            format!("{} ({} to {})", short(times), short(low), short(high))
+            // The quotient of rounded figures can lie just outside of the measured range.
+            format!(
+                "{} ({} to {})",
+                short(times),
+                short(low.min(times)),
+                short(high.max(times))
+            )
         }
         times => short(times),
     }
@@ -600,13 +410,12 @@ mod tests {
             without_figures(&now.replacen(from, to, 1)) != without_figures(&now)
         };
         for (from, to) in [
-            (concat!("Ottla ", env!("CARGO_PKG_VERSION")), "Ottla 0.0.1"),
             (Kafka::pinned_version(), "3.9.0"),
             ("24 partitions", "8 partitions"),
             ("p99", "p95"),
             ("-Xmx1G", "-Xmx64M"),
             ("acks=1", "acks=0"),
-            ("fetch of 1 MiB", "fetch of 2 MiB"),
+            ("TLS, 1 MiB", "TLS, 2 MiB"),
             ("--readme", "--write"),
         ] {
             assert!(is_detected(from, to), "{from:?} -> {to:?} was not detected");

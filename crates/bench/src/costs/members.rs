@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::{Node, Run};
 use crate::error::Result;
+use crate::groups::Member;
 use crate::groups::await_coordinator;
 use crate::groups::classic::Group;
 use crate::versus::eventually;
 use crate::versus::groups::enable;
-use crate::versus::groups::idle::Member;
 
 const GROUP: &str = "bench-costs";
 const TOPICS: usize = 20;

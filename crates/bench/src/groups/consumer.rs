@@ -18,7 +18,6 @@ use crate::clock::now;
 use crate::error::{BenchError, Result};
 use crate::request::topic_name;
 use crate::server::Server;
-use crate::versus::groups::idle;
 
 const VERSION: i16 = 1;
 const COMMIT_VERSION: i16 = 9;
@@ -90,7 +89,7 @@ impl Member {
     ) -> Result<Self> {
         let mut member = Self {
             id: StrBytes::from_string(Uuid::from_u128(number as u128 + 1).to_string()),
-            ..idle::Member::new(client, group, &[topic.to_owned()])
+            ..super::Member::new(client, group, &[topic.to_owned()])
         };
         while member.epoch == 0 {
             member.heartbeat()?;
@@ -167,7 +166,7 @@ impl Member {
     }
 }
 
-impl idle::Member for Member {
+impl super::Member for Member {
     const KIND: &'static str = "consumer";
 
     fn new(client: Client, group: &str, topics: &[String]) -> Self {

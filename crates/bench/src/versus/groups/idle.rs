@@ -12,7 +12,7 @@ use crate::case::Measure;
 use crate::client::{Client, check_error_code};
 use crate::drive::{Conversation, Until, drive};
 use crate::error::Result;
-use crate::groups::{await_coordinator, is_starting};
+use crate::groups::{Member, await_coordinator, is_starting};
 use crate::testbed::Testbed;
 
 /// Number of groups.
@@ -76,24 +76,6 @@ impl<M: Member> Conversation for InTurn<'_, M> {
         self.next = (self.next + 1) % self.members.len();
         Ok(0)
     }
-}
-
-/// A member of a group.
-pub(crate) trait Member: Send {
-    /// The kind of group, for names.
-    const KIND: &'static str;
-
-    /// A member that has not joined yet.
-    fn new(client: Client, group: &str, topics: &[String]) -> Self;
-
-    /// Sends a heartbeat. True if the member has an assignment, and nothing has changed.
-    fn heartbeat(&mut self) -> Result<bool>;
-
-    /// Its member epoch.
-    fn epoch(&self) -> i32;
-
-    /// Leaves the group.
-    fn leave(self) -> Result<()>;
 }
 
 /// A member of a share group.
