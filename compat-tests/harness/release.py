@@ -1,10 +1,12 @@
-"""The last release of Ottla, which upgrades begin with."""
+"""The version of this source, and the last release of Ottla, which upgrades begin with."""
 
+import tomllib
 from pathlib import Path
 
 from . import tools
 from .context import Context
 
+VERSION: str = tomllib.loads((tools.ROOT.parent / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 # The commit of the last release.
 RELEASE = "eba3a7f1288c8511f8ae363eb637fa1741eaba59"
 

@@ -1,7 +1,6 @@
-//! Has the linker make optimised builds smaller, where it can. Not every linker has these options, and nothing tells a
-//! build script which one is used, so this links an empty program first.
+//! Finds the commit of this build, and has the linker make optimised builds smaller.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
@@ -11,10 +10,51 @@ const FOLD: &str = "-Wl,--icf=all";
 const PACK: &str = "-Wl,-z,pack-relative-relocs";
 /// Set for a binary that has to run with an older C library than that of this system.
 const PLAIN: &str = "OTTLA_PLAIN_RELOCATIONS";
+/// Names the commit where git cannot, as in the build of an image.
+const REVISION: &str = "OTTLA_GIT_REV";
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed={PLAIN}");
+    println!("cargo::rerun-if-env-changed={REVISION}");
+    let given = env::var(REVISION).ok().filter(|text| !text.is_empty());
+    if let Some(revision) = given.or_else(packaged_commit).or_else(checked_out_commit) {
+        println!("cargo::rustc-env=OTTLA_REVISION={revision}");
+    }
+    shrink();
+}
+
+/// The commit that `cargo package` has noted in a crate from a registry.
+fn packaged_commit() -> Option<String> {
+    let note = fs::read_to_string(".cargo_vcs_info.json").ok()?;
+    let (_, rest) = note.split_once("\"sha1\": \"")?;
+    Some(rest.get(..8)?.to_owned())
+}
+
+/// The commit of the workspace, if that is a clone. A repository around a copy of the source does not count.
+fn checked_out_commit() -> Option<String> {
+    let git = |arguments: &[&str]| {
+        let output = Command::new("git")
+            .args(["--git-dir=../../.git", "rev-parse"])
+            .args(arguments)
+            .output()
+            .ok()?;
+        let text = String::from_utf8(output.stdout).ok()?;
+        output.status.success().then(|| text.trim().to_owned())
+    };
+    // Each commit and each checkout changes one of these. Cargo would take a missing file for a changed one.
+    for name in ["HEAD", "logs/HEAD", "reftable"] {
+        let path = git(&["--git-path", name])?;
+        if Path::new(&path).exists() {
+            println!("cargo::rerun-if-changed={path}");
+        }
+    }
+    git(&["--short=8", "HEAD"])
+}
+
+/// Not every linker has these options, and nothing tells a build script which one is used. So this links an empty
+/// program first.
+fn shrink() {
     let is = |name, value| env::var(name).is_ok_and(|set| set == value);
     if !is("PROFILE", "release") || !is("CARGO_CFG_TARGET_OS", "linux") {
         return;

@@ -132,7 +132,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are damaged"
-          description: "The broker has not been able to mend them. `ottla cluster status` names the partitions and the offsets."
+          description: "The broker has not been able to repair them. `ottla cluster status` names the partitions and the offsets."
           runbook: docs/troubleshooting.md#a-replica-is-damaged
       - alert: OttlaDiskHung
         expr: max without (kind, subject) (label_replace(ottla_problems{kind="disk_hung"}, "path", "$1", "subject", "(.*)")) > 0

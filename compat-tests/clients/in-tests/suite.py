@@ -14,6 +14,7 @@ from pathlib import Path
 
 from harness import schema, session, tools, wire
 from harness.context import Context
+from harness.release import VERSION
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
@@ -22,7 +23,6 @@ LONG = Suite("in-tests-long", "ottla serve --ephemeral", quick=False)
 SUITES = [SUITE, LONG]
 HERE = Path(__file__).resolve().parent
 DOCS, DEPLOY, EXAMPLES = (tools.ROOT.parent / name for name in ("docs", "deploy", "examples/testing"))
-VERSION = "0.1.0"
 REPEATS = 20
 # A debug build takes a minute to compress, so a script stands in for it. `.ci/long shipped-build` packs the real binary.
 MAX_PACKED = 100 << 20

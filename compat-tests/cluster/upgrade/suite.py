@@ -1,6 +1,7 @@
 """Three nodes of the last release, with both roles, are upgraded to this one under load. Nothing that they have acknowledged is lost,
 and their Raft files open as they are. Voters of the two releases form one quorum, whichever leads it."""
 
+import json
 import re
 import signal
 import subprocess
@@ -81,6 +82,13 @@ def upgraded_under_load(context: Context) -> Iterator[tuple[Voters, RawLoad, Pat
     voters.check_no_panic()
 
 
+def check_versions(voters: Voters, upgraded: Ottla) -> None:
+    """`cluster status` tells which nodes are still to be upgraded."""
+    done = subprocess.run([upgraded.binary, "cluster", "status", "--json", "-b", upgraded.bootstrap], capture_output=True, check=False)
+    shown = {row["broker"]: row["version"] for row in json.loads(done.stdout)["brokers"]}
+    assert shown == {number: node.version().split()[1] for number, node in voters.nodes.items()}, shown
+
+
 @SUITE.case
 def node_by_node(context: Context) -> None:
     """After each step the leader of the quorum is killed, so that the two releases also elect one together."""
@@ -93,6 +101,7 @@ def node_by_node(context: Context) -> None:
             exchange_binary(node, new)
             launch(node)
             voters.wait_until_whole()
+            check_versions(voters, node)
             with faults.ended([voters.nodes[voters.leader()]], signal.SIGKILL):
                 load.goes_on(f"without the leader, after the upgrade of node {number}")
             voters.wait_until_whole()

@@ -32,7 +32,7 @@ OF_KAFKA = {"log.initial.task.delay.ms": "0", "replica.fetch.min.bytes": "100000
 # A mirror refuses a source with the id of its own cluster.
 OF_OTTLA = {"ottla.journal.bytes": str(4 << 20), "ottla.cluster.id": "Y29tcGF0LXRlc3RzLTAwMw", "ottla.scrub.bytes.per.second": str(1 << 30)}
 # An index that an operator has removed is "missing or damaged".
-ALARM = re.compile(r"(?<!missing or )damaged|mended|are missing|no replica has|records lost|missed deletions|unclean election|panicked")
+ALARM = re.compile(r"(?<!missing or )damaged|mended|repaired a segment|are missing|no replica has|records lost|missed deletions|unclean election|panicked")
 
 
 def settings(interval_ms: int) -> dict[str, str]:

@@ -1,9 +1,10 @@
 //! The state that the connections and handlers of a running broker share. The controller listeners of a voter have one of
 //! their own, without partitions and coordinators.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::Timestamp;
 
@@ -51,6 +52,8 @@ pub struct Broker {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) transactional_clients: open_transactions::TransactionalClients,
+    /// The versions of Ottla that other nodes have told with their events, by node id.
+    pub(crate) node_versions: Mutex<BTreeMap<i32, String>>,
     pub(crate) shutdown: Shutdown,
     pub(crate) metadata: MetadataService,
     pub(crate) quotas: Arc<ClientQuotas>,

@@ -1,374 +1,61 @@
-//! The command line. `ottla` without a subcommand is `ottla serve`.
+//! The command `ottla`. The crate `ottla-cli` parses the command line and has most commands. This module has those that
+//! need the code of the server.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
-use clap_complete::Shell;
+pub use ottla_cli::cli::exit::Exit;
+use ottla_cli::cli::exit::fail;
+use ottla_cli::cli::node_command::NodeCommand;
+use ottla_storage::fs::{Fs, OsFs};
 
-use crate::metadata::record::MetadataVersion;
+use crate::clock::{Clock, SystemClock};
+use crate::config::BrokerConfig;
+use crate::metadata::record::UserScramCredentialRecord;
+use crate::server::add_user_to_stopped;
 
-mod acl;
-mod backup;
-mod bucket;
-mod certificates;
-mod cluster;
-mod config;
-mod configs;
-mod connect;
-mod consume;
-mod container;
-mod data_owner;
 mod ephemeral;
-mod escapes;
-mod exit;
-mod fault;
-pub(crate) mod for_console;
 mod format;
-mod group;
-mod habits;
 mod hand_over;
-mod healthcheck;
-mod json;
-mod load;
 mod local_cluster;
-mod log;
-mod metadata;
-mod mirror;
-mod password;
-mod place;
-mod printable;
-mod produce;
-mod progress;
 mod quorum;
-mod quota;
-mod record_json;
-mod registry;
-mod remote;
-mod restore;
-mod schema;
 mod serve;
-mod signals;
-mod stand_in;
-mod surroundings;
-mod table;
-mod topic;
-mod transaction;
-mod user;
-
-pub use exit::Exit;
-
-/// A Kafka-compatible broker in a single binary
-#[derive(Debug, Parser)]
-#[command(name = "ottla", version, args_conflicts_with_subcommands = true)]
-struct Cli {
-    #[command(subcommand)]
-    command: Option<Command>,
-    #[command(flatten)]
-    serve: ServeArgs,
-}
-
-#[derive(Debug, Subcommand)]
-enum Command {
-    /// Run the broker (the default)
-    Serve(ServeArgs),
-    /// Format data directories. This step is optional, because `serve` formats new directories itself
-    Format {
-        #[command(flatten)]
-        config: ConfigArgs,
-        /// Cluster id, usually 22 characters of base64 as in Apache Kafka. By default the command generates one
-        #[arg(short = 't', long, value_name = "ID", allow_hyphen_values = true)]
-        cluster_id: Option<String>,
-        /// Skip directories that are already formatted
-        #[arg(short = 'g', long)]
-        ignore_formatted: bool,
-        /// Create a user, as SCRAM-SHA-256=[name=alice,password=SECRET] or SCRAM-SHA-512=[...]; can be repeated
-        #[arg(short = 'S', long, value_name = "CREDENTIAL")]
-        add_scram: Vec<String>,
-        /// The oldest release of Apache Kafka that must be able to open the directories, such as 4.1. Features of later
-        /// releases stay disabled [default: 4.4]
-        #[arg(short = 'r', long, value_name = "RELEASE", value_parser = format::release)]
-        release_version: Option<MetadataVersion>,
-        /// Accepted for scripts written for kafka-storage; a node always starts as the only controller
-        #[arg(short = 's', long, hide = true)]
-        standalone: bool,
-    },
-    /// Check, print or document the configuration
-    #[command(subcommand)]
-    Config(ConfigCommand),
-    /// Inspect the metadata log, or move the metadata between a node and the controllers of a cluster
-    #[command(subcommand)]
-    Metadata(MetadataCommand),
-    /// Inspect log files, check and repair them
-    #[command(subcommand)]
-    Log(log::LogCommand),
-    /// Write each line of standard input to a topic
-    Produce(produce::ProduceArgs),
-    /// Print the records of topics
-    Consume(consume::ConsumeArgs),
-    /// List, describe, create, alter, trim and delete topics
-    #[command(subcommand)]
-    Topic(topic::TopicCommand),
-    /// List and describe consumer, share and streams groups with their lag, change their offsets, and delete them
-    #[command(subcommand)]
-    Group(group::GroupCommand),
-    /// List, show, register, check and import the schemas of a schema registry
-    #[command(subcommand)]
-    Schema(schema::SchemaCommand),
-    /// Copy the topics of another Kafka cluster with the same offsets, and take them over
-    #[command(subcommand)]
-    Mirror(mirror::MirrorCommand),
-    /// List open transactions and abort them
-    #[command(subcommand)]
-    Transaction(transaction::TransactionCommand),
-    /// Show the health, the events and the clients of a cluster, change the configs of its brokers, and move replicas
-    /// between brokers
-    #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
-    /// Show and change the voters of the metadata quorum, or recover after most of them are lost
-    #[command(subcommand)]
-    Quorum(quorum::QuorumCommand),
-    /// List, set and remove quotas of users, client ids and IP addresses
-    #[command(subcommand)]
-    Quota(quota::QuotaCommand),
-    /// List, add and remove access control lists
-    #[command(subcommand)]
-    Acl(acl::AclCommand),
-    /// List, add and remove users with SCRAM passwords
-    #[command(subcommand)]
-    User(user::UserCommand),
-    /// Back up the data directories of a running or a stopped broker
-    Backup(backup::BackupArgs),
-    /// Restore a whole backup to a stopped broker, or one of its topics to a running cluster
-    Restore(restore::RestoreArgs),
-    /// Check the remote tier of tiered storage, take it over after a restore, or discard a topic's segments
-    #[command(subcommand)]
-    Remote(remote::RemoteCommand),
-    /// Make a broker of `serve --ephemeral --faults` refuse requests, lose responses or lose a node
-    Fault(fault::FaultArgs),
-    /// Create certificates to try out TLS: one each for a CA, a broker and a client
-    Certificates(certificates::CertificatesArgs),
-    /// Check whether a running broker is ready; exits with 0 if it is, 1 if not
-    Healthcheck {
-        #[command(flatten)]
-        config: ConfigArgs,
-        /// Wait up to this many seconds for a broker that is still starting
-        #[arg(
-            long,
-            value_name = "SECONDS",
-            default_value_t = 0,
-            hide_default_value = true
-        )]
-        wait: u32,
-    },
-    /// Print a completion script for a shell, for example: ottla completions bash > /etc/bash_completion.d/ottla
-    Completions {
-        /// The shell
-        shell: Shell,
-    },
-    /// Write a manual page for each command to a directory, for example /usr/local/share/man/man1
-    Man {
-        /// An existing directory
-        dir: PathBuf,
-    },
-    /// Print the version
-    Version {
-        /// Print all build information as JSON
-        #[arg(long)]
-        json: bool,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-enum ConfigCommand {
-    /// List the keys in a properties file that are unknown, are ignored or need attention. Exits with 1 if a broker
-    /// would not start with this file
-    Check {
-        /// Properties file
-        file: PathBuf,
-        /// Reject keys that would be ignored: unknown, removed and unsupported ones
-        #[arg(long)]
-        strict: bool,
-    },
-    /// Print every key with its value and its source; secrets are hidden
-    Print(ConfigArgs),
-    /// Print the reference of all keys as Markdown
-    Docs,
-}
-
-#[derive(Debug, Subcommand)]
-enum MetadataCommand {
-    /// Print the records of metadata log segments and snapshots as JSON lines, including secrets
-    Dump {
-        /// Files such as `__cluster_metadata-0/00000000000000000000.log`
-        #[arg(required = true)]
-        files: Vec<PathBuf>,
-    },
-    /// Hand the metadata of a stopped single node or quorum over to Apache Kafka's controllers. The command writes a
-    /// data directory for each controller
-    Export(hand_over::ExportArgs),
-    /// Take over the metadata of Apache Kafka's controllers. The controllers and this node must be stopped. This node
-    /// then starts a new quorum with the metadata
-    Import(hand_over::ImportArgs),
-    /// Turn a stopped broker or voter into a single node again. All partitions of the cluster must be on this node,
-    /// with no replicas on other brokers
-    Standalone(ConfigArgs),
-}
-
-#[derive(Args, Clone, Debug, Default)]
-struct ServeArgs {
-    #[command(flatten)]
-    config: ConfigArgs,
-    /// Run a temporary broker for tests. The broker keeps its data in memory and removes it when it stops. It listens
-    /// on free ports, and prints their addresses as a line of JSON when it is ready. It reads a properties file only if
-    /// --config names one
-    #[arg(long)]
-    ephemeral: bool,
-    /// With --ephemeral: run a cluster of N processes on the loopback address. Its topics have three replicas
-    #[arg(long, value_name = "N", requires = "ephemeral", value_parser = clap::value_parser!(u8).range(3..=9))]
-    nodes: Option<u8>,
-    /// With --ephemeral: listen on this port of the loopback address, and not on a free one. Further nodes take the
-    /// ports after it. With 9092, the status page is on its usual port 9404 if that is free
-    #[arg(long, requires = "ephemeral", conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=65_000))]
-    port: Option<u16>,
-    /// With --ephemeral: let a test kill nodes and make requests fail. See `ottla fault`
-    #[arg(long, requires = "ephemeral")]
-    faults: bool,
-    /// Run as one of the processes that --nodes and --faults start, in this directory of theirs
-    #[arg(
-        long,
-        requires = "ephemeral",
-        conflicts_with = "stop_with_stdin",
-        hide = true
-    )]
-    node_dir: Option<PathBuf>,
-    /// Also run a schema registry, on 127.0.0.1:8081, in a container on :8081, or with --ephemeral on a free port.
-    /// For another address, set ottla.schema.registry.listener instead
-    #[arg(long)]
-    schema_registry: bool,
-    /// Let visitors of the status page write records, and change topics and groups. It is the same as
-    /// ottla.http.console.enable=true, and the default with --ephemeral
-    #[arg(long)]
-    console: bool,
-    /// Stop when standard input is closed, so that the broker does not outlive the program that started it
-    #[arg(long)]
-    stop_with_stdin: bool,
-}
-
-/// Where the configuration comes from.
-#[derive(Args, Clone, Debug, Default)]
-struct ConfigArgs {
-    /// Properties file with Apache Kafka's keys. The default is the first of these files that exists:
-    /// ./server.properties, /etc/ottla/server.properties, /mnt/shared/config/server.properties
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Set one key. This takes precedence over the file and the KAFKA_* variables. Repeatable
-    #[arg(long = "override", value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
-    /// Fail if keys are unknown, removed or unsupported
-    #[arg(long)]
-    strict: bool,
-}
 
 /// Parses the command line and runs the command.
 pub fn run() -> ExitCode {
-    let words: Vec<_> = std::env::args_os().collect();
-    let exit = stand_in::run(&words).unwrap_or_else(|| execute(habits::parse(&words)));
-    exit.into()
+    crate::version::set_revision(option_env!("OTTLA_REVISION"));
+    ottla_cli::cli::run(run_on_node).into()
 }
 
-fn execute(cli: Cli) -> Exit {
-    match cli.command.unwrap_or(Command::Serve(cli.serve)) {
-        Command::Serve(mut args) => {
-            if args.schema_registry {
-                let address = container::registry_address(args.ephemeral);
-                args.config.overrides.insert(
-                    0,
-                    format!("{}={address}", crate::config::schema_registry::KEY),
-                );
-            }
-            if args.console {
-                args.config
-                    .overrides
-                    .insert(0, format!("{}=true", crate::config::console::KEY));
-            }
-            if let Some(port) = args.port {
-                (args.config.overrides)
-                    .insert(0, format!("listeners=PLAINTEXT://127.0.0.1:{port}"));
-            }
-            match (args.nodes.is_some() || args.faults) && args.node_dir.is_none() {
-                true => local_cluster::run(&args),
-                false => serve::run(&args),
-            }
+fn run_on_node(command: NodeCommand) -> Exit {
+    match command {
+        NodeCommand::Serve(args)
+            if (args.nodes.is_some() || args.faults) && args.node_dir.is_none() =>
+        {
+            local_cluster::run(&args)
         }
-        Command::Format {
-            config,
-            cluster_id,
-            ignore_formatted,
-            add_scram,
-            release_version,
-            standalone: _,
-        } => format::run(
-            &config,
-            cluster_id.as_deref(),
-            ignore_formatted,
-            &add_scram,
-            release_version,
-        ),
-        Command::Config(ConfigCommand::Check { file, strict }) => config::check(file, strict),
-        Command::Config(ConfigCommand::Print(args)) => config::print(&args),
-        Command::Config(ConfigCommand::Docs) => config::docs(),
-        Command::Metadata(MetadataCommand::Dump { files }) => metadata::dump(&files),
-        Command::Metadata(MetadataCommand::Export(args)) => hand_over::export(&args),
-        Command::Metadata(MetadataCommand::Import(args)) => hand_over::import(&args),
-        Command::Metadata(MetadataCommand::Standalone(args)) => hand_over::standalone(&args),
-        Command::Log(command) => log::run(command),
-        Command::Produce(args) => produce::run(&args),
-        Command::Consume(args) => consume::run(&args),
-        Command::Topic(command) => topic::run(command),
-        Command::Group(command) => group::run(command),
-        Command::Schema(command) => schema::run(&command),
-        Command::Mirror(command) => mirror::run(&command),
-        Command::Transaction(command) => transaction::run(&command),
-        Command::Cluster(command) => cluster::run(&command),
-        Command::Quorum(command) => quorum::run(&command),
-        Command::Quota(command) => quota::run(&command),
-        Command::Acl(command) => acl::run(command),
-        Command::User(command) => user::run(command),
-        Command::Backup(args) => backup::run(&args),
-        Command::Restore(args) => restore::run(&args),
-        Command::Remote(command) => remote::run(&command),
-        Command::Fault(args) => fault::run(&args),
-        Command::Certificates(args) => certificates::run(&args),
-        Command::Healthcheck { config, wait } => healthcheck::run(&config, wait),
-        Command::Completions { shell } => print(&completions(shell)),
-        Command::Man { dir } => match clap_mangen::generate_to(Cli::command(), &dir) {
-            Ok(()) => Exit::Success,
-            Err(error) => exit::fail(
-                Exit::Failure,
-                &format!("cannot write to {}: {error}", dir.display()),
-            ),
-        },
-        Command::Version { json: true } => print(&crate::version::json()),
-        Command::Version { json: false } => print(&format!("ottla {}\n", crate::version::VERSION)),
+        NodeCommand::Serve(args) => serve::run(&args),
+        NodeCommand::Format(args) => format::run(args),
+        NodeCommand::ExportMetadata(args) => hand_over::export(&args),
+        NodeCommand::ImportMetadata(args) => hand_over::import(&args),
+        NodeCommand::MakeStandalone(config) => hand_over::standalone(&config),
+        NodeCommand::LeaveQuorum(config) => quorum::leave(&config),
+        NodeCommand::RecoverQuorum { config, execute } => quorum::recover(&config, execute),
+        NodeCommand::AddUser(config, user) => add_user(&config.into(), user),
     }
 }
 
-fn completions(shell: Shell) -> String {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "ottla", &mut script);
-    String::from_utf8_lossy(&script).into_owned()
-}
-
-/// Writes to standard output. A closed pipe is not an error.
-fn print(text: &str) -> Exit {
-    use std::io::{ErrorKind, Write};
-    match std::io::stdout().lock().write_all(text.as_bytes()) {
-        Ok(()) => Exit::Success,
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Exit::Success,
-        Err(error) => exit::fail(
-            Exit::Failure,
-            &format!("cannot write to standard output: {error}"),
+fn add_user(config: &Arc<BrokerConfig>, user: UserScramCredentialRecord) -> Exit {
+    let fs: Arc<dyn Fs> = Arc::new(OsFs);
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+    let Err(error) = add_user_to_stopped(&fs, config, &clock, user) else {
+        return Exit::Success;
+    };
+    match serve::exit_code(&error) {
+        Exit::Locked => fail(
+            Exit::Locked,
+            &format!("{error}; stop a single node before you run this command"),
         ),
+        exit => fail(exit, &error.to_string()),
     }
 }

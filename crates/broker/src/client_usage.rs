@@ -5,11 +5,10 @@
 //! | `table` | the bounded table, by principal, client id, address and topic |
 //! | `handles` | how a connection adds bytes to its rows without the table's lock |
 //! | `meter` | totals, and rates of the last seconds |
-//! | `partition_rates` | how fast each partition is written, and which are hot |
+//! | `partition_rates` | how fast each partition is written |
 //! | `refusal` | the causes for which a client is refused |
 //! | `streaks` | which refusals are lasting |
 //! | `warning` | lasting refusals in words, with their remedies |
-//! | `rows` | merges the tables of all nodes, for the status page and `ottla cluster clients` |
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -29,9 +28,8 @@ use crate::request::RequestContext;
 
 pub(crate) mod handles;
 mod meter;
-pub(crate) mod partition_rates;
+mod partition_rates;
 pub(crate) mod refusal;
-pub(crate) mod rows;
 mod streaks;
 mod table;
 mod warning;

@@ -24,12 +24,13 @@ use crate::partition::Produced;
 use crate::partition::topic::Topic;
 use crate::request::RequestContext;
 use crate::request::response::{Reply, RequestError};
-use candidate::{Candidate, Place, Stage};
-use rule::{Action, On};
+use candidate::{Candidate, On, Place, Stage};
+use rule::Action;
 
 pub(crate) mod candidate;
 mod effects;
 pub(crate) mod link;
+pub(crate) mod named;
 pub(crate) mod rule;
 pub(crate) mod rules;
 

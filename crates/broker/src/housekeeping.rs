@@ -1,6 +1,6 @@
 //! Background jobs of the broker: flushes, checkpoints, retention, compaction, file deletion, moves between data
 //! directories and reports of where partitions are, retries for offline partitions, the removal of expired delegation
-//! tokens, the return of deleted topics, tiered storage, the scrubbing and mending of replicas, and the periodic
+//! tokens, the return of deleted topics, tiered storage, the scrubbing and repairing of replicas, and the periodic
 //! tasks of a controller.
 
 use std::sync::Arc;

@@ -17,7 +17,7 @@
 //!
 //! | Module | Content |
 //! |---|---|
-//! | `cli` | the command line; `cli/log` inspects files without a broker, `habits.rs` knows the command lines of other tools, and `stand_in` acts as Kafka's tools in the drop-in image |
+//! | `cli` | the commands that start a node or open its data directories; `ottla-cli` has all others |
 //! | `server` | starts the parts of a broker in order and stops them in reverse order; `startup.rs` has the steps, `voter.rs` those of the controller of a voter |
 //! | `status_page` | the status pages of the HTTP listener: this broker's report with the history of the last minutes, its merge with the reports of the other brokers, the records of topics, and the console |
 //! | `schema_registry` | the listener of the schema registry, and the reading and writing of the topic `_schemas` |
@@ -63,8 +63,6 @@
 //! |---|---|
 //! | How many bytes does a fetch return? | `handlers/fetch/max_bytes.rs` |
 //! | When may Kubernetes stop the next node? | `server/catch_up.rs` |
-//! | Where do the commands of `ottla cluster` put a replica? | `cli/cluster/planner.rs`; `reassignment.rs` beside it carries the plan out |
-//! | When may a voter be retired? | `Voters::without` in `cli/cluster/voters.rs` |
 //! | How does one node show the whole cluster? | `status_page/cluster.rs` asks all brokers with OttlaStatus, `peers.rs` decides how long to wait, and `reports.rs` merges the answers |
 
 mod banner;

@@ -61,6 +61,25 @@ fn file_system_warnings(dir: &Path, fs: FileSystem) -> Vec<String> {
     lines
 }
 
+/// A warning if `dir`, which may not exist yet, is read-only for this process.
+pub(crate) fn read_only_warning(dir: &Path) -> Option<String> {
+    let dir = std::path::absolute(dir).ok()?;
+    let existing = dir.ancestors().find(|path| path.exists())?;
+    (access(existing, Access::WRITE_OK) == Err(Errno::ROFS)).then(|| read_only(&dir))
+}
+
+fn read_only(dir: &Path) -> String {
+    let dir = dir.display();
+    let mut text = format!("{dir} is mounted read-only: mount a writable volume there");
+    // systemd sets this for its services.
+    if std::env::var_os("INVOCATION_ID").is_some() {
+        text += &format!(
+            ". If only the service may not write there, run `systemctl edit ottla`, and add ReadWritePaths={dir} under [Service]"
+        );
+    }
+    text
+}
+
 /// What to do if this process cannot write to the data directory `dir`, which may not exist yet.
 pub(crate) fn access_advice(dir: &Path) -> Option<String> {
     let lock = std::path::absolute(dir).ok()?.join(LOCK_FILE);
@@ -70,9 +89,7 @@ pub(crate) fn access_advice(dir: &Path) -> Option<String> {
     let (path, error) = nearest.find_map(|it| Some((it, access(it, Access::WRITE_OK).err()?)))?;
     let shown = if path == lock { dir } else { path }.display();
     if error == Errno::ROFS {
-        return Some(format!(
-            "{shown} is mounted read-only: mount a writable volume on the data directory"
-        ));
+        return Some(read_only(dir));
     }
     let owner = path.metadata().ok()?;
     let (owner, group) = (owner.uid(), owner.gid());

@@ -137,6 +137,7 @@ impl RunningBroker {
         clock: Arc<dyn Clock>,
         shutdown: Shutdown,
     ) -> Result<Self, StartError> {
+        crate::version::set_revision(option_env!("OTTLA_REVISION"));
         telemetry.set_state(BrokerState::Starting);
         formation::check_bootstrap_server(&config).await?;
         acl_authorizer::check(&*fs, &config)?;

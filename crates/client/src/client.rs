@@ -40,6 +40,10 @@ pub mod schema_decoder;
 #[doc(hidden)]
 pub mod schema_registry;
 mod socket;
+#[doc(hidden)]
+pub mod topic_rates;
+#[doc(hidden)]
+pub mod usage_rows;
 mod waiting_node;
 
 pub use brokers::{Brokers, Lane};

@@ -12,7 +12,8 @@
 //! | `batches`, `comparison` | change the headers of fetched batches, and compare two batches |
 //! | `progress`, `report` | the state of a partition, and its way into commands, metrics and health checks |
 //! | `source_topic`, `source_group`, `sync` | copy topics, configs and the offsets of groups |
-//! | `topic_settings` | the replicas of a new mirror, and the configs that it gets only once |
+//! | `topic_settings` | the replicas and configs that a cluster reports |
+//! | `new_mirrors` | the replicas of a new mirror, and the configs that it gets only once |
 //! | `group_mismatch`, `group_watch` | find and remember the groups that would skip or repeat records |
 //! | `open_transactions` | aborts the copied transactions that a forced promotion leaves open |
 
@@ -35,6 +36,7 @@ mod fetcher;
 mod fetcher_task;
 pub mod group_mismatch;
 mod group_watch;
+pub mod new_mirrors;
 mod open_transactions;
 mod progress;
 mod rate_limit;

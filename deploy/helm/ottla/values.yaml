@@ -1,7 +1,7 @@
 # docs/helm.md in Ottla's repository explains these values. Unknown keys are refused.
 
 image:
-  # Required, because no image is published. Build deploy/docker/Dockerfile, and push it to your registry.
+  # The chart of a release names its image here. In a clone, build deploy/docker/Dockerfile, and push it to your registry.
   repository: ""
   # The default is the chart's appVersion.
   tag: ""

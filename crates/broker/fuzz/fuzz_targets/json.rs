@@ -5,7 +5,7 @@ use libfuzzer_sys::fuzz_target;
 use serde_json::Value;
 
 #[allow(dead_code)]
-#[path = "../../src/cli/json.rs"]
+#[path = "../../../cli/src/cli/json.rs"]
 mod json;
 
 fn documents(bytes: &[u8], size: usize) -> Vec<(u64, Vec<u8>)> {

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
+use ottla_cli::cli::load::{self, LoadedConfig};
+use ottla_cli::cli::node_command::ServeArgs;
 use ottla_storage::fs::{Fs, LockGuard, OsFs};
 use ottla_storage::log_dir::{LOCK_FILE, in_use};
 use tempfile::TempDir;
 
-use super::ServeArgs;
 use crate::faults::link;
 use crate::platform;
 use crate::telemetry::disk::Space;
@@ -29,8 +30,13 @@ const MARK: &str = ottla_storage::own_files::EPHEMERAL;
 /// A younger directory may belong to a broker that has not locked it yet.
 const MIN_AGE: Duration = Duration::from_secs(60);
 
+/// The configuration of a broker with its data in `dir`.
+pub(super) fn load(args: &ServeArgs, dir: &Path) -> Result<LoadedConfig, String> {
+    load::for_ephemeral(&args.config, defaults(args), dir)
+}
+
 /// Settings that a file, `KAFKA_*` variables and `--override` can replace, as `OTTLA_DEFAULT_*` variables.
-pub(super) fn defaults(args: &ServeArgs) -> Vec<(String, String)> {
+fn defaults(args: &ServeArgs) -> Vec<(String, String)> {
     let mut defaults = Vec::new();
     let mut set =
         |key: &str, value: &str| defaults.push((format!("OTTLA_DEFAULT_{key}"), value.to_owned()));

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 
+use ottla_cli::cli::exit::{Exit, fail};
+use ottla_cli::cli::node_command::FormatArgs;
+use ottla_cli::cli::{load, print};
 use ottla_protocol::ids::BrokerId;
 use ottla_storage::fs::OsFs;
 use ottla_storage::meta_properties;
 
-use super::exit::{Exit, fail};
-use super::{ConfigArgs, load, print, serve};
+use super::serve;
 use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;
 use crate::metadata::record::MetadataVersion;
@@ -18,14 +20,6 @@ use crate::server::{NewCluster, format_data_dirs};
 /// How a cluster that exists gets a user.
 const ADD_USER: &str = "`ottla user add NAME --node-config FILE` adds a user without a login";
 
-/// The `metadata.version` for a release such as `4.1`, or for the name of a level such as `4.1-IV0`.
-pub(super) fn release(text: &str) -> Result<MetadataVersion, String> {
-    MetadataVersion::from_name(text).ok_or_else(|| {
-        let (first, last) = (MetadataVersion::MINIMUM, MetadataVersion::MAXIMUM);
-        format!("no such release, they go from {first} to {last}")
-    })
-}
-
 /// The voter that chooses the cluster id, if this node is another voter of its quorum and has not been given one.
 fn other_founder(config: &BrokerConfig) -> Option<BrokerId> {
     let lowest = config.static_voters().into_iter().map(|(id, _)| id).min()?;
@@ -33,13 +27,15 @@ fn other_founder(config: &BrokerConfig) -> Option<BrokerId> {
     (has_no_id && lowest != config.node_id()).then_some(lowest)
 }
 
-pub(super) fn run(
-    args: &ConfigArgs,
-    cluster_id: Option<&str>,
-    ignore_formatted: bool,
-    add_scram: &[String],
-    release_version: Option<MetadataVersion>,
-) -> Exit {
+pub(super) fn run(format: FormatArgs) -> Exit {
+    let FormatArgs {
+        config: args,
+        cluster_id,
+        ignore_formatted,
+        add_scram,
+        release_version,
+        standalone: _,
+    } = format;
     let credentials = add_scram.iter().map(|text| credential::parse(text));
     let credentials = match credentials.collect::<Result<Vec<_>, _>>() {
         Ok(credentials) => credentials,

@@ -3,50 +3,22 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use clap::Args;
-use ottla_protocol::ids::BrokerId;
+use ottla_cli::cli::exit::{Exit, fail};
+use ottla_cli::cli::node_command::{ConfigArgs, ExportArgs, ImportArgs, voter};
+use ottla_cli::cli::{data_owner, load, print};
 use ottla_storage::fs::{Fs, OsFs};
 
-use super::exit::{Exit, fail};
-use super::{ConfigArgs, data_owner, load, print, serve};
+use super::serve;
 use crate::clock::{Clock, SystemClock};
-use crate::config::{BrokerConfig, Endpoint};
+use crate::config::BrokerConfig;
 use crate::metadata::format::METADATA_DIR;
 use crate::server::{
     CONTROLLER_PROPERTIES, HandOverError, NewController, export_metadata, import_metadata,
     make_standalone,
 };
-
-/// Arguments of `ottla metadata export`.
-#[derive(Args, Clone, Debug)]
-pub(super) struct ExportArgs {
-    /// The node.id and address of each controller, such as 101@controller-1:9093, separated by commas. A cluster
-    /// usually has three controllers
-    #[arg(long, value_name = "ID@HOST:PORT,...", required = true)]
-    voters: String,
-    /// Export even if the trash contains deleted topics. The node deletes them permanently when it starts as a member
-    /// of the cluster
-    #[arg(long)]
-    empty_trash: bool,
-    /// A new directory. The command creates a data directory for each controller in it, named after the controller's id
-    dir: PathBuf,
-    #[command(flatten)]
-    config: ConfigArgs,
-}
-
-/// Arguments of `ottla metadata import`.
-#[derive(Args, Clone, Debug)]
-pub(super) struct ImportArgs {
-    /// The data directories of the stopped controllers, or copies of these directories. Give those of all controllers,
-    /// or at least those of a majority
-    #[arg(required = true, value_name = "DIR")]
-    dirs: Vec<PathBuf>,
-    #[command(flatten)]
-    config: ConfigArgs,
-}
 
 /// Imports the metadata and prints what to do next.
 pub(super) fn import(args: &ImportArgs) -> Exit {
@@ -146,7 +118,9 @@ fn exit_code(error: &HandOverError) -> Exit {
 
 /// Parses the list of controllers. Each must have an id and an address of its own.
 fn controllers(text: &str) -> Result<Vec<NewController>, String> {
-    let controllers = text.split(',').map(|item| controller(item.trim()));
+    let controllers = text
+        .split(',')
+        .map(|item| voter(item.trim()).map(|(id, endpoint)| NewController { id, endpoint }));
     let controllers = controllers.collect::<Result<Vec<_>, _>>()?;
     let (mut ids, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     for NewController { id, endpoint } in &controllers {
@@ -158,21 +132,6 @@ fn controllers(text: &str) -> Result<Vec<NewController>, String> {
         }
     }
     Ok(controllers)
-}
-
-/// Parses `id@host:port`.
-pub(super) fn controller(text: &str) -> Result<NewController, String> {
-    let wrong = || format!("{text:?} is not like 101@controller-1:9093, id@host:port");
-    let (id, address) = text.split_once('@').ok_or_else(wrong)?;
-    let id = id.parse().ok().filter(|id| *id >= 0).ok_or_else(wrong)?;
-    let endpoint = Endpoint::parse(address).map_err(|_| wrong())?;
-    if endpoint.is_wildcard() || endpoint.port == 0 {
-        return Err(format!("nobody can connect to {endpoint}"));
-    }
-    Ok(NewController {
-        id: BrokerId(id),
-        endpoint,
-    })
 }
 
 fn next_steps(

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use nix::sys::signal::Signal;
+use ottla_cli::cli::connect::{CommandError, conclude, notice};
+use ottla_cli::cli::fault;
+use ottla_cli::cli::node_command::ServeArgs;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use super::connect::{CommandError, conclude, notice};
-use super::exit::Exit;
-use super::{ServeArgs, ephemeral, fault, load};
+use super::{Exit, ephemeral};
 use crate::computation::spawn;
 use crate::faults::rules::Rules;
 use crate::shutdown::{Shutdown, Signals};
@@ -80,7 +81,7 @@ fn plan(
                 format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://{address}"),
             ]);
         }
-        let loaded = load::for_ephemeral(&args, &dir).map_err(CommandError::Config)?;
+        let loaded = ephemeral::load(&args, &dir).map_err(CommandError::Config)?;
         let config = (loaded.config).map_err(|it| CommandError::Config(it.to_string()))?;
         if args.nodes.is_none() && !config.is_single_node() {
             return Err(CommandError::Config(

@@ -6,12 +6,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_cli::cli::exit::{Exit, fail};
+use ottla_cli::cli::load::{self, LoadedConfig};
+use ottla_cli::cli::node_command::ServeArgs;
 use ottla_storage::LogDirError;
 use ottla_storage::log_dir::in_use;
+use ottla_tiering::settings::Location;
 
-use super::exit::{Exit, fail};
-use super::load::LoadedConfig;
-use super::{ServeArgs, ephemeral, for_console, load};
+use super::ephemeral;
 use crate::banner::Started;
 use crate::clock::{Clock, SystemClock};
 use crate::cluster::JoinError;
@@ -25,7 +27,6 @@ use crate::preflight;
 use crate::security::tls::SslContexts;
 use crate::server::{DataDirError, RunningBroker, StartError};
 use crate::shutdown::{Shutdown, Signals};
-use crate::status_page::console::invocation;
 use crate::supervisor;
 use crate::telemetry::http::{HttpContext, HttpServer};
 use crate::telemetry::{BrokerState, Telemetry, log};
@@ -61,7 +62,7 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
         let args = args.clone();
         let data_dir = data_dir.as_ref().map(|dir| dir.path().to_owned());
         move || match data_dir.as_ref().or(args.node_dir.as_ref()) {
-            Some(data_dir) => load::for_ephemeral(&args, data_dir),
+            Some(data_dir) => ephemeral::load(&args, data_dir),
             None => load::from_args(&args.config),
         }
     };
@@ -83,7 +84,6 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     if let Some(line) = config.memory_summary() {
         tracing::info!("{line}");
     }
-    invocation::provide(for_console::run);
     raise_file_limit();
     descriptors::grow_table();
     if let Err(reason) = preflight::check_image_data(&config) {
@@ -94,6 +94,17 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
         false => config.log_dirs(),
     };
     let warnings = dirs.iter().flat_map(|dir| preflight::warnings(dir));
+    let tier = config
+        .remote_storage()
+        .and_then(|remote| match &remote.storage.location {
+            Location::Directory(dir) => Some(dir),
+            _ => None,
+        });
+    let read_only = dirs
+        .iter()
+        .chain(tier)
+        .filter_map(|dir| preflight::read_only_warning(dir));
+    let warnings = warnings.chain(read_only);
     let volumes = ["/bitnami", "/bitnami/kafka"].map(Path::new);
     let volume = volumes
         .into_iter()
@@ -400,7 +411,7 @@ fn announce(
         started.log();
     }
     if config.ottla.ottla_log_kafka_start_lines {
-        super::print(&started.lines_of_kafka());
+        ottla_cli::cli::print(&started.lines_of_kafka());
     }
     supervisor::notify(supervisor::State::Ready);
 }

@@ -2,7 +2,25 @@
 
 use serde_json::{Value, json};
 
-use super::rule::{Named, On};
+use super::named::Named;
+
+/// A kind of request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum On {
+    Produce,
+    Fetch,
+    Commit,
+    EndTransaction,
+}
+
+impl Named for On {
+    const NAMES: &'static [(Self, &'static str)] = &[
+        (Self::Produce, "produce"),
+        (Self::Fetch, "fetch"),
+        (Self::Commit, "commit"),
+        (Self::EndTransaction, "end-transaction"),
+    ];
+}
 
 /// Whether the work of a request has yet to be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::candidate::Candidate;
-use super::rule::{Action, Named};
+use super::named::Named;
+use super::rule::Action;
 use super::rules::{Order, Rules};
 use crate::computation::relay;
 use crate::lock::lock;

@@ -145,8 +145,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::faults::candidate::On;
     use crate::faults::candidate::{Place, Stage};
-    use crate::faults::rule::On;
 
     fn with(rule: &Value) -> Rules {
         let mut rules = Rules::default();

@@ -122,7 +122,7 @@ struct Fetch<'a> {
     context: &'a RequestContext<'a>,
     version: i16,
     fetcher: Fetcher,
-    /// It claims to come from a broker that mends its replica.
+    /// It claims to come from a broker that repairs its replica.
     is_repair: bool,
     isolation: Isolation,
     /// The consumer's rack, if followers there are preferred.

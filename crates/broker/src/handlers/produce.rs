@@ -536,12 +536,16 @@ impl TopicProduce<'_> {
         let Some(suppressed) = connection.refusals.pass(self.broker.now()) else {
             return;
         };
-        if failure.cause == ResponseError::KafkaStorageError {
-            tracing::warn!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
-                partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected");
-        } else {
-            tracing::info!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
-                partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected");
+        // The level of a line must be a constant.
+        macro_rules! log {
+            ($level:ident) => {
+                tracing::$level!(client = self.context.client(), peer = %connection.peer_addr, topic = %self.topic.name,
+                    partition = index, error = %failure.cause, reason = %failure.reason, suppressed, "produce request rejected")
+            };
+        }
+        match failure.cause {
+            ResponseError::KafkaStorageError => log!(warn),
+            _ => log!(info),
         }
     }
 }

@@ -253,7 +253,7 @@ impl Worker {
                 false
             }
             Err(error) => {
-                tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is mended, or the broker is restarted");
+                tracing::error!(partition = %target.log.topic_partition(), %error, "the partition is excluded from compaction until it is repaired, or the broker is restarted");
                 let (partitions, id) = (self.broker.partitions(), target.log.topic_partition());
                 if let Some(dir) = partitions.logs().dirs().nth(target.log.dir_index()) {
                     lock(&self.exclusions).insert(dir.path().to_owned(), format!("{id}: {error}"));
@@ -415,7 +415,7 @@ impl Collect for CleanerMetrics {
             );
             let problem = Problem::new(Kind::CompactionStopped, Subject::Directory(path), text)
                 .with_detail(last.map(|it| format!("the last was {it}")).unwrap_or_default())
-                .with_advice("They grow until they are mended, or the broker is restarted. Remove the cause first.");
+                .with_advice("They grow until they are repaired, or the broker is restarted. Remove the cause first.");
             found.add(problem);
         }
     }

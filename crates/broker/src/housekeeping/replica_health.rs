@@ -1,4 +1,4 @@
-//! Starts the jobs that find damaged replicas and a wrong clock, and that mend the replicas.
+//! Starts the jobs that find damaged replicas and a wrong clock, and that repair the replicas.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

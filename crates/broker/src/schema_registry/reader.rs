@@ -336,7 +336,7 @@ impl Reader {
 fn damaged(at: Offset, leader: BrokerId) -> String {
     format!(
         "The topic {TOPIC} is damaged at offset {at} on its leader, broker {leader}. `ottla cluster status` tells \
-         whether it can be mended"
+         whether it can be repaired"
     )
 }
 

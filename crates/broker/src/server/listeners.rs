@@ -1,7 +1,7 @@
 //! Binds the listeners of a broker or a controller, and starts to accept connections on them.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,9 @@ use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
 use crate::telemetry::Telemetry;
 
+/// The address that Debian and Ubuntu give to the machine's own name.
+const OWN_NAME_ON_DEBIAN: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+
 /// A start that takes longer than this seems to wait for something.
 const USUAL_START: Duration = Duration::from_secs(1);
 
@@ -48,6 +51,13 @@ pub(super) async fn bind_listeners(
         let (name, protocol) = (listener.name.clone(), listener.protocol);
         let bound = bind(config, &listener.endpoint, &name).await;
         let endpoint = listener.endpoint.clone();
+        let address = bound.as_ref().ok().and_then(|it| it.local_addr().ok());
+        if address.is_some_and(|it| it.ip() == OWN_NAME_ON_DEBIAN) && !endpoint.is_loopback() {
+            tracing::warn!(
+                "other machines cannot reach the listener {name}, because {} resolves to {OWN_NAME_ON_DEBIAN}: correct /etc/hosts",
+                endpoint.host
+            );
+        }
         listeners.push((
             bound.map_err(|error| StartError::Listen {
                 name,

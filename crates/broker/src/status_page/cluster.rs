@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_protocol::declared::ottla_problems::{OttlaProblemsRequest, OttlaProblemsResponse};
-use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest};
+use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest, PartitionStatus};
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
 use super::event_exchange::{Asked, EventExchange};
@@ -320,8 +320,7 @@ impl Cluster<'_> {
             }
         });
         let partitions = topic.partitions.iter().zip(&figures.partitions);
-        let offline = partitions
-            .filter(|(known, reported)| super::topic::is_offline(known, reported.as_ref()));
+        let offline = partitions.filter(|(known, reported)| is_offline(known, reported.as_ref()));
         TopicRow {
             name: topic.name.clone(),
             is_internal: is_internal(&topic.name),
@@ -399,4 +398,9 @@ impl Cluster<'_> {
         let registered = self.image.cluster.brokers().map(|broker| broker.id().0);
         registered.chain(with_replicas).distinct()
     }
+}
+
+/// Whether a partition has no leader, or one that cannot serve it.
+pub(super) fn is_offline(known: &PartitionState, reported: Option<&PartitionStatus>) -> bool {
+    known.leader < 0 || reported.is_some_and(|reported| reported.is_offline)
 }

@@ -10,7 +10,7 @@
 //! | `actions.rs` | the fields of each form, and its command line |
 //! | `form.rs`, `tickets.rs` | shows a form, and carries it out at most once |
 //! | `lists.rs`, `download.rs` | what only reads |
-//! | `session.rs`, `invocation.rs` | runs a command as the visitor |
+//! | `session.rs` | runs a command as the visitor |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,6 @@ mod command_line;
 mod download;
 mod fields;
 mod form;
-pub(crate) mod invocation;
 mod lists;
 mod routes;
 mod session;

@@ -28,13 +28,19 @@ pub(super) struct EventExchange {
     next_node: AtomicUsize,
 }
 
-/// Answers that are on their way.
-pub(super) struct Asked(Vec<Pending<OttlaEventsResponse>>);
+/// Answers that are on their way, with the ids of their nodes.
+pub(super) struct Asked(Vec<(i32, Pending<OttlaEventsResponse>)>);
 
 impl Asked {
     /// Blocks. A node that does not answer is asked again later.
     pub(super) fn keep(self, broker: &Broker) {
-        for response in self.0.into_iter().filter_map(|it| it.wait().ok()) {
+        for (id, answer) in self.0 {
+            let Ok(response) = answer.wait() else {
+                // It may return with another version.
+                lock(&broker.node_versions).remove(&id);
+                continue;
+            };
+            lock(&broker.node_versions).insert(id, response.release);
             broker.telemetry().events.copy(response.events);
         }
     }
@@ -84,11 +90,11 @@ impl EventExchange {
             rebalances_of: None,
         };
         let asked = nodes.into_iter().map(|(id, controller)| match controller {
-            None => self.peers.ask(id, request.clone(), 0),
+            None => (id, self.peers.ask(id, request.clone(), 0)),
             Some(endpoint) => {
                 let (open, config) = (Arc::clone(&self.controllers), Arc::clone(config));
                 let answer = ask_controller(open, config, id, endpoint, request.clone());
-                self.peers.ask_controller(id, Box::pin(answer))
+                (id, self.peers.ask_controller(id, Box::pin(answer)))
             }
         });
         Asked(asked.collect())

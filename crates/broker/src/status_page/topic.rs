@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use ottla_protocol::declared::ottla_status::{GroupStatus, PartitionStatus};
 
+use super::cluster::is_offline;
 use super::figure::{Figure, number};
 use super::groups;
 use super::layout::{fact, heading, records_url};
@@ -54,11 +55,6 @@ const COLUMNS: &[Column<PartitionRow>] = &[
     }),
     Column::text("replicas", "Replicas"),
 ];
-
-/// Whether a partition has no leader, or one that cannot serve it.
-pub(super) fn is_offline(known: &PartitionState, reported: Option<&PartitionStatus>) -> bool {
-    known.leader < 0 || reported.is_some_and(|reported| reported.is_offline)
-}
 
 /// On a single node every partition has the same replica, so only `is_cluster` shows them.
 pub(super) fn page(

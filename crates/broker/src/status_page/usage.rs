@@ -12,8 +12,8 @@ use super::layout::{name_or_dash, topic_link};
 use super::peers::{Absence, Pending};
 use super::table::{self, Column, Listing, cells};
 use super::units::{bytes, bytes_per_second, count, duration, signed};
-use crate::client_usage::partition_rates::TopicRates;
-use crate::client_usage::rows::{self, is_troubled};
+use crate::client::topic_rates::TopicRates;
+use crate::client::usage_rows::{self, is_troubled};
 use crate::telemetry::http::html::{link, name};
 
 /// Number of rows in a section of another page.
@@ -103,7 +103,7 @@ impl Usage {
                 ));
             }
         }
-        let rows = rows::merge(all, cluster.may_see_records);
+        let rows = usage_rows::merge(all, cluster.may_see_records);
         if !cluster.may_see_records && !rows.is_empty() {
             notes.push(
                 "Principals are shown only to those who may see records. The command ottla cluster clients has them."

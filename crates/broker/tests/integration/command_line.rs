@@ -47,21 +47,39 @@ fn invalid_command_lines_exit_with_2() {
     }
 }
 
+/// `.ci/public-interface` cannot follow this type into the crate that defines it.
+#[test]
+fn the_library_has_the_released_exit_codes() {
+    use std::process::ExitCode;
+
+    use ottla_broker::cli::Exit::{Config, Failure, Io, Locked, Signal, Success};
+
+    for exit in [Success, Failure, Io, Locked, Config, Signal(130)] {
+        let code: u8 = match exit {
+            Success => 0,
+            Failure => 1,
+            Io => 74,
+            Locked => 75,
+            Config => 78,
+            Signal(code) => code,
+        };
+        assert_eq!(ExitCode::from(exit), ExitCode::from(code), "{exit:?}");
+    }
+}
+
 #[test]
 fn version_is_printed_as_text_and_json() {
-    assert_eq!(
-        run(&["--version"], &[], &[]),
-        (
-            0,
-            format!("ottla {}\n", env!("CARGO_PKG_VERSION")),
-            String::new()
-        )
-    );
     let (code, stdout, _) = run(&["version", "--json"], &[], &[]);
     let json: serde_json::Value = serde_json::from_str(&stdout).unwrap();
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!((code, json["version"].as_str()), (0, Some(version)));
+    assert_eq!(json["ktls"], cfg!(target_os = "linux"));
+    let revision = option_env!("OTTLA_REVISION");
+    assert_eq!(json["revision"].as_str(), revision);
+    let commit = revision.map(|it| format!(" ({it})")).unwrap_or_default();
     assert_eq!(
-        (code, json["version"].as_str()),
-        (0, Some(env!("CARGO_PKG_VERSION")))
+        run(&["--version"], &[], &[]),
+        (0, format!("ottla {version}{commit}\n"), String::new())
     );
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// The crates that the broker is divided into, without the one of the binary. Cargo keeps these apart, but not their
 /// modules.
-const PARTS: [&str; 9] = [
+const PARTS: [&str; 10] = [
     "runtime",
     "config",
     "telemetry",
@@ -18,6 +18,7 @@ const PARTS: [&str; 9] = [
     "partition",
     "coordinator",
     "replication",
+    "cli",
 ];
 
 /// The modules of all these crates by layer, the lowest first. Modules of the same layer do not import each other.

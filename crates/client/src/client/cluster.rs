@@ -19,7 +19,7 @@ use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::first_answer::first_answer;
 use super::identity;
-use super::notices::Notices;
+use super::notices::{Notices, SILENT_BOOTSTRAP};
 use super::retry::Retry;
 use crate::clock::{Clock, SystemClock};
 use crate::config::{Endpoint, SecurityProtocol};
@@ -33,9 +33,6 @@ const METADATA: i16 = 12;
 const SLOW_COORDINATOR: Duration = Duration::from_secs(5);
 /// How long further bootstrap servers may take to tell their cluster.
 const BOOTSTRAP_CHECK: Duration = Duration::from_secs(2);
-/// Why a bootstrap server may not answer.
-pub(super) const SILENT_BOOTSTRAP: &str =
-    "Check the address, and whether a firewall is between here and there";
 
 /// A client of one cluster: it finds leaders and coordinators, and keeps the connections to them.
 ///

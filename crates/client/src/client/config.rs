@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use ottla_storage::properties;
 use thiserror::Error;
 
 use super::address::Address;
-use super::on_behalf::OnBehalf;
+use super::on_behalf::{OnBehalf, OwnNode};
 use crate::config::input::read_file;
 use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
@@ -18,6 +19,7 @@ use crate::config::{
     self, Endpoint, Password, SaslMechanism, SecurityProtocol, SslConfig, SystemProperties, Value,
     java_security, protection,
 };
+use crate::security::Principal;
 use crate::security::sasl::client::Credentials;
 use crate::security::sasl::token_file::TokenFile;
 use crate::security::tls::ClientTls;
@@ -64,6 +66,16 @@ impl ClientConfig {
             warnings: Vec::new(),
             is_node: false,
             on_behalf: None,
+        }
+    }
+
+    /// The connections of a node, for a visitor. Client quotas apply to them.
+    #[doc(hidden)]
+    pub fn on_behalf_of(self, principal: &Principal, address: IpAddr, own_node: OwnNode) -> Self {
+        Self {
+            is_node: false,
+            on_behalf: Some(Arc::new(OnBehalf::new(principal, address, own_node))),
+            ..self
         }
     }
 

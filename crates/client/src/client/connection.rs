@@ -583,3 +583,5 @@ async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, String> {
 
 #[cfg(test)]
 mod tests;
+
+mod visitor;

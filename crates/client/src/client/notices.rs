@@ -6,12 +6,15 @@ use std::pin::{Pin, pin};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::cluster::SILENT_BOOTSTRAP;
 use super::error::ClientError;
 use super::waiting_node::{Silence, silence_of};
 use crate::clock::{Clock, SystemClock};
 use crate::config::Endpoint;
 use crate::lock::lock;
+
+/// Why a bootstrap server may not answer.
+pub(super) const SILENT_BOOTSTRAP: &str =
+    "Check the address, and whether a firewall is between here and there";
 
 /// After this time, a connection that has neither succeeded nor failed is reported.
 const SILENT: Duration = Duration::from_secs(2);

@@ -45,7 +45,7 @@ messages! {
         problems: Vec<String> [0+],
         /// Number of its replicas that are damaged.
         damaged_replicas: i64 [0+],
-        /// Number of segments that it has mended since its start.
+        /// Number of segments that it has repaired since its start.
         mended_segments: i64 [0+],
         /// Bytes that the current pass of its scrubber has read since the broker's start.
         scrubbed_bytes: i64 [0+],

@@ -27,6 +27,16 @@ messages! {
         partitions: Vec<StalledPartition> [1+],
         /// The open transactions that it coordinates and that include a partition of `stalls`.
         transactions: Vec<OpenTransaction> [1+],
+        /// Its own version of Ottla, and those that other nodes have told it in their last answers.
+        releases: Vec<NodeRelease> [1+] tag 0,
+    }
+
+    /// The version of Ottla that a node runs.
+    NodeRelease {
+        /// Its `node.id`.
+        node_id: i32 [1+],
+        /// The version, such as `1.2.3`.
+        release: String [1+],
     }
 
     /// A problem of a node. Kinds and subjects are names, so that a later release can add more.

@@ -319,7 +319,7 @@ impl RequestSender {
         })
     }
 
-    /// Whether a request about these topics is the broker's own, with which it mends `__remote_log_metadata`.
+    /// Whether a request about these topics is the broker's own, with which it repairs `__remote_log_metadata`.
     fn mends_tier<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> bool {
         self.requester.is_none() && topics.all(|topic| topic == ottla_tiering::record::TOPIC)
     }

@@ -24,7 +24,7 @@ pub enum Cause {
     MovedEarly,
     NotSelected,
     MembersHere,
-    /// The next copy mends this, once the mirror has the records.
+    /// The next copy repairs this, once the mirror has the records.
     Behind,
 }
 

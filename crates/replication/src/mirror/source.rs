@@ -125,7 +125,7 @@ impl Source {
         }
     }
 
-    /// Notes an error, and returns it in words. After one that a changed file could mend, the file is read again.
+    /// Notes an error, and returns it in words. After one that a changed file could repair, the file is read again.
     pub(super) fn failed(&self, error: &ClientError, now: Timestamp) -> String {
         if error.code().is_none() && !error.is_retriable()
             || matches!(error, ClientError::Timeout { .. })

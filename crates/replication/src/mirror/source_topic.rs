@@ -1,24 +1,21 @@
-//! A topic of a source, and the mirror that it gets. The broker and `ottla mirror` share these rules.
+//! A topic of a source, and the configs that its mirror follows. The broker and `ottla mirror` share these rules.
 
 use std::collections::{BTreeMap, HashMap};
 
-use ottla_protocol::ids::{Timestamp, TopicPartition};
-use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use ottla_protocol::ids::TopicPartition;
 use ottla_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use ottla_protocol::messages::metadata_response::MetadataResponseTopic;
-use ottla_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataResponse};
+use ottla_protocol::messages::{BrokerId, MetadataResponse};
 use uuid::Uuid;
 
-use super::topic_settings::{self, Defaults, Settings};
+use super::topic_settings::{self, Configs, MAX_DIFFERENCE, Settings};
 use crate::client::configs::{self, OF_TOPIC, TOPIC};
 use crate::client::{Client, ClientError, Connection, check, topic_name, topic_partition};
-use crate::config::mirror_topic::{self, ORIGIN, Origin, SOURCE, WITHOUT_CONFIGS};
-use crate::config::topic::{REMOTE_STORAGE_ENABLE, validate_topic_value};
+use crate::config::mirror_topic::{self, ORIGIN, Origin, WITHOUT_CONFIGS};
+use crate::config::topic::validate_topic_value;
 
 pub const POLICY: &str = "cleanup.policy";
 const DELAY: &str = "ottla.delivery.delay.ms";
-/// Before Kafka 3.6, this one config limits timestamps in both directions.
-pub(super) const MAX_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const FOREVER: &str = "9223372036854775807";
 /// The configs that are copied. Some have a value that deletes nothing, for a source that does not tell its own.
 const COPIED: [(&str, Option<&str>); 11] = [
@@ -38,8 +35,6 @@ const UNTOLD: &str = "To copy only its records, use `ottla mirror start --withou
 /// Partitions that one request creates. A controller takes 10,000 records at a time, and larger topics grow in steps.
 pub(super) const PARTITIONS_PER_REQUEST: usize = 5000;
 pub(super) const TOPICS_PER_REQUEST: usize = 100;
-
-pub type Configs = BTreeMap<String, String>;
 
 #[derive(Clone, Debug)]
 pub struct SourceTopic {
@@ -215,76 +210,6 @@ pub fn is_compacted(configs: &Configs) -> bool {
 /// Whether a mirror gets this config from its source.
 pub fn is_copied(name: &str) -> bool {
     COPIED.iter().any(|(key, _)| *key == name)
-}
-
-/// What new mirrors of one source have in common.
-pub struct NewMirrors<'a> {
-    pub source: &'a str,
-    pub cluster_id: &'a str,
-    /// See [`Origin::started`].
-    pub started: Timestamp,
-    pub is_tiered: bool,
-    /// The operator's choice.
-    pub replication_factor: Option<i16>,
-    pub defaults: Defaults,
-    pub more_configs: &'a [(String, String)],
-}
-
-impl NewMirrors<'_> {
-    fn replicas(&self, topic: &SourceTopic) -> i16 {
-        self.replication_factor
-            .unwrap_or_else(|| self.defaults.replicas_for(topic))
-    }
-
-    /// All configs of the mirror of `topic`, which has this many replicas; `None` if it cannot have one.
-    pub fn configs(&self, topic: &SourceTopic, replicas: i16) -> Option<Configs> {
-        let mut configs = topic.configs.clone().ok()?;
-        if self.is_tiered && !is_compacted(&configs) {
-            configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
-        }
-        configs.extend(self.defaults.first_configs(topic, replicas));
-        configs.extend(self.more_configs.iter().cloned());
-        configs.insert(SOURCE.to_owned(), self.source.to_owned());
-        configs.insert(
-            ORIGIN.to_owned(),
-            Origin::new(self.cluster_id, topic.id, self.started).to_string(),
-        );
-        Some(configs)
-    }
-
-    /// The requests that create mirrors for those of `topics` that can have one.
-    pub fn requests(&self, topics: &[&SourceTopic]) -> Vec<CreateTopicsRequest> {
-        let (mut requests, mut room) = (Vec::<CreateTopicsRequest>::new(), 0);
-        for (topic, configs) in topics
-            .iter()
-            .filter_map(|topic| Some((topic, self.configs(topic, self.replicas(topic))?)))
-        {
-            let configs = configs.into_iter().map(|(key, text)| {
-                CreatableTopicConfig::default()
-                    .with_name(key.into())
-                    .with_value(Some(text.into()))
-            });
-            let partitions = topic.partitions.min(PARTITIONS_PER_REQUEST);
-            let new = CreatableTopic::default()
-                .with_name(topic_name(&topic.name))
-                .with_num_partitions(partitions as i32)
-                .with_replication_factor(self.replicas(topic))
-                .with_configs(configs.collect());
-            match requests.last_mut() {
-                Some(request)
-                    if partitions <= room && request.topics.len() < TOPICS_PER_REQUEST =>
-                {
-                    request.topics.push(new)
-                }
-                _ => {
-                    requests.push(CreateTopicsRequest::default().with_topics(vec![new]));
-                    room = PARTITIONS_PER_REQUEST;
-                }
-            }
-            room -= partitions;
-        }
-        requests
-    }
 }
 
 #[cfg(test)]

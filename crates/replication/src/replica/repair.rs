@@ -1,7 +1,7 @@
-//! Examines the suspect segments of this broker's replicas, and mends them from the other replicas.
+//! Examines the suspect segments of this broker's replicas, and repairs them from the other replicas.
 //!
 //! The copies are fetched as a consumer would fetch them, which leaders and followers of Ottla and of Apache Kafka all
-//! answer. So they are below the high watermark, and two damaged replicas can mend each other.
+//! answer. So they are below the high watermark, and two damaged replicas can repair each other.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -180,7 +180,7 @@ impl Repair {
                     (self.partitions.replica_context().mended_segments)
                         .fetch_add(1, Ordering::Relaxed);
                     let what = format!(
-                        "mended a segment at offset {}, which was damaged: {first}",
+                        "repaired a segment at offset {}, which was damaged: {first}",
                         examined.from
                     );
                     self.announce(Action::ReplicaMended, partition, &what);
@@ -195,7 +195,7 @@ impl Repair {
                     CleanError::GivenUp => "the disk is full, or the log has changed".to_owned(),
                     error => error.to_string(),
                 };
-                ottla_runtime::warn!(partition = %partition.id, segment = %examined.from, cause, "cannot mend the segment now, will retry");
+                ottla_runtime::warn!(partition = %partition.id, segment = %examined.from, cause, "cannot repair the segment now, will retry");
                 return partition.postpone_mend(offsets_of(examined));
             }
         };

@@ -358,7 +358,7 @@ catalogue! {
     Problems Gauge "ottla_problems" ["kind", "severity", "subject"] "Problems of this kind that the node sees, as the status page and ottla cluster status list them. The subject is a data directory, a listener or a limit, and otherwise empty";
     ConsumerGroupMissedOffsets Gauge "ottla_consumergroup_missed_offsets" ["consumergroup", "topic"] "Offsets that retention or DeleteRecords has deleted before the group committed them. The series is absent if there are none, and stays for a day after the group has moved on";
     GroupOffsetsOmitted Gauge "ottla_metrics_group_offsets_omitted" [] "Committed offsets that have no series of their own, because ottla.metrics.group.offsets.max is reached. They still count in the sums of their groups";
-    DamagedReplicas Gauge "ottla_replicas_damaged" [] "Replicas on this broker with records that are corrupt or missing, and not mended yet";
+    DamagedReplicas Gauge "ottla_replicas_damaged" [] "Replicas on this broker with records that are corrupt or missing, and not repaired yet";
     MendedSegments Counter "ottla_segments_mended_total" [] "Damaged segments that this broker has written anew";
     LogDirSlow Gauge "ottla_log_dir_slow" ["path"] "1 while a broker of a cluster is avoided because the disk of this directory is far slower than the others, or recently was";
     LogDirHung Gauge "ottla_log_dir_hung" ["path"] "1 while the disk of this directory does not answer a broker of a cluster";

@@ -4,7 +4,7 @@
 {{- $tls := .Values.tls -}}
 {{- $auth := .Values.auth -}}
 {{- $tier := .Values.tier -}}
-{{- $repository := required "Set image.repository. No image is published: build deploy/docker/Dockerfile, and push it to your registry." .Values.image.repository -}}
+{{- $repository := required "Set image.repository. Only the chart of a release names an image. Otherwise build deploy/docker/Dockerfile, and push it to your registry." .Values.image.repository -}}
 
 {{- /* The Secrets that are mounted under /mnt. A pod does not start while one of their entries is missing. */ -}}
 {{- $secrets := dict -}}

@@ -24,7 +24,8 @@ use tokio::time::timeout;
 use super::node::Node;
 use crate::computation::spawn;
 use crate::config::units;
-use crate::faults::rule::{Named, Rule};
+use crate::faults::named::Named;
+use crate::faults::rule::Rule;
 use crate::faults::rules::Rules;
 use crate::telemetry::http;
 

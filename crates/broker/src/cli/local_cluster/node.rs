@@ -9,13 +9,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use ottla_cli::cli::node_command::ServeArgs;
+use ottla_cli::cli::printable::printable;
 use serde_json::Value;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 
 use super::ports;
-use crate::cli::ServeArgs;
-use crate::cli::printable::printable;
 use crate::config::{BrokerConfig, schema_registry};
 use crate::faults::link;
 use crate::faults::rules::Rules;

@@ -90,7 +90,7 @@ impl Fetch<'_> {
 
     /// Whether the fetcher may read the topic with this name.
     pub(super) fn may_read(&self, topic: &str) -> bool {
-        // A broker that mends its replica may read whatever it could as a follower.
+        // A broker that repairs its replica may read whatever it could as a follower.
         let is_broker = || {
             (self.broker).authorize_quietly(
                 self.context,

@@ -7,15 +7,17 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::declared::ottla_problems::{
-    AbsentBroker, OttlaProblemsRequest, OttlaProblemsResponse,
+    AbsentBroker, NodeRelease, OttlaProblemsRequest, OttlaProblemsResponse,
 };
 
 use crate::broker::Broker;
 use crate::computation::run_long;
 use crate::handlers::{Errors, Handler, ThrottleTime};
+use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 use crate::telemetry::problem::{Kind, Problem, Purpose, Subject};
+use crate::version::VERSION;
 
 /// Version 1 of the OttlaHealth API.
 #[derive(Debug)]
@@ -73,6 +75,14 @@ impl Handler for OttlaProblems {
                 reason,
             });
             response.absent = absent.collect();
+            let mut versions = lock(&broker.node_versions).clone();
+            versions.insert(response.node_id, VERSION.to_owned());
+            let told = versions
+                .into_iter()
+                .filter(|(_, release)| !release.is_empty());
+            response.releases = told
+                .map(|(node_id, release)| NodeRelease { node_id, release })
+                .collect();
         }
         response
     }

@@ -1,4 +1,4 @@
-//! Mends the configs and the replicas of `__remote_log_metadata`.
+//! Repairs the configs and the replicas of `__remote_log_metadata`.
 //!
 //! The topic may have been created by a client of an earlier release, or by a single node that has become a cluster. Its
 //! partitions get as many replicas as the tiered topic with the most, up to the number with which it would be created.
@@ -123,7 +123,7 @@ fn faults(metadata: &MetadataService) -> Faults {
     })
 }
 
-/// What is wrong with the topic, and not mended yet.
+/// What is wrong with the topic, and not repaired yet.
 pub(super) fn problem(metadata: &MetadataService) -> Option<String> {
     let faults = faults(metadata);
     let of_replicas = faults.replicas.map(|wanted| {

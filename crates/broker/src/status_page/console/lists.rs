@@ -2,10 +2,10 @@
 
 use hyper::StatusCode;
 use maud::{Markup, html};
+use ottla_cli::cli::surroundings::Printed;
 use serde_json::Value;
 
 use super::command_line::CommandLine;
-use super::invocation::Printed;
 use super::session::{Answer, Session};
 use crate::status_page::layout::schema_url;
 use crate::status_page::table::{self, Column, Listing};

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use maud::Markup;
+use ottla_cli::cli::for_console;
+use ottla_cli::cli::surroundings::{Invocation, Printed};
 
 use super::command_line::{CommandLine, Input};
-use super::invocation::{self, Invocation, Printed};
 use crate::broker::Broker;
 use crate::client::schema_decoder::SchemaSource;
 use crate::client::{Brokers, ClientConfig};
@@ -171,7 +172,7 @@ impl Session {
             limit,
             stop: stop.clone(),
         };
-        invocation::run(&line.words(), invocation)
+        for_console::run(&line.words(), invocation)
     }
 }
 

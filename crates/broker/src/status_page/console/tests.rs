@@ -9,9 +9,9 @@ use base64::engine::general_purpose::STANDARD;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+use super::MAX_FORM_BYTES;
 use super::actions::Guard;
 use super::routes::{ROUTES, Route};
-use super::{MAX_FORM_BYTES, invocation};
 use crate::config::BrokerConfig;
 use crate::server::RunningBroker;
 use crate::shutdown::Shutdown;
@@ -47,7 +47,6 @@ struct Site {
 
 impl Site {
     fn start(settings: &[(&str, &str)]) -> Self {
-        invocation::provide(crate::cli::for_console::run);
         let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
         let own = [
             ("listeners", "PLAINTEXT://127.0.0.1:0"),

@@ -20,12 +20,13 @@ use crate::config::mirror_source::pattern;
 use crate::config::mirror_topic::{DIVERGED, FIRST_COPY};
 use crate::coordinator::group::lag::Position;
 use crate::mirror::dependencies::Dependencies;
+use crate::mirror::new_mirrors::{Defaults, NewMirrors, own_configs};
 use crate::mirror::progress::LedPartition;
 use crate::mirror::report::unconfigured;
 use crate::mirror::source_topic::{
-    self, Configs, NewMirrors, PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of,
+    self, PARTITIONS_PER_REQUEST, SourceTopic, is_internal, name_of,
 };
-use crate::mirror::topic_settings::{Defaults, own_configs};
+use crate::mirror::topic_settings::Configs;
 use crate::telemetry::log::Repeats;
 
 const NO_CONTROLLER: &str = "the controller does not answer";

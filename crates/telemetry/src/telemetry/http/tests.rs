@@ -1,6 +1,8 @@
+use hyper::header::{ACCEPT_ENCODING, HeaderMap};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connections::MAX_CONNECTIONS;
+use super::routes::accepts_gzip;
 use super::*;
 use crate::clock::SystemClock;
 use crate::telemetry::BrokerState;

@@ -1,0 +1,335 @@
+//! `ottla cluster status`: brokers, controllers, and what is wrong with them or with partitions. It finds out the state of
+//! the cluster with Kafka's own requests, and asks Ottla's brokers for their problems; `cluster_health` has the verdict.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ottla_protocol::ResponseError;
+use ottla_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeQuorumResponse, MetadataResponse,
+};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::layout::Layout;
+use super::throttle::Throttle;
+use crate::cli::configs::{self, BROKER, TOPIC};
+use crate::cli::connect::CommandError;
+use crate::cli::exit::Exit;
+use crate::cli::table::Table;
+use crate::client::{Client, ClientError, Move, check};
+pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
+use crate::cluster_health::{
+    BrokerState, ClusterState, Controllers, DefaultReplicas, PartitionState, Standing, TopicState,
+    replica_counts,
+};
+use crate::computation::in_order::InOrder;
+use crate::config::topic::REMOTE_STORAGE_ENABLE;
+use brokers::{Report, is_not_allowed};
+
+mod brokers;
+mod output;
+
+/// How long the active controller may take to answer. Brokers hold the request while there is none.
+const QUORUM_LIMIT: Duration = Duration::from_secs(10);
+/// How long a second look at the leaders may take.
+const REFRESH_LIMIT: Duration = Duration::from_secs(2);
+const MIN_IN_SYNC: &str = "min.insync.replicas";
+
+struct Status {
+    cluster: ClusterState,
+    brokers: Table,
+    /// The version of Ottla on each node for which it is known.
+    versions: BTreeMap<i32, String>,
+}
+
+pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandError> {
+    let metadata = client.metadata(None, false).await?;
+    let columns = &[
+        "broker", "address", "rack", "state", "replicas", "leaders", "bytes", "version",
+    ];
+    let mut status = Status {
+        cluster: ClusterState::default(),
+        brokers: Table::new(false, columns),
+        versions: BTreeMap::new(),
+    };
+    let running = Vec::from_iter(metadata.brokers.iter().map(|broker| broker.node_id.0));
+    let reports = join_all(running.iter().map(|id| brokers::ask(client, *id)));
+    let (quorum, reports) = tokio::join!(describe_quorum(client, &metadata), reports);
+    let mut reports: BTreeMap<_, _> = running.into_iter().zip(reports).collect();
+    // Leaders may have moved while a broker has kept the command waiting.
+    let has_waited = reports.values().any(|it| !it.standing.is_reached());
+    let later = async {
+        timeout(REFRESH_LIMIT, client.metadata(None, false))
+            .await
+            .ok()?
+            .ok()
+    };
+    let later = if has_waited { later.await } else { None };
+    let layout = Layout::of(later.as_ref().unwrap_or(&metadata));
+    let refusal = quorum.as_ref().err().and_then(ClientError::code);
+    status.cluster.is_hidden = refusal == Some(ResponseError::ClusterAuthorizationFailed);
+    status.cluster.controllers = match status.allowed(quorum, "the controllers") {
+        Ok(Some(quorum)) => Controllers::of(&quorum),
+        Ok(None) => Controllers::Unchecked,
+        // That no broker could be asked says nothing about the controllers.
+        Err(error @ (ClientError::Connect { .. } | ClientError::Closed { .. })) => {
+            (status.cluster.unchecked).push(format!("the controllers: {error}"));
+            Controllers::Unchecked
+        }
+        Err(error) => Controllers::Inactive(Some(error.to_string())),
+    };
+    status
+        .find_wrong_addresses(client, &metadata, &mut reports)
+        .await?;
+    let mut moves = Vec::new();
+    if !matches!(status.cluster.controllers, Controllers::Inactive(_)) {
+        let is_reached = |report: &Report| report.standing.is_reached();
+        let are_all_reached = reports.values().all(is_reached);
+        // The question goes through any one of the advertised addresses.
+        if reports.values().any(is_reached) {
+            let running = client.running_moves().await;
+            match status.allowed(running, "moves of replicas") {
+                Ok(running) => moves = running.unwrap_or_default(),
+                Err(error) if are_all_reached => return Err(error.into()),
+                Err(_) => {}
+            }
+        }
+        status.cluster.has_stale_throttles =
+            are_all_reached && moves.is_empty() && Throttle::find(client, &layout).await?.is_set();
+    }
+    status.cluster.moving = moves.len();
+    status.cluster.topics = topics(&layout, &moves);
+    status.add_brokers(client, &metadata, reports).await?;
+    status.add_topic_configs(client).await?;
+    let cluster_id = metadata.cluster_id.as_deref();
+    let is_healthy = output::print(&status, cluster_id, json)?;
+    Ok(if is_healthy {
+        Exit::Success
+    } else {
+        Exit::Failure
+    })
+}
+
+/// Asks on a connection of its own, because later requests would wait behind this one.
+pub(in crate::cli) async fn describe_quorum(
+    client: &Client,
+    metadata: &MetadataResponse,
+) -> Result<DescribeQuorumResponse, ClientError> {
+    let brokers = metadata.brokers.iter().map(|broker| broker.node_id);
+    let (connection, request) = (client.open_first(brokers).await?, Controllers::request());
+    let response = connection.send(&request, 2, QUORUM_LIMIT)?;
+    let response = client
+        .waiting_for_controller(connection.endpoint(), response)
+        .await;
+    // The broker has just answered the requests that open a connection, so it is not the one that is silent.
+    let response = response.map_err(|error| match error {
+        ClientError::Timeout { endpoint, seconds } => ClientError::NotAvailable(format!(
+            "the broker at {endpoint} has got no answer from the controllers for {seconds} s"
+        )),
+        error => error,
+    })?;
+    check(
+        response.error_code,
+        response.error_message.as_ref(),
+        "quorum",
+    )?;
+    Ok(response)
+}
+
+/// The topics without their configs.
+fn topics(layout: &Layout, moves: &[Move]) -> Vec<TopicState> {
+    let factors = moves.iter().map(|one| (&one.partition, one.before.len()));
+    let factors: HashMap<_, _> = factors.collect();
+    let partitions: Vec<_> = layout.partitions.iter().collect();
+    let topics = partitions.chunk_by(|one, next| one.0.topic == next.0.topic);
+    let topics = topics.map(|of_topic| {
+        let partitions = of_topic.iter().map(|(id, placed)| PartitionState {
+            index: id.partition.0,
+            leader: placed.leader,
+            replicas: placed.replicas.clone(),
+            in_sync: placed.in_sync.clone(),
+            factor: factors.get(id).copied().unwrap_or(placed.replicas.len()),
+        });
+        TopicState {
+            name: of_topic[0].0.topic.clone(),
+            partitions: partitions.collect(),
+            ..TopicState::default()
+        }
+    });
+    topics.collect()
+}
+
+impl Status {
+    /// `None`, and a note, if the user may not ask or the cluster is too old for the question.
+    fn allowed<T>(
+        &mut self,
+        answer: Result<T, ClientError>,
+        what: &str,
+    ) -> Result<Option<T>, ClientError> {
+        match answer {
+            Err(error) if is_not_allowed(&error) => {
+                self.cluster.unchecked.push(format!("{what}: {error}"));
+                Ok(None)
+            }
+            answer => answer.map(Some),
+        }
+    }
+
+    /// An address that cannot be reached is wrong if its broker is proven to run: it answers as the bootstrap server, or the
+    /// active controller still hears from it. Otherwise the broker may just have died.
+    async fn find_wrong_addresses(
+        &self,
+        client: &Client,
+        metadata: &MetadataResponse,
+        reports: &mut BTreeMap<i32, Report>,
+    ) -> Result<(), ClientError> {
+        if !reports.values().any(|report| report.is_unconnected) {
+            return Ok(());
+        }
+        let bootstrap = client.any().await?;
+        let asked = brokers::bootstrap_broker(&bootstrap, metadata).await;
+        let mut running = Vec::from_iter(asked);
+        if reports
+            .iter()
+            .any(|(id, it)| it.is_unconnected && asked != Some(*id))
+            && matches!(self.cluster.controllers, Controllers::Active(_))
+        {
+            let ask = async || {
+                bootstrap
+                    .send(&Controllers::request(), 2, QUORUM_LIMIT)
+                    .ok()?
+                    .await
+                    .ok()
+            };
+            let before = ask().await;
+            tokio::time::sleep(Controllers::PROOF_OF_LIFE).await;
+            if let Some((before, after)) = before.zip(ask().await) {
+                running.extend(Controllers::heard_between(&before, &after));
+            }
+        }
+        for (id, report) in reports.iter_mut().filter(|(_, it)| it.is_unconnected) {
+            if let Standing::Unreachable(error) = &report.standing
+                && running.contains(id)
+            {
+                // The later sentences of the error guess at the cause.
+                let reason = error.split(". ").next().unwrap_or_default();
+                report.standing = Standing::Misdirected(reason.to_owned());
+                if asked == Some(*id) {
+                    let _unless_older = report.add_list(&bootstrap, *id).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_brokers(
+        &mut self,
+        client: &Client,
+        metadata: &MetadataResponse,
+        mut reports: BTreeMap<i32, Report>,
+    ) -> Result<(), ClientError> {
+        // Address and rack.
+        let mut brokers = BTreeMap::<i32, (Value, Value)>::new();
+        let mut add = |id: i32, host: &str, port: i32, rack: Option<&str>| {
+            brokers.insert(id, (format!("{host}:{port}").into(), json!(rack)));
+        };
+        let any = client.any().await?;
+        if any
+            .version::<DescribeClusterRequest>(2)
+            .is_ok_and(|version| version == 2)
+        {
+            let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
+            for one in any.call(&request, 2).await?.brokers {
+                add(one.broker_id.0, &one.host, one.port, one.rack.as_deref());
+            }
+        }
+        for one in &metadata.brokers {
+            add(one.node_id.0, &one.host, one.port, one.rack.as_deref());
+        }
+        let counts = replica_counts(&self.cluster.topics);
+        for id in counts.keys() {
+            brokers.entry(*id).or_default();
+        }
+        // A broker speaks for itself. A node that is only a controller cannot be asked from here.
+        for (id, report) in &mut reports {
+            report
+                .versions
+                .retain(|of, _| of == id || !brokers.contains_key(of));
+            self.versions.append(&mut report.versions);
+        }
+        let mut absent = BTreeMap::new();
+        for (id, (address, rack)) in brokers {
+            let report = reports.remove(&id).unwrap_or_else(|| Report {
+                standing: Standing::Down,
+                ..Report::default()
+            });
+            absent.extend(report.absent);
+            for what in report.unchecked {
+                if !self.cluster.unchecked.contains(&what) {
+                    self.cluster.unchecked.push(what);
+                }
+            }
+            let broker = BrokerState {
+                id,
+                standing: report.standing,
+                address: address.as_str().map(str::to_owned),
+                problems: report.problems,
+            };
+            let [replicas, leaders] = counts.get(&id).copied().unwrap_or_default();
+            self.brokers.row([
+                id.into(),
+                address,
+                rack,
+                broker.standing.word().into(),
+                replicas.into(),
+                leaders.into(),
+                json!(report.bytes),
+                json!(self.versions.get(&id)),
+            ]);
+            self.cluster.brokers.push(broker);
+        }
+        self.cluster.explain_absences(absent);
+        if self.cluster.brokers.len() > 1
+            && let Err(error) = self.add_default_replicas(client).await
+        {
+            let what = format!("the default number of replicas: {error}");
+            self.cluster.unchecked.push(what);
+        }
+        Ok(())
+    }
+
+    /// Each broker knows only its own configs.
+    async fn add_default_replicas(&mut self, client: &Client) -> Result<(), ClientError> {
+        for broker in &self.cluster.brokers {
+            if broker.standing.is_reached() {
+                let connection = client.broker(BrokerId(broker.id)).await?;
+                let configs = configs::of(&connection, BROKER, &broker.id.to_string()).await?;
+                let value = |key| configs::value(&configs, key)?.parse().ok();
+                let values = DefaultReplicas::KEYS.map(|key| value(key).unwrap_or(0));
+                self.cluster.default_replicas.add(values);
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks only for the topics whose configs can change the verdict.
+    async fn add_topic_configs(&mut self, client: &Client) -> Result<(), ClientError> {
+        let topics = self.cluster.topics.iter();
+        let ill = topics.filter(|topic| topic.partitions.iter().any(PartitionState::is_ill));
+        let (_, better) = self.cluster.better_than_tier_map().unwrap_or_default();
+        let names = ill.chain(better).map(|topic| topic.name.clone()).distinct();
+        let keys = [MIN_IN_SYNC, REMOTE_STORAGE_ENABLE];
+        let topics = &mut self.cluster.topics;
+        for described in configs::describe(&*client.any().await?, TOPIC, &names, &keys).await? {
+            let name = described.resource_name.as_str();
+            if let Ok(at) = topics.binary_search_by(|topic| topic.name.as_str().cmp(name)) {
+                let [minimum, tiered] = keys.map(|key| configs::value(&described.configs, key));
+                topics[at].min_in_sync = minimum.and_then(|text| text.parse().ok()).unwrap_or(1);
+                topics[at].is_tiered = tiered == Some("true");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! Asks one broker for its state and its problems.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
+use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
+use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
+use ottla_protocol::messages::{BrokerId, MetadataResponse};
+use ottla_storage::TailKind;
+
+use crate::cli::cluster::layout;
+use crate::cli::configs::{self, TOPIC};
+use crate::client::{Client, ClientError, Connection, check};
+use crate::cluster_health::{KeptTails, Standing, offline_directory, older_nodes};
+use crate::partition::kept_tail::LISTING;
+use crate::telemetry::problem::{Kind, Problem, Subject};
+
+/// How long a broker may take to list its problems.
+const REPORT_LIMIT: Duration = Duration::from_secs(10);
+/// The version of all releases of Ottla that do not tell theirs.
+const OLDER_VERSION: &str = "0.1.0";
+
+/// What was found out about a broker that the controllers count as running.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) standing: Standing,
+    /// Whether no connection to its advertised address came about.
+    pub(super) is_unconnected: bool,
+    /// The size of its replicas.
+    pub(super) bytes: Option<u64>,
+    pub(super) problems: Vec<Problem>,
+    /// What other brokers have told it about their disks.
+    pub(super) absent: Vec<(i32, String)>,
+    /// Its version of Ottla, and those that it knows of other nodes, by node id.
+    pub(super) versions: BTreeMap<i32, String>,
+    pub(super) unchecked: Vec<String>,
+}
+
+/// Whether the user may not ask, or the cluster is too old for the question.
+pub(super) fn is_not_allowed(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unsupported { .. })
+        || error.code() == Some(ResponseError::ClusterAuthorizationFailed)
+}
+
+pub(super) async fn ask(client: &Client, id: i32) -> Report {
+    let mut report = Report::default();
+    // A connection of its own, because later requests would wait behind one that is not answered.
+    let connection = match client.open(BrokerId(id)).await {
+        Ok(connection) => connection,
+        Err(error) => {
+            report.is_unconnected = !matches!(
+                error,
+                ClientError::Timeout { .. } | ClientError::Login { .. }
+            );
+            report.standing = Standing::Unreachable(error.to_string());
+            return report;
+        }
+    };
+    if let Err(error) = report.add_all(client, &connection, id).await {
+        report.standing = Standing::Unreachable(error.to_string());
+    }
+    report
+}
+
+/// The id of the broker that answers at the bootstrap address, if that can be found out.
+pub(super) async fn bootstrap_broker(
+    connection: &Connection,
+    metadata: &MetadataResponse,
+) -> Option<i32> {
+    match connection.send(&OttlaProblemsRequest::default(), 1, REPORT_LIMIT) {
+        Ok(answer) => Some(answer.await.ok()?.node_id),
+        Err(_) => (metadata.brokers.len() == 1).then(|| metadata.brokers[0].node_id.0),
+    }
+}
+
+impl Report {
+    async fn add_all(
+        &mut self,
+        client: &Client,
+        connection: &Connection,
+        id: i32,
+    ) -> Result<(), ClientError> {
+        let dirs = match layout::log_dirs(client, id, true).await {
+            Err(error) if is_not_allowed(&error) => {
+                self.unchecked.push(format!("disks: {error}"));
+                return Ok(());
+            }
+            dirs => dirs?,
+        };
+        if layout::are_cordoned(&dirs) {
+            self.standing = Standing::Cordoned;
+        }
+        let mut total = 0;
+        layout::sizes(&dirs, &mut |_, bytes| total += bytes);
+        self.bytes = Some(total);
+        match self.add_list(connection, id).await {
+            Err(ClientError::Unsupported { .. }) => {
+                let offline = dirs.iter().filter(|dir| dir.error_code != 0);
+                (self.problems).extend(offline.map(|dir| offline_directory(&dir.log_dir)));
+                self.add_sentences(connection, id).await;
+                Ok(())
+            }
+            listed => listed,
+        }
+    }
+
+    pub(super) async fn add_list(
+        &mut self,
+        connection: &Connection,
+        id: i32,
+    ) -> Result<(), ClientError> {
+        let request = OttlaProblemsRequest {
+            lists_problems: true,
+            ..OttlaProblemsRequest::default()
+        };
+        let answer = connection.send(&request, 1, REPORT_LIMIT)?.await?;
+        check(answer.error_code, None, "its problems")?;
+        if answer.node_id == id {
+            self.versions = answer
+                .releases
+                .into_iter()
+                .map(|it| (it.node_id, it.release))
+                .collect();
+            self.problems = answer.problems.into_iter().map(Problem::from).collect();
+            self.absent = answer
+                .absent
+                .into_iter()
+                .map(|it| (it.node_id, it.reason))
+                .collect();
+        } else {
+            let reason = format!(
+                "broker {} answers at {}",
+                answer.node_id,
+                connection.endpoint()
+            );
+            (self.standing, self.bytes) = (Standing::Misdirected(reason), None);
+        }
+        Ok(())
+    }
+
+    /// An older release has its problems in three places. Apache Kafka has none of them.
+    async fn add_sentences(&mut self, connection: &Connection, id: i32) {
+        if connection.version::<OttlaStatusRequest>(0).is_ok() {
+            self.versions.insert(id, OLDER_VERSION.to_owned());
+        }
+        let outcomes = [
+            ("truncations", self.add_kept_tails(connection).await),
+            ("disk space", self.add_status(connection).await),
+            ("replicas", self.add_health(connection).await),
+        ];
+        for (what, outcome) in outcomes {
+            match outcome {
+                Ok(()) | Err(ClientError::Unsupported { .. }) => {}
+                Err(error) => self
+                    .unchecked
+                    .push(format!("{what} of broker {id}: {error}")),
+            }
+        }
+    }
+
+    async fn add_kept_tails(&mut self, connection: &Connection) -> Result<(), ClientError> {
+        let listed = configs::describe(connection, TOPIC, &[LISTING.to_owned()], &[]).await?;
+        let entries = listed.iter().flat_map(|result| &result.configs);
+        let tails = entries.filter_map(|entry| {
+            let mut kinds = [TailKind::Committed, TailKind::Doubtful].into_iter();
+            let kind = kinds.find(|kind| entry.value.as_deref() == Some(kind.suffix().as_str()))?;
+            Some((entry.name.to_string(), kind))
+        });
+        let tails = KeptTails::of(&tails.collect::<Vec<_>>());
+        self.problems.extend(tails.iter().map(KeptTails::problem));
+        Ok(())
+    }
+
+    async fn add_status(&mut self, connection: &Connection) -> Result<(), ClientError> {
+        let request = OttlaStatusRequest {
+            node: true,
+            ..OttlaStatusRequest::default()
+        };
+        let node = connection.send(&request, 0, REPORT_LIMIT)?.await?.node;
+        let sent = node.unwrap_or_default().problems;
+        self.problems
+            .extend(sent.iter().map(older_nodes::of_sentences));
+        Ok(())
+    }
+
+    /// Most of this is in the answer to OttlaStatus as well.
+    async fn add_health(&mut self, connection: &Connection) -> Result<(), ClientError> {
+        let request = OttlaHealthRequest::default();
+        let health = connection.send(&request, 0, REPORT_LIMIT)?.await?;
+        check(health.error_code, None, "the state of the replicas")?;
+        let warnings = health.warnings.iter();
+        let warnings =
+            warnings.map(|text| Problem::new(Kind::DoubtfulSetting, Subject::Node, text));
+        let faults = health
+            .problems
+            .iter()
+            .map(|text| older_nodes::of_replicas(text));
+        for problem in faults.chain(warnings) {
+            older_nodes::add_unless_known(&mut self.problems, problem);
+        }
+        let absent = health.slow_brokers.into_iter();
+        self.absent = absent.map(|it| (it.broker_id.0, it.problem)).collect();
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! The verdict as text and as JSON.
+
+use std::io::{IsTerminal, Write, stdout};
+
+use serde_json::{Value, json};
+
+use super::Status;
+use crate::cli::printable::printable;
+use crate::cli::table::Table;
+use crate::cluster_health::{Cause, Controllers, Severity, assess, explain};
+use crate::telemetry::problem::Problem;
+
+/// Number of consequences that the text lists under a cause.
+const CONSEQUENCES: usize = 10;
+
+/// Returns whether the cluster is healthy.
+pub(super) fn print(
+    status: &Status,
+    cluster_id: Option<&str>,
+    json: bool,
+) -> std::io::Result<bool> {
+    let Status {
+        cluster,
+        brokers,
+        versions,
+    } = status;
+    let mut controllers = Table::new(false, &["controller", "address", "state", "lag", "version"]);
+    if let Controllers::Active(voters) = &cluster.controllers {
+        for voter in voters {
+            let (address, lag) = (json!(voter.address), json!(voter.lag));
+            controllers.row([
+                voter.id.into(),
+                address,
+                voter.word().into(),
+                lag,
+                json!(versions.get(&voter.id)),
+            ]);
+        }
+    }
+    let (findings, impact, causes) = (assess(cluster), cluster.impact(), explain(cluster));
+    let is_healthy = findings
+        .iter()
+        .all(|it| it.problem.severity != Severity::Problem);
+    if json {
+        let texts = |label| {
+            let problems = findings.iter().map(|it| &it.problem);
+            Vec::from_iter(
+                problems
+                    .filter(|it| label_of(it) == label)
+                    .map(|it| &it.text),
+            )
+        };
+        let listed = findings.iter().map(|it| {
+            let mut object = object_of(&it.problem, &it.brokers);
+            object["text"] = json!(it.problem.text);
+            object
+        });
+        let object = json!({
+            "clusterId": cluster_id,
+            "healthy": is_healthy,
+            "clientsAffected": (impact.is_affected || !cluster.is_hidden).then_some(impact.is_affected),
+            "impact": impact.text,
+            "causes": Vec::from_iter(causes.iter().map(object_of_cause)),
+            "findings": Vec::from_iter(listed),
+            "brokers": brokers.objects(),
+            "controllers": controllers.objects(),
+            "problems": texts("problem"),
+            "warnings": texts("warning"),
+            "notes": texts("note"),
+        });
+        return writeln!(stdout(), "{object}").map(|()| is_healthy);
+    }
+    let mut text = format!("{}\n\n", printable(&impact.text));
+    for table in [brokers, &controllers] {
+        if !table.is_empty() {
+            text += &format!("{}\n", table.text(stdout().is_terminal()));
+        }
+    }
+    text.extend(causes.iter().map(lines_of));
+    let state = if is_healthy { "healthy" } else { "unhealthy" };
+    let id = printable(cluster_id.unwrap_or("-"));
+    writeln!(stdout(), "{text}cluster {id} is {state}").map(|()| is_healthy)
+}
+
+fn label_of(problem: &Problem) -> &'static str {
+    match problem.severity {
+        Severity::Unknown => Severity::Note.name(),
+        severity => severity.name(),
+    }
+}
+
+fn object_of(problem: &Problem, brokers: &[i32]) -> Value {
+    let (of, name) = problem.subject.parts();
+    json!({
+        "kind": problem.kind.name(),
+        "severity": problem.severity.name(),
+        "urgent": problem.is_urgent,
+        "subject": {"type": of, "name": name},
+        "brokers": brokers,
+        "next": problem.advice,
+        "evidence": problem.evidence,
+    })
+}
+
+fn object_of_cause(cause: &Cause) -> Value {
+    let mut object = object_of(&cause.problem, &cause.brokers);
+    object["cause"] = json!(cause.problem.text);
+    object["consequences"] = json!(cause.consequences);
+    object
+}
+
+/// A cause with its evidence and its consequences under it, and the next step.
+fn lines_of(cause: &Cause) -> String {
+    let problem = &cause.problem;
+    let mut lines = vec![format!("{}: {}", label_of(problem), problem.text)];
+    if !cause.effect.is_empty() {
+        lines.push(format!("  effect: {}", cause.effect));
+    }
+    for all in [&problem.evidence, &cause.consequences] {
+        lines.extend(all.iter().take(CONSEQUENCES).map(|it| format!("  - {it}")));
+        if let more @ 1.. = all.len().saturating_sub(CONSEQUENCES) {
+            lines.push(format!("  - and {more} more, which --json lists"));
+        }
+    }
+    if !problem.advice.is_empty() {
+        lines.push(format!("  next: {}", problem.advice));
+    }
+    printable(&(lines.join("\n") + "\n")).into_owned()
+}

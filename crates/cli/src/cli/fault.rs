@@ -1,0 +1,184 @@
+//! `ottla fault`: makes a broker of `ottla serve --ephemeral --faults` fail, through its HTTP interface.
+
+use std::error::Error;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use http_body_util::BodyExt;
+use hyper::client::conn::http1;
+use hyper::header::HOST;
+use hyper::{Request, Uri};
+use hyper_util::rt::TokioIo;
+use serde_json::{Value, json};
+use tokio::net::TcpStream;
+
+use super::connect::{self, CommandError};
+use super::exit::Exit;
+use super::table::{Table, report};
+use crate::computation::spawn;
+use crate::config::units;
+
+/// Default of `--url`.
+pub const URL_VARIABLE: &str = "OTTLA_FAULTS";
+
+#[derive(Args, Debug)]
+pub(super) struct FaultArgs {
+    #[command(subcommand)]
+    command: FaultCommand,
+    /// The URL that the broker has printed as "faults". The default is $OTTLA_FAULTS
+    #[arg(long, global = true)]
+    url: Option<String>,
+    /// Print one JSON object per line
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum FaultCommand {
+    /// Add a rule, and print its id
+    Add {
+        /// refuse, lose-response, hold, evict or fence
+        fault: String,
+        /// produce, fetch, commit or end-transaction. The default is produce, or commit if you name a group
+        #[arg(long, value_name = "REQUEST")]
+        on: Option<String>,
+        /// Only requests for this topic
+        #[arg(long)]
+        topic: Option<String>,
+        /// Only commits of this group
+        #[arg(long)]
+        group: Option<String>,
+        /// Only requests with this client id
+        #[arg(long, value_name = "ID")]
+        client: Option<String>,
+        /// For refuse: Kafka's name of the error, such as NOT_ENOUGH_REPLICAS. By default it is one that clients do not
+        /// retry
+        #[arg(long, value_name = "NAME")]
+        error: Option<String>,
+        /// Let this many matching requests pass first
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        skip: u64,
+        /// How often the fault fires
+        #[arg(long, value_name = "N", default_value_t = 1)]
+        times: u64,
+    },
+    /// List the rules, and how often each has fired
+    List,
+    /// Wait until a rule has fired. Exits with 1 if it does not
+    Wait {
+        /// The id of the rule
+        id: u64,
+        /// How long to wait
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::duration)]
+        timeout: Duration,
+    },
+    /// Remove rules, and release the responses that they hold. Exits with 1 if one of them has never fired
+    Remove {
+        /// The id of a rule. Without it, all rules are removed
+        id: Option<u64>,
+    },
+    /// Kill, stop, start, pause or resume a node. It returns with its ports and its data
+    Node {
+        /// The number of the node, from 1
+        number: u8,
+        /// What to do with it
+        #[arg(value_parser = ["kill", "stop", "start", "pause", "resume"])]
+        action: String,
+    },
+}
+
+pub(super) fn run(args: &FaultArgs) -> Exit {
+    connect::conclude(execute(args).map(|()| Exit::Success))
+}
+
+fn execute(args: &FaultArgs) -> Result<(), CommandError> {
+    let Some(url) = args.url.clone().or_else(|| connect::variable(URL_VARIABLE)) else {
+        return Err(CommandError::Config(format!(
+            "set {URL_VARIABLE} or --url to the URL that `ottla serve --ephemeral --faults` has printed as \"faults\""
+        )));
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let call = |method: &str, path: &str, body: &str| match runtime.block_on(send(
+        method,
+        &format!("{url}/{path}"),
+        body,
+    )) {
+        Ok((true, answer)) => Ok(answer),
+        Ok((false, answer)) => Err(CommandError::Failed(text(&answer["message"]).to_owned())),
+        Err(error) => Err(CommandError::Failed(format!(
+            "no broker with faults answers at {url}: {error}"
+        ))),
+    };
+    let rules = match &args.command {
+        FaultCommand::Add {
+            fault,
+            on,
+            topic,
+            group,
+            client,
+            error,
+            skip,
+            times,
+        } => {
+            let rule = json!({
+                "do": fault, "on": on, "topic": topic, "group": group, "client": client,
+                "error": error, "skip": skip, "times": times,
+            });
+            let rule = call("POST", "rules", &rule.to_string())?;
+            return Ok(report(args.json, &rule, &rule["id"].to_string())?);
+        }
+        FaultCommand::Node { number, action } => {
+            let node = call("POST", &format!("nodes/{number}/{action}"), "")?;
+            let line = format!("node {number} is {}", text(&node["state"]));
+            return Ok(report(args.json, &node, &line)?);
+        }
+        FaultCommand::List => call("GET", "rules", "")?,
+        FaultCommand::Wait { id, timeout } => call(
+            "GET",
+            &format!("rules/{id}?wait={}ms", timeout.as_millis()),
+            "",
+        )?,
+        FaultCommand::Remove { id: Some(id) } => call("DELETE", &format!("rules/{id}"), "")?,
+        FaultCommand::Remove { id: None } => call("DELETE", "rules", "")?,
+    };
+    let rules = rules
+        .as_array()
+        .map_or(std::slice::from_ref(&rules), Vec::as_slice);
+    const COLUMNS: [&str; 4] = ["id", "summary", "times", "fired"];
+    let mut table = Table::new(args.json, &COLUMNS);
+    for rule in rules {
+        table.row(COLUMNS.map(|column| rule[column].clone()));
+    }
+    table.print()?;
+    match rules.iter().find(|rule| rule["fired"] == 0) {
+        Some(rule) if !matches!(args.command, FaultCommand::List) => Err(CommandError::Failed(
+            format!("this fault has not fired: {}", text(&rule["summary"])),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// Returns whether the request has succeeded, and the body of the response.
+async fn send(method: &str, url: &str, body: &str) -> Result<(bool, Value), Box<dyn Error>> {
+    let url: Uri = url.parse()?;
+    let (address, path) = url
+        .authority()
+        .zip(url.path_and_query())
+        .ok_or("that is no URL")?;
+    let stream = TcpStream::connect(address.as_str()).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    spawn::task(async { drop(connection.await) });
+    let request = Request::builder().method(method).uri(path.as_str());
+    let request = request
+        .header(HOST, address.as_str())
+        .body(body.to_owned())?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let answer = serde_json::from_slice(&body.collect().await?.to_bytes())?;
+    Ok((head.status.is_success(), answer))
+}

@@ -1,0 +1,176 @@
+//! `ottla quorum`: shows and changes the voters of a running cluster, and works on the directories of a stopped one.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use ottla_protocol::ResponseError;
+use ottla_protocol::declared::add_raft_voter::{AddRaftVoterRequest, Listener};
+use ottla_protocol::ids::BrokerId;
+use ottla_protocol::messages::DescribeQuorumResponse;
+use ottla_protocol::messages::describe_quorum_response::PartitionData;
+use serde_json::json;
+use uuid::Uuid;
+
+use super::cluster::describe_quorum;
+use super::cluster::voters::{self, Voters};
+use super::connect::{self, CommandError, Common};
+use super::exit::Exit;
+use super::node_command::{self, ConfigArgs, NodeCommand, RunOnNode};
+use super::table::report;
+use crate::client::{Client, check};
+use crate::config::Endpoint;
+
+/// How long a new voter may take to copy the metadata.
+const ADD_LIMIT: Duration = Duration::from_secs(25);
+
+/// Subcommands of `ottla quorum`.
+#[derive(Debug, Subcommand)]
+pub(super) enum QuorumCommand {
+    /// Show the leader and the voters of the quorum, and how many voters may fail. Exits with 1 if a voter is down or
+    /// lags behind
+    Status {
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Add a running Ottla node to the voters. The key controller.quorum.voters of that node must list the node itself
+    /// and the current voters
+    Add {
+        #[command(flatten)]
+        common: Common,
+        /// The node.id of the new voter, and the address of its controller listener
+        #[arg(value_name = "ID@HOST:PORT", value_parser = node_command::voter)]
+        voter: (BrokerId, Endpoint),
+    },
+    /// Remove a voter from the quorum. The voter need not be running. If it is also a broker, stop it first, or use
+    /// `ottla cluster retire`
+    Remove {
+        #[command(flatten)]
+        common: Common,
+        /// The node.id of the voter
+        id: i32,
+    },
+    /// Make a stopped node forget its quorum, and set its copy of the metadata aside. The node keeps its partitions. It
+    /// can then start as a broker, or join another quorum of the same cluster
+    Leave(ConfigArgs),
+    /// Recover after a majority of the voters is permanently lost. The command shows how much of the metadata this
+    /// stopped node has. With --execute, it starts a new quorum from that metadata
+    Recover {
+        /// Start the new quorum. All metadata changes that this node does not have are lost
+        #[arg(long)]
+        execute: bool,
+        #[command(flatten)]
+        config: ConfigArgs,
+    },
+}
+
+/// Runs the subcommand.
+pub(super) fn run(command: &QuorumCommand, on_node: RunOnNode) -> Exit {
+    let common = match command {
+        QuorumCommand::Leave(config) => return on_node(NodeCommand::LeaveQuorum(config.clone())),
+        QuorumCommand::Recover { execute, config } => {
+            return on_node(NodeCommand::RecoverQuorum {
+                config: config.clone(),
+                execute: *execute,
+            });
+        }
+        QuorumCommand::Status { common }
+        | QuorumCommand::Add { common, .. }
+        | QuorumCommand::Remove { common, .. } => common,
+    };
+    connect::run(&common.connect, async |client| {
+        let metadata = client.metadata(Some(&[]), false).await?;
+        let described = describe_quorum(&client, &metadata).await;
+        let described = described.map_err(|error| match error.code() {
+            Some(_) => error.into(),
+            None => CommandError::Failed(format!("no controller is active: {error}")),
+        })?;
+        let mut logs = described.topics.iter().flat_map(|topic| &topic.partitions);
+        let log = logs.find(|log| log.error_code == 0);
+        let log = log.ok_or_else(|| CommandError::Failed("no controller is active".to_owned()))?;
+        match command {
+            QuorumCommand::Add { voter, .. } => add(&client, &described, voter, common.json).await,
+            QuorumCommand::Remove { id, .. } => remove(&client, log, *id, common.json).await,
+            _ => status(log, common.json),
+        }
+    })
+}
+
+fn status(log: &PartitionData, json: bool) -> Result<Exit, CommandError> {
+    let voters = Voters::of(log);
+    let (leader, ids, behind) = (voters.leader, &voters.ids, &voters.down);
+    let (survives, line) = (voters.survives(), format!("leader {leader}, {voters}"));
+    let object = json!({
+        "leader": leader,
+        "epoch": log.leader_epoch,
+        "highWatermark": log.high_watermark,
+        "voters": ids,
+        "behind": behind,
+        "survives": survives,
+    });
+    report(json, &object, &line)?;
+    Ok(match behind.is_empty() {
+        true => Exit::Success,
+        false => Exit::Failure,
+    })
+}
+
+async fn add(
+    client: &Client,
+    described: &DescribeQuorumResponse,
+    (id, endpoint): &(BrokerId, Endpoint),
+    json: bool,
+) -> Result<Exit, CommandError> {
+    let known = described
+        .nodes
+        .iter()
+        .find_map(|node| node.listeners.first());
+    let listener = Listener {
+        name: known.map_or("CONTROLLER", |it| &it.name).to_owned(),
+        host: endpoint.host.clone(),
+        port: endpoint.port,
+    };
+    let request = AddRaftVoterRequest {
+        cluster_id: None,
+        timeout_ms: ADD_LIMIT.as_millis() as i32,
+        voter_id: id.0,
+        // The request needs one, but Ottla's leader takes that of the node itself.
+        voter_directory_id: Uuid::max(),
+        listeners: vec![listener],
+        ..Default::default()
+    };
+    let response = client.to_controller(&request, 0).await?;
+    let (message, what) = (
+        response.error_message.map(Into::into),
+        format!("voter {id}"),
+    );
+    check(response.error_code, message.as_ref(), &what)?;
+    report(
+        json,
+        &json!({"voter": id.0, "result": "added"}),
+        &format!("added {what}"),
+    )?;
+    Ok(Exit::Success)
+}
+
+async fn remove(
+    client: &Client,
+    log: &PartitionData,
+    id: i32,
+    json: bool,
+) -> Result<Exit, CommandError> {
+    match voters::remove(client, log, id).await {
+        Err(error)
+            if error.code() == Some(ResponseError::VoterNotFound)
+                && !Voters::of(log).ids.contains(&id) =>
+        {
+            return Err(CommandError::Failed(format!("node {id} is not a voter")));
+        }
+        removed => removed?,
+    }
+    report(
+        json,
+        &json!({"voter": id, "result": "removed"}),
+        &format!("removed voter {id}"),
+    )?;
+    Ok(Exit::Success)
+}

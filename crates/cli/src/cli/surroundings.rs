@@ -1,0 +1,90 @@
+//! Where a command gets its input and leaves its output: the process, or the console that runs it inside a broker.
+
+use std::cell::RefCell;
+use std::io::{self, IsTerminal, Read, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::client::ClientConfig;
+use crate::client::schema_decoder::SchemaSource;
+use crate::shutdown::Shutdown;
+
+/// What a command would otherwise take from its process.
+pub struct Invocation {
+    pub client: ClientConfig,
+    pub schemas: Option<Arc<dyn SchemaSource>>,
+    pub input: Vec<u8>,
+    pub output: Box<dyn Write>,
+    /// How long the command may take.
+    pub limit: Duration,
+    /// Ends the command at once.
+    pub stop: Shutdown,
+}
+
+/// What a command has printed for people.
+#[derive(Debug, Default)]
+pub struct Printed {
+    pub rows: Vec<Vec<String>>,
+    pub notices: Vec<String>,
+    /// Why records are missing from its output.
+    pub gap: Option<String>,
+}
+
+thread_local! {
+    /// Set while this thread runs a command for the console.
+    static CONSOLE: RefCell<Option<(Invocation, Printed)>> = const { RefCell::new(None) };
+}
+
+/// Run `command` for the console, and return what it has printed for people.
+pub(super) fn in_console(invocation: Invocation, command: impl FnOnce()) -> Printed {
+    /// The thread outlives a panic, and must not keep a download open then.
+    struct Leave;
+    impl Drop for Leave {
+        fn drop(&mut self) {
+            CONSOLE.set(None);
+        }
+    }
+    let _leave = Leave;
+    CONSOLE.set(Some((invocation, Printed::default())));
+    command();
+    CONSOLE
+        .take()
+        .map(|(_, printed)| printed)
+        .unwrap_or_default()
+}
+
+/// `None` if the command runs as a process.
+pub(super) fn console<T>(visit: impl FnOnce(&mut Invocation, &mut Printed) -> T) -> Option<T> {
+    CONSOLE.with_borrow_mut(|it| {
+        it.as_mut()
+            .map(|(invocation, printed)| visit(invocation, printed))
+    })
+}
+
+pub(super) fn is_process() -> bool {
+    console(|_, _| ()).is_none()
+}
+
+pub(super) fn is_terminal(stream: &impl IsTerminal) -> bool {
+    is_process() && stream.is_terminal()
+}
+
+pub(super) fn input() -> Box<dyn Read + Send> {
+    match console(|it, _| std::mem::take(&mut it.input)) {
+        Some(input) => Box::new(io::Cursor::new(input)),
+        None => Box::new(io::stdin()),
+    }
+}
+
+/// Standard output. The console hands it out once.
+pub(super) fn output() -> Box<dyn Write> {
+    let of_console = console(|it, _| std::mem::replace(&mut it.output, Box::new(io::sink())));
+    of_console.unwrap_or_else(|| Box::new(io::stdout().lock()))
+}
+
+/// A line on standard error about what to type next. The console has buttons instead.
+pub(super) fn hint(text: &str) {
+    if is_process() {
+        eprintln!("{text}");
+    }
+}

@@ -1,0 +1,28 @@
+//! The command line of `ottla`, and all commands that need no server.
+//!
+//! This crate is a part of `ottla-broker`, and other programs use it through that crate. What is public only for the
+//! other parts is hidden from this documentation, and can change in any release.
+//!
+//! `cli.rs` lists the commands, and each has a file of its name under `cli`.
+//!
+//! # Where to look
+//!
+//! | Question | File |
+//! |---|---|
+//! | Which commands does `ottla-broker` run? | `cli/node_command.rs` |
+//! | What understands the command lines of other tools? | `cli/habits.rs`; `cli/stand_in.rs` acts as Kafka's tools in the drop-in image |
+//! | Where do the commands of `ottla cluster` put a replica? | `cli/cluster/planner.rs`; `reassignment.rs` beside it carries the plan out |
+//! | When may a voter be retired? | `Voters::without` in `cli/cluster/voters.rs` |
+
+#[doc(hidden)]
+pub mod cli;
+
+use ottla_client::client;
+use ottla_config::config;
+use ottla_coordinator::coordinator;
+use ottla_metadata::{cluster_health, metadata};
+use ottla_partition::partition;
+use ottla_replication::mirror;
+use ottla_runtime::{clock, computation, expression, shutdown};
+use ottla_security::security;
+use ottla_telemetry::{telemetry, version};
