@@ -8,8 +8,8 @@ use ottla_protocol::declared::ottla_usage::{OttlaUsageRequest, UsageRow};
 use ottla_protocol::messages::MetadataRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_tests::client::{Client, produce_request, topic_name};
+use ottla_tests::node::{Node, eventually};
 use ottla_tests::port::Port;
-use ottla_tests::quorum::{Node, eventually};
 use ottla_tests::{TestBroker, records};
 use serde_json::Value;
 

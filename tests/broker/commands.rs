@@ -7,7 +7,7 @@ use std::process::Command;
 
 use ottla_protocol::record::stored::split_stored;
 use ottla_tests::TestBroker;
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 use ottla_tests::records;
 use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
 use tempfile::TempDir;

@@ -19,7 +19,7 @@ use ottla_protocol::record::batch::HEADER_LEN;
 use ottla_protocol::record::{BatchHeader, RecordReader};
 use ottla_tests::TestBroker;
 use ottla_tests::client::{Client, topic_name};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::records;
 
 const TOPIC: &str = "compacted";
@@ -163,11 +163,11 @@ async fn changed_topic_configs_take_effect_immediately() {
 #[tokio::test]
 async fn no_record_is_lost_if_the_broker_is_killed_during_compaction() {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
     let backoff = ["log.cleaner.backoff.ms=1"];
     let mut table = Table::new();
     for round in 0..5 {
-        let mut broker = BrokerProcess::start_with(program, dir.path(), &backoff);
+        let mut broker = Node::on(program, dir.path()).with(&backoff).started();
         let mut client = Client::connect(broker.addr()).await;
         match round {
             0 => drop(client.create_topic(TOPIC, 1, CONFIGS).await),
@@ -176,7 +176,7 @@ async fn no_record_is_lost_if_the_broker_is_killed_during_compaction() {
         write(&mut client, &mut table, 25 * round, 25).await;
         broker.kill();
     }
-    let broker = BrokerProcess::start_with(program, dir.path(), &backoff);
+    let broker = Node::on(program, dir.path()).with(&backoff).started();
     let mut client = Client::connect(broker.addr()).await;
     cleaned_up_to(dir.path(), 100 * 50).await;
     let (found, count) = read(&mut client).await;

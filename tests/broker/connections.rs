@@ -1,6 +1,5 @@
 //! Many clients, slow clients and too many clients must not affect others.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -9,7 +8,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 };
 use ottla_protocol::messages::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
 use ottla_tests::client::Client;
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::{TestBroker, records};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -84,8 +83,8 @@ async fn a_client_beyond_max_connections_waits_until_another_disconnects() {
 #[tokio::test]
 async fn without_file_descriptors_only_new_connections_are_closed() {
     let dir = tempfile::tempdir().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
-    let broker = BrokerProcess::start_limited(program, dir.path(), 100);
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
+    let broker = Node::on(program, dir.path()).with_open_files(100).started();
     let mut old = Client::connect(broker.addr()).await;
     let mut open = Vec::new();
     loop {

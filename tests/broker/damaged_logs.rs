@@ -9,7 +9,7 @@ use std::process::Command;
 
 use ottla_protocol::ResponseError;
 use ottla_tests::client::Client;
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 use ottla_tests::records;
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");

@@ -9,7 +9,7 @@ use ottla_protocol::messages::delete_records_request::{
 };
 use ottla_protocol::messages::{BrokerId, CreateTopicsRequest, DeleteRecordsRequest};
 use ottla_tests::client::{Client, topic_name};
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 

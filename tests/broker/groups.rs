@@ -1,7 +1,6 @@
 //! Classic groups: members join, leave and time out, static members return, and committed offsets survive a kill. Also
 //! the topic regular expressions of consumer groups.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -11,7 +10,7 @@ use ottla_protocol::messages::{
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
 use ottla_tests::groups::{GroupMember, committed};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -103,8 +102,8 @@ async fn a_static_member_rejoins_without_a_rebalance() {
 #[tokio::test]
 async fn groups_and_commits_survive_sigkill() {
     let dir = TempDir::new().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
-    let mut broker = BrokerProcess::start(program, dir.path());
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
+    let mut broker = Node::on(program, dir.path()).started();
     let mut client = Client::connect(broker.addr()).await;
     client.create_topic("t", 3, &[]).await;
     let connection = Client::connect(broker.addr()).await;
@@ -117,7 +116,7 @@ async fn groups_and_commits_survive_sigkill() {
             assert_eq!(member.commit(round, offset).await, 0);
         }
         broker.kill();
-        broker = BrokerProcess::start(program, dir.path());
+        broker = Node::on(program, dir.path()).started();
         let mut client = Client::connect(broker.addr()).await;
         for partition in 0..3 {
             let expected = if partition <= round { 19 } else { -1 };

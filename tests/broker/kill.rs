@@ -1,10 +1,8 @@
 //! SIGKILL while producing: afterwards every acknowledged record is there, once and in order.
 
-use std::path::Path;
-
 use ottla_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use ottla_tests::client::{Client, produce_request};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::records;
 use tempfile::TempDir;
 
@@ -16,11 +14,11 @@ const IN_FLIGHT: usize = 5;
 #[tokio::test]
 async fn acknowledged_records_survive_sigkill() {
     let dir = TempDir::new().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
     let mut acknowledged: Vec<(i64, String)> = Vec::new();
     let mut known_ids = Vec::new();
     for round in 0..ROUNDS {
-        let mut broker = BrokerProcess::start(program, dir.path());
+        let mut broker = Node::on(program, dir.path()).started();
         let mut client = Client::connect(broker.addr()).await;
         if round == 0 {
             client
@@ -37,7 +35,7 @@ async fn acknowledged_records_survive_sigkill() {
         ROUNDS,
         "producer ids are unique: {known_ids:?}"
     );
-    let broker = BrokerProcess::start(program, dir.path());
+    let broker = Node::on(program, dir.path()).started();
     verify(&mut Client::connect(broker.addr()).await, &acknowledged).await;
     assert!(acknowledged.len() > ROUNDS * BATCHES_PER_ROUND / 2);
 }
@@ -45,7 +43,7 @@ async fn acknowledged_records_survive_sigkill() {
 /// Produces with several requests in flight, and kills the broker before all responses have arrived.
 async fn produce_until_killed(
     client: &mut Client,
-    broker: &mut BrokerProcess,
+    broker: &mut Node,
     round: usize,
     acknowledged: &mut Vec<(i64, String)>,
 ) -> i64 {

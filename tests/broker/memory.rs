@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
-use std::path::Path;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
@@ -16,8 +15,7 @@ use ottla_protocol::messages::{
 use ottla_protocol::record::builder::BatchBuilder;
 use ottla_tests::client::{Client, fetch_request, produce_request, topic_name};
 use ottla_tests::groups::GroupMember;
-use ottla_tests::process::BrokerProcess;
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 use ottla_tests::records::Codec;
 use ottla_tests::{TestBroker, records};
 
@@ -169,7 +167,9 @@ async fn no_search_or_read_uses_up_the_descriptors() {
     }
     broker.stop().await;
 
-    let limited = BrokerProcess::start_limited(Path::new(OTTLA), broker.data_dir(), 160);
+    let limited = Node::on(OTTLA, broker.data_dir())
+        .with_open_files(160)
+        .started();
     let mut client = Client::connect(limited.addr()).await;
     for partition in 0..PARTITIONS {
         let late = first + 10 * (SEGMENTS - 2);
@@ -217,7 +217,7 @@ async fn a_log_with_more_segments_than_descriptors_is_compacted() {
     broker.stop().await;
 
     let dir = broker.data_dir();
-    let limited = BrokerProcess::start_limited(Path::new(OTTLA), dir, 160);
+    let limited = Node::on(OTTLA, dir).with_open_files(160).started();
     let mut client = Client::connect(limited.addr()).await;
     (client.create_topic("t", 1, &[("segment.ms", "1")])).await;
     for offset in 0..SEGMENTS {
@@ -244,7 +244,7 @@ async fn write_with_few_descriptors(partitions: i32, segments: i64) {
     let first = records::now_ms() - 100_000;
     let dir = tempfile::tempdir().unwrap();
     for (life, acks) in [(0, 1), (1, -1)] {
-        let mut broker = BrokerProcess::start_limited(Path::new(OTTLA), dir.path(), 160);
+        let mut broker = Node::on(OTTLA, dir.path()).with_open_files(160).started();
         let mut client = Client::connect(broker.addr()).await;
         if life == 0 {
             (client.create_topic("t", partitions, &[("segment.ms", "1")])).await;

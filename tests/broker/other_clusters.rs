@@ -5,7 +5,7 @@
 use ottla_broker::client::{Client, ClientConfig};
 use ottla_broker::config::Endpoint;
 use ottla_tests::TestBroker;
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 

@@ -11,7 +11,7 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use ottla_tests::quorum::{Node, eventually, segments, voter_list};
+use ottla_tests::node::{Node, eventually, segments, voter_list};
 use serde_json::Value;
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");

@@ -1,6 +1,5 @@
 //! Retention and DeleteRecords: deleted records are no longer visible, even after a kill.
 
-use std::path::Path;
 use std::time::Duration;
 
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -15,7 +14,7 @@ use ottla_protocol::messages::{
 };
 use ottla_tests::TestBroker;
 use ottla_tests::client::{Client, fetch_request, topic_name};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::records;
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -303,9 +302,9 @@ async fn a_waiting_fetch_returns_an_error_if_its_records_are_deleted() {
 #[tokio::test]
 async fn deleted_records_do_not_reappear_after_sigkill() {
     let dir = TempDir::new().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
     for round in 0..5 {
-        let mut broker = BrokerProcess::start(program, dir.path());
+        let mut broker = Node::on(program, dir.path()).started();
         let mut client = Client::connect(broker.addr()).await;
         if round == 0 {
             client
@@ -328,7 +327,7 @@ async fn deleted_records_do_not_reappear_after_sigkill() {
         );
         broker.kill();
     }
-    let broker = BrokerProcess::start(program, dir.path());
+    let broker = Node::on(program, dir.path()).started();
     let mut client = Client::connect(broker.addr()).await;
     assert_eq!(client.list_offset("t", 0, EARLIEST).await.offset, 150);
     let data = client.fetch("t", 0, 150, 1 << 20).await;

@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use ottla_protocol::testing::{is_default_run, seeds};
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 
 use Disk::{Absent, Empty, Intact, Older};
 

@@ -6,7 +6,6 @@
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -17,7 +16,7 @@ use ottla_protocol::messages::delete_records_request::{
 };
 use ottla_protocol::testing::{Random, rounds, seed};
 use ottla_tests::client::{Client, topic_name};
-use ottla_tests::process::{BrokerProcess, start_and_kill};
+use ottla_tests::node::Node;
 use ottla_tests::records;
 use tempfile::TempDir;
 use tokio::sync::{Notify, watch};
@@ -122,14 +121,17 @@ impl Soak {
         }
     }
 
-    fn start(&mut self) -> BrokerProcess {
-        let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
+    fn start(&mut self) -> Node {
+        let program = env!("CARGO_BIN_EXE_ottla-under-test");
+        let mut node = Node::on(program, self.dir.path()).with(&PROPERTIES);
         while self.random.below(5) == 0 {
             let after = Duration::from_millis(self.random.below(150));
-            start_and_kill(program, self.dir.path(), &PROPERTIES, after);
+            node.start();
+            std::thread::sleep(after);
+            node.kill();
             self.killed_at_start += 1;
         }
-        BrokerProcess::start_with(program, self.dir.path(), &PROPERTIES)
+        node.started()
     }
 
     /// Starts the broker, checks the logs, produces, and kills the broker with requests in flight.

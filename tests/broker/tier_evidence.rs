@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use ottla_tests::quorum::{Node, eventually, segments, voter_list};
+use ottla_tests::node::{Node, eventually, segments, voter_list};
 use serde_json::Value;
 use tempfile::TempDir;
 

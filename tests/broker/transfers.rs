@@ -17,7 +17,7 @@ use ottla_protocol::messages::offset_fetch_request::{
 use ottla_protocol::messages::{FetchRequest, FindCoordinatorRequest, OffsetFetchRequest};
 use ottla_protocol::testing::{Random, rounds, seed};
 use ottla_tests::client::{Client, fetch_request};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::records;
 use ottla_tests::transactions::TransactionalProducer;
 use ottla_tests::transfers::producer::{group, name, version};
@@ -135,7 +135,7 @@ fn hear(output: ChildStdout, tell: watch::Sender<Heard>, shared: &Shared) {
 /// The broker, the producers, and the expected result.
 struct Lab {
     dir: TempDir,
-    broker: BrokerProcess,
+    broker: Node,
     producers: Vec<Producer>,
     begun: u64,
     shared: Arc<Shared>,
@@ -146,7 +146,7 @@ struct Lab {
 impl Lab {
     async fn start() -> Self {
         let dir = TempDir::new().expect("a directory");
-        let broker = BrokerProcess::start(program(), &dir.path().join("data"));
+        let broker = Node::on(program(), &dir.path().join("data")).started();
         let mut client = Client::connect(broker.addr()).await;
         for account in ACCOUNTS {
             client.create_topic(account, 1, &[]).await;
@@ -184,7 +184,7 @@ impl Lab {
 
     fn kill_broker(&mut self) {
         self.broker.kill();
-        self.broker = BrokerProcess::start(program(), &self.dir.path().join("data"));
+        self.broker = Node::on(program(), &self.dir.path().join("data")).started();
         self.tell_address();
     }
 
@@ -264,8 +264,8 @@ impl Lab {
     }
 }
 
-fn program() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_ottla-under-test"))
+fn program() -> &'static str {
+    env!("CARGO_BIN_EXE_ottla-under-test")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,7 +2,6 @@
 //! (`ottla.topic.trash.retention.ms`).
 
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
 
 use ottla_protocol::ids::TopicId;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
@@ -12,7 +11,7 @@ use ottla_protocol::messages::{CreateTopicsRequest, MetadataRequest};
 use ottla_tests::TestBroker;
 use ottla_tests::client::{Client, topic_name};
 use ottla_tests::groups::{GroupMember, committed};
-use ottla_tests::process::BrokerProcess;
+use ottla_tests::node::Node;
 use ottla_tests::records;
 use ottla_tests::transactions::{TransactionalProducer, Version, committed_values};
 use tempfile::TempDir;
@@ -238,9 +237,9 @@ async fn a_transaction_that_ends_while_its_topic_is_deleted_ends_in_the_topic_as
 #[tokio::test]
 async fn topics_survive_sigkill_at_any_point() {
     let dir = TempDir::new().unwrap();
-    let program = Path::new(env!("CARGO_BIN_EXE_ottla-under-test"));
+    let program = env!("CARGO_BIN_EXE_ottla-under-test");
     let property = format!("{}={}", HOUR.0, HOUR.1);
-    let start = || BrokerProcess::start_with(program, dir.path(), &[&property]);
+    let start = || Node::on(program, dir.path()).with(&[&property]).started();
     let mut broker = start();
     let mut client = Client::connect(broker.addr()).await;
     let id = client.create_topic("t", 5, &[]).await;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
 const ACL_AUTHORIZER: &str = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer";

@@ -2,9 +2,8 @@
 
 pub mod client;
 pub mod groups;
+pub mod node;
 pub mod port;
-pub mod process;
-pub mod quorum;
 pub mod records;
 pub mod transactions;
 pub mod transfers;

@@ -106,6 +106,31 @@ fn a_scrub_mends_three_replicas_that_are_damaged_in_different_places() {
     }
 }
 
+/// A start takes the time of the scrubber's checkpoint for the end of the last pass.
+#[test]
+fn damage_between_two_passes_does_not_postpone_the_next_one() {
+    let mut node = Node::new(OTTLA, 1).started();
+    node.ask("produce t", "one\n").unwrap();
+    node.stop();
+    let checkpoint = node.data_dir().join(ottla_storage::own_files::SCRUB);
+    let last_pass = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_700_000_000);
+    fs::write(&checkpoint, "0\n0\n").unwrap();
+    fs::File::open(&checkpoint)
+        .unwrap()
+        .set_modified(last_pass)
+        .unwrap();
+    let node = node.started();
+    fs::write(segment_path(&node, 0), []).unwrap();
+    eventually(|| {
+        drop(node.ask("consume t --timeout-ms 500", ""));
+        let text = fs::read_to_string(&checkpoint).unwrap();
+        let has_kept_its_time = checkpoint.metadata().unwrap().modified().unwrap() == last_pass;
+        (text.contains("\nt 0 ") && has_kept_its_time)
+            .then_some(())
+            .ok_or(text)
+    });
+}
+
 #[test]
 fn a_new_replica_makes_its_leader_find_a_corrupt_batch() {
     let (mut nodes, lines) = filled();

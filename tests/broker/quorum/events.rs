@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 use serde_json::Value;
 
 use super::{OTTLA, cluster, create, has_voters, healthy, start, write};
@@ -80,7 +80,7 @@ fn a_change_names_its_client_and_outlives_the_controller_that_made_it() {
 }
 
 #[test]
-fn a_broker_has_the_events_of_a_node_that_is_only_a_controller() {
+fn a_broker_has_the_events_and_the_version_of_a_node_that_is_only_a_controller() {
     let mut nodes = Node::voters(OTTLA, 1);
     nodes[0].only_controller();
     let mut broker = Node::new(OTTLA, 2);
@@ -98,6 +98,14 @@ fn a_broker_has_the_events_of_a_node_that_is_only_a_controller() {
             it["action"] == "topic created" && it["node"] == 1 && it["clientId"] == "ottla"
         });
         is_there.then_some(()).ok_or(printed)
+    });
+    eventually(|| {
+        let printed = nodes[1].ask("cluster status --json", "")?;
+        let status: Value = serde_json::from_str(&printed).unwrap();
+        let versions = ["brokers", "controllers"].map(|role| status[role][0]["version"].as_str());
+        (versions == [Some(env!("CARGO_PKG_VERSION")); 2])
+            .then_some(())
+            .ok_or(printed)
     });
 }
 

@@ -4,7 +4,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::{fs, io, thread};
 
-use ottla_tests::quorum::{Node, eventually};
+use ottla_tests::node::{Node, eventually};
 
 use super::{OTTLA, cluster, create, has, has_voters, healthy, lists, start, write};
 

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use ottla_tests::quorum::{Node, eventually, voter_list};
+use ottla_tests::node::{Node, eventually, voter_list};
 use serde_json::Value;
 
 use super::{OTTLA, create, has, has_voters, healthy, start, write};

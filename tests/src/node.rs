@@ -1,16 +1,17 @@
-//! Voters in processes of their own, which tests start in any order, pause and kill.
+//! Nodes in processes of their own, which tests start in any order, pause and kill.
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use ottla_storage::platform::PORTABLE_VARIABLE;
 use tempfile::TempDir;
 
 use crate::port::Port;
-use crate::process::Owned;
 
 /// How often a condition is tried, with a pause of 50 ms.
 const ATTEMPTS: u32 = 2400;
@@ -42,8 +43,10 @@ pub struct Node {
     program: PathBuf,
     settings: Vec<String>,
     home: TempDir,
-    child: Option<Owned>,
-    _ports: [Port; 3],
+    data_dir: PathBuf,
+    open_files: Option<u32>,
+    child: Option<Child>,
+    ports: [Port; 3],
 }
 
 impl Node {
@@ -52,10 +55,11 @@ impl Node {
         let ports = [(); 3].map(|()| Port::reserve());
         let [address, controller, http] = ports.each_ref().map(|port| port.address.to_string());
         let home = TempDir::new().expect("a temporary directory");
+        let data_dir = home.path().join("data");
         let settings = vec![
             format!("node.id={id}"),
             format!("listeners=PLAINTEXT://{address},CONTROLLER://{controller}"),
-            format!("log.dirs={}", home.path().join("data").display()),
+            format!("log.dirs={}", data_dir.display()),
             format!("ottla.http.listener={http}"),
             "controller.listener.names=CONTROLLER".to_owned(),
             "broker.heartbeat.interval.ms=200".to_owned(),
@@ -70,9 +74,47 @@ impl Node {
             program: program.into(),
             settings,
             home,
+            data_dir,
+            open_files: None,
             child: None,
-            _ports: ports,
+            ports,
         }
+    }
+
+    /// A single node with the default settings and this data directory. It is not started yet.
+    pub fn on(program: &str, data_dir: &Path) -> Self {
+        let mut node = Self::new(program, 1);
+        node.data_dir = data_dir.to_owned();
+        node.settings = vec![
+            format!("listeners=PLAINTEXT://{}", node.address),
+            format!("log.dirs={}", data_dir.display()),
+            format!("ottla.http.listener={}", node.http),
+        ];
+        node
+    }
+
+    /// The node with further settings of the form `key=value`.
+    pub fn with(mut self, settings: &[&str]) -> Self {
+        settings.iter().for_each(|setting| self.set(setting));
+        self
+    }
+
+    /// The node with a limit for file descriptors.
+    pub fn with_open_files(mut self, limit: u32) -> Self {
+        self.open_files = Some(limit);
+        self
+    }
+
+    /// Start the node, and wait for the log line at the end of its startup.
+    pub fn started(mut self) -> Self {
+        self.start();
+        self.says("kafka=");
+        self
+    }
+
+    /// The address for clients.
+    pub fn addr(&self) -> SocketAddr {
+        self.ports[0].address
     }
 
     /// Nodes with both roles and the ids from 1 on, which list each other as voters. They are not started yet.
@@ -108,7 +150,7 @@ impl Node {
 
     /// The data directory.
     pub fn data_dir(&self) -> PathBuf {
-        self.home.path().join("data")
+        self.data_dir.clone()
     }
 
     /// The directory of the metadata log.
@@ -122,12 +164,12 @@ impl Node {
         let log = File::create(self.log_file()).expect("a log file");
         let mut command = self.command(&["serve"]);
         command.args(self.overrides()).stderr(log);
-        self.child = Some(Owned::spawn(&mut command));
+        self.child = Some(command.spawn().expect("the process starts"));
     }
 
     /// Send a signal such as `STOP`.
     pub fn signal(&self, name: &str) {
-        let pid = self.child.as_ref().expect("a running node").0.id();
+        let pid = self.child.as_ref().expect("a running node").id();
         let script = format!("kill -{name} {pid}");
         let sent = Command::new("/bin/sh").args(["-c", &script]).status();
         assert!(sent.is_ok_and(|status| status.success()));
@@ -137,7 +179,7 @@ impl Node {
     pub fn ended(&mut self) -> Option<i32> {
         let child = self.child.as_mut().expect("a running node");
         let status = eventually(|| {
-            let status = child.0.try_wait().expect("a child");
+            let status = child.try_wait().expect("a child");
             status.ok_or_else(|| "the node goes on".to_owned())
         });
         self.child = None;
@@ -150,10 +192,11 @@ impl Node {
         assert_eq!(self.ended(), Some(0));
     }
 
-    /// kill -9.
+    /// kill -9, if the node runs. Returns when it has ended.
     pub fn kill(&mut self) {
-        self.signal("KILL");
-        self.ended();
+        if let Some(mut child) = self.child.take() {
+            drop((child.kill(), child.wait()));
+        }
     }
 
     /// What the node has logged since its last start.
@@ -198,9 +241,15 @@ impl Node {
 
     fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
+        if let Some(limit) = self.open_files {
+            let script = format!("ulimit -n {limit} && exec \"$0\" \"$@\"");
+            command = Command::new("/bin/sh");
+            command.args(["-c", &script]).arg(&self.program);
+        }
         command
             .args(words)
             .env_clear()
+            .envs(std::env::var_os(PORTABLE_VARIABLE).map(|value| (PORTABLE_VARIABLE, value)))
             .current_dir(self.home.path());
         command.stdin(Stdio::null()).stdout(Stdio::null());
         command
@@ -217,7 +266,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        self.child = None;
+        self.kill();
         if std::thread::panicking() {
             eprintln!("--- node {}\n{}", self.id, self.log());
         }
