@@ -1,7 +1,5 @@
-# A tag such as v0.1.0 becomes a release. Started by hand, the workflow builds and tests the same, and publishes nothing.
-#
-# The images are pushed if the repository has the variable IMAGE, such as HOST/OWNER/ottla. The login is that of the
-# workflow, unless the secrets IMAGE_USER and IMAGE_PASSWORD are set.
+# A tag vVERSION becomes a release. Started by hand, the workflow builds and tests the same, and publishes nothing.
+# The release waits only for the job `files`. The other jobs add to it, and each can fail or be run again alone.
 name: release
 
 on:
@@ -18,62 +16,131 @@ defaults:
 
 env:
   CARGO_INCREMENTAL: "0"
-  OTTLA_GIT_REV: ${{ github.sha }}
+  GH_REPO: ${{ github.repository }}
+  # The name of an image must be in lower case, so the steps convert this.
+  IMAGE: ${{ vars.IMAGE || format('ghcr.io/{0}', github.repository) }}
 
 jobs:
   files:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 240
     container: rust:1.95-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: apt-get update && apt-get install --yes --no-install-recommends default-jdk-headless maven npm
+      - run: >-
+          apt-get update && apt-get install --yes --no-install-recommends
+          default-jdk-headless maven npm python3-venv unzip
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - run: cargo install --locked --debug cargo-deb@3.8.0
-      - run: deploy/release
+      - run: IMAGE=${IMAGE,,} deploy/release
+      - run: deploy/try-release
       - uses: actions/upload-artifact@v4
         with:
           name: files
           path: target/dist
           if-no-files-found: error
 
-  arm64:
+  publish:
+    if: github.event_name == 'push'
+    needs: files
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    container:
-      image: rust:1.95-bookworm
-      # For the namespace in which qemu runs the tests.
-      options: --privileged
+    timeout-minutes: 20
+    permissions:
+      contents: write
     steps:
       - uses: actions/checkout@v4
-      - run: apt-get update && apt-get install --yes --no-install-recommends default-jdk-headless maven npm
-      - run: git config --global --add safe.directory "$PWD"
-      - run: rustup target add aarch64-unknown-linux-musl
-      - run: .ci/arm64
+      - uses: actions/download-artifact@v4
+        with:
+          name: files
+          path: target/dist
+      - name: Publish the files, with the first section of the changelog
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          awk '/^## / { section++; next } section == 1' CHANGELOG.md |
+            sed -E "s|\]\(([^:)]*)\)|]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/\1)|g" >"$RUNNER_TEMP/notes.md"
+          gh release create "$GITHUB_REF_NAME" --verify-tag --title "Ottla ${GITHUB_REF_NAME#v}" \
+            --notes-file "$RUNNER_TEMP/notes.md" target/dist/*
 
-  image:
+  images:
+    needs: files
     strategy:
+      fail-fast: false
       matrix:
         include:
           - {arch: amd64, runner: ubuntu-24.04}
           - {arch: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 20
     env:
-      NAME: ottla:${{ matrix.arch }}
-      DROP_IN: ottla-drop-in:${{ matrix.arch }}
       ARCH: ${{ matrix.arch }}
     steps:
       - uses: actions/checkout@v4
-      - run: docker build --build-arg OTTLA_GIT_REV --file deploy/docker/Dockerfile --tag "$NAME" .
-      - name: Write a record and read it
+      - uses: actions/download-artifact@v4
+        with:
+          name: files
+          path: target/dist
+      - run: >-
+          deploy/docker/build target/dist/ottla-*-"$(uname -m)"-linux.tar.gz
+          --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GH_REPO"
+      - run: docker save --output "image-$ARCH.tar" ottla ottla-drop-in
+      - uses: actions/upload-artifact@v4
+        with:
+          name: image-${{ matrix.arch }}
+          path: image-${{ matrix.arch }}.tar
+          if-no-files-found: error
+
+  # It publishes the images of those architectures that have passed.
+  publish-images:
+    if: ${{ !cancelled() && needs.publish.result == 'success' }}
+    needs: [publish, images]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: image-*
+          merge-multiple: true
+      - name: Push the images
+        env:
+          IMAGE_USER: ${{ secrets.IMAGE_USER || github.actor }}
+          IMAGE_PASSWORD: ${{ secrets.IMAGE_PASSWORD || github.token }}
         run: |
-          docker run --detach --name ottla "$NAME"
-          timeout 60 sh -c 'until docker exec ottla /ottla healthcheck; do sleep 1; done'
-          echo hello | docker exec --interactive ottla /ottla produce greetings
-          test "$(timeout 60 docker exec ottla /ottla consume greetings)" = hello
-      - run: docker build --build-arg OTTLA_GIT_REV --file deploy/docker/Dockerfile --target drop-in --tag "$DROP_IN" .
+          docker login "${IMAGE%%/*}" --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_PASSWORD"
+          version=${GITHUB_REF_NAME#v}
+          for kind in "" -drop-in; do
+            name=${IMAGE,,}$kind pushed=()
+            for file in image-*.tar; do
+              pushed+=("$name:$version-$(basename "${file#image-}" .tar)")
+              docker load --input "$file"
+              docker tag "ottla$kind:$version" "${pushed[-1]}"
+              docker push "${pushed[-1]}"
+            done
+            docker buildx imagetools create --tag "$name:$version" --tag "$name:latest" "${pushed[@]}"
+          done
+      - name: Attach them for `docker load`
+        if: ${{ !cancelled() }}
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          sha256sum image-*.tar >SHA256SUMS-images
+          gh release upload --clobber "$GITHUB_REF_NAME" image-*.tar SHA256SUMS-images
+
+  # This builds both images from the source, as users can.
+  testcontainers:
+    needs: files
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with:
+          name: files
+          path: target/dist
       - uses: actions/setup-go@v5
         with:
           go-version: "1.26"
@@ -84,62 +151,71 @@ jobs:
       - uses: actions/setup-dotnet@v4
         with:
           dotnet-version: "8.0"
-      - name: Start the drop-in image with the modules of Testcontainers
-        run: |
-          sudo apt-get update && sudo apt-get install --yes --no-install-recommends kcat maven
-          docker cp ottla:/ottla "$RUNNER_TEMP/ottla"
-          compat-tests/run --strict --binary "$RUNNER_TEMP/ottla" testcontainers testcontainers-dotnet
-      - run: docker save --output "image-$ARCH.tar" "$NAME" "$DROP_IN"
-      - uses: actions/upload-artifact@v4
-        with:
-          name: image-${{ matrix.arch }}
-          path: image-${{ matrix.arch }}.tar
-          if-no-files-found: error
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends kcat maven
+      - run: docker build --file deploy/docker/Dockerfile .
+      - run: tar --extract --file target/dist/ottla-*-x86_64-linux.tar.gz --directory "$RUNNER_TEMP" --strip-components=1
+      - run: compat-tests/run --strict --binary "$RUNNER_TEMP/ottla" testcontainers testcontainers-dotnet
 
-  # A release has no files for macOS, so it does not wait for this job.
   macos:
     runs-on: macos-15
-    timeout-minutes: 90
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install 1.95 --profile minimal --no-self-update
       # Without CI, tests that need Linux say that they are skipped, and do not fail.
-      - run: ulimit -n 10240 && CI=false cargo +1.95 test --workspace --locked --no-fail-fast
+      - run: ulimit -n 10240 && CI=false cargo test --workspace --locked --no-fail-fast
+      - name: Make the archive
+        run: |
+          cargo build --release --locked
+          name=ottla-$(target/release/ottla --version | cut -d' ' -f2)-aarch64-macos
+          mkdir "$name"
+          cp target/release/ottla LICENSE README.md CHANGELOG.md "$name"
+          deploy/notices >"$name/THIRD-PARTY-NOTICES"
+          tar -czf "$name.tar.gz" "$name"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: ottla-*-macos.tar.gz
+          if-no-files-found: error
 
-  publish:
-    if: github.event_name == 'push'
-    needs: [files, arm64, image]
+  publish-macos:
+    needs: [publish, macos]
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 10
     permissions:
       contents: write
-      packages: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: macos
+      - env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          sha256sum ottla-*.tar.gz >SHA256SUMS-macos
+          gh release upload --clobber "$GITHUB_REF_NAME" ottla-*.tar.gz SHA256SUMS-macos
+
+  # Each of these does nothing until the repository has its secrets.
+  upload:
+    needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        registry: [crates, python, node, java]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
-          path: built
-      - name: Push the images
-        if: vars.IMAGE != ''
+          name: files
+          path: target/dist
+      - run: deploy/upload ${{ matrix.registry }}
         env:
-          IMAGE: ${{ vars.IMAGE }}
-          IMAGE_USER: ${{ secrets.IMAGE_USER || github.actor }}
-          IMAGE_PASSWORD: ${{ secrets.IMAGE_PASSWORD || github.token }}
-        run: |
-          docker login "${IMAGE%%/*}" --username "$IMAGE_USER" --password-stdin <<<"$IMAGE_PASSWORD"
-          for kind in "" -drop-in; do
-            name=$IMAGE$kind:${GITHUB_REF_NAME#v}
-            for arch in amd64 arm64; do
-              docker load --input "built/image-$arch/image-$arch.tar"
-              docker tag "ottla$kind:$arch" "$name-$arch"
-              docker push "$name-$arch"
-            done
-            docker buildx imagetools create --tag "$name" "$name-amd64" "$name-arm64"
-          done
-      - name: Publish the files
-        env:
-          GH_TOKEN: ${{ github.token }}
-        run: |
-          mv built/image-*/*.tar built/files
-          (cd built/files && sha256sum image-*.tar >>SHA256SUMS)
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file CHANGELOG.md built/files/*
+          CARGO_REGISTRY_TOKEN: ${{ matrix.registry == 'crates' && secrets.CARGO_REGISTRY_TOKEN || '' }}
+          PYPI_TOKEN: ${{ matrix.registry == 'python' && secrets.PYPI_TOKEN || '' }}
+          NPM_TOKEN: ${{ matrix.registry == 'node' && secrets.NPM_TOKEN || '' }}
+          MAVEN_URL: ${{ secrets.MAVEN_URL }}
+          MAVEN_USER: ${{ secrets.MAVEN_USER }}
+          MAVEN_PASSWORD: ${{ matrix.registry == 'java' && secrets.MAVEN_PASSWORD || '' }}

@@ -5,23 +5,27 @@ import os
 import re
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 
 from harness import tools
 from harness.broker import Ottla
 from harness.context import Context
+from harness.engines.docker import Docker
+from harness.engines.packages import HELM_VERSION
 from harness.kcat import kcat
+from harness.release import VERSION
 from harness.suite import Skip, Suite
 
 SUITE = Suite("installation", "crates, Compose, Kubernetes")
-PACKAGES = Suite("packages", "static binary, Debian package", quick=False)
+PACKAGES = Suite("packages", "the files of a release", quick=False)
 SUITES = [SUITE, PACKAGES]
 HERE = Path(__file__).resolve().parent
 DEPLOY = tools.ROOT.parent / "deploy"
 TARGET = "x86_64-unknown-linux-musl"
 # What the Debian package must contain, besides manual pages.
 CONTENT = {"usr/bin/ottla", "etc/ottla/server.properties", "usr/lib/systemd/system/ottla.service",
-           "usr/lib/sysusers.d/ottla.sysusers.conf", "usr/share/doc/ottla/copyright",
+           "usr/lib/sysusers.d/ottla.sysusers.conf", "usr/share/doc/ottla/copyright", "usr/share/doc/ottla/THIRD-PARTY-NOTICES",
            "usr/share/bash-completion/completions/ottla", "usr/share/zsh/vendor-completions/_ottla",
            "usr/share/fish/vendor_completions.d/ottla.fish"}
 
@@ -80,12 +84,14 @@ def crates_are_complete(context: Context) -> None:
     sources = binary(context).with_suffix(".d")
     if not sources.exists():
         raise Skip(f"{sources}, which cargo writes beside the binary, is missing")
-    compiled = {str(Path(word).relative_to(root)) for word in sources.read_text().split()[1:]}
+    # The build script also watches the commit.
+    compiled = {str(Path(word).relative_to(root)) for word in sources.read_text().split()[1:] if not re.search("/(HEAD|reftable)$", word)}
     packaged = set()
     crates = sorted(folder.name for folder in (root / "crates").iterdir() if folder.name != "bench")
     cargo = (tools.program("cargo", "cargo"), "package", "--manifest-path", root / "Cargo.toml", "--locked", "--allow-dirty")
     for crate in crates:
         listed = run(*cargo, "--quiet", "--list", "--package", f"ottla-{crate}").splitlines()
+        assert {"LICENSE", "README.md"} <= set(listed), crate
         packaged |= {f"crates/{crate}/{file}" for file in listed}
     assert compiled <= packaged, sorted(compiled - packaged)
     run(*cargo, "--no-verify", *(f"--package=ottla-{crate}" for crate in crates))
@@ -116,6 +122,60 @@ def debian_package_is_complete(context: Context) -> None:
     complaints = run(tools.program("systemd-analyze", "systemd"), "verify", unit)
     assert not complaints, complaints
     run(path, "config", "check", "--strict", root / "etc/ottla/server.properties")
+
+
+def released(name: str) -> Path:
+    path = DEPLOY.parent / "target/dist" / name
+    if not path.exists():
+        raise Skip(f"no {name}: deploy/release makes it")
+    return path
+
+
+@PACKAGES.case
+def each_package_serves_a_record(_context: Context) -> None:
+    """The archive, the wheel, the jar and the npm package have the same binary and the same notices."""
+    assert "the package for Node.js: ok" in run(DEPLOY / "try-release", released("SHA256SUMS").parent)
+
+
+@PACKAGES.case
+def images_have_the_released_binary(context: Context) -> None:
+    """The script compares it, and writes and reads a record in each image."""
+    docker = Docker(context, released(f"ottla-{VERSION}-x86_64-linux.tar.gz"))
+    assert docker.run("run", "--rm", f"ottla:{VERSION}", "--version") == run(binary(context), "--version")
+
+
+@PACKAGES.case
+def chart_needs_no_values(_context: Context) -> None:
+    """`deploy/release` has written the variable IMAGE into it."""
+    rendered = run(tools.conda("helm", f"kubernetes-helm={HELM_VERSION}"), "template", released(f"ottla-{VERSION}.tgz"))
+    assert re.search(rf'image: "\S+:{VERSION}"', rendered), rendered
+
+
+@SUITE.case
+def one_command_sets_the_version(context: Context) -> None:
+    """Afterwards cargo accepts the lock file, and no name of an image or a package has the old version."""
+    root, copy = DEPLOY.parent, context.temp() / "clone"
+    copy.mkdir()
+    run("sh", "-c", 'cd "$0" && git ls-files -z | tar --create --null --files-from=- | tar -xC "$1" && cd "$1" && git init && git add .', root, copy)
+    (copy / "CHANGELOG.md").write_text(f"# Changelog\n\n## Unreleased\n\nNews.\n\n## {VERSION} (2027-01-01)\n")
+    for wrong in ("9.8", "9.8.7-rc1", VERSION):
+        assert subprocess.run([copy / "deploy/set-version", wrong], capture_output=True, check=False).returncode == 2, wrong
+    run(copy / "deploy/set-version", "9.8.7")
+    run("cargo", "metadata", "--locked", "--format-version=1", "--manifest-path", copy / "Cargo.toml")
+    dependencies = tomllib.loads((copy / "Cargo.toml").read_text())["workspace"]["dependencies"]
+    assert {it["version"] for name, it in dependencies.items() if name.startswith("ottla-")} == {"=9.8.7"}
+    assert re.search(r"\n## 9\.8\.7 \(\S+\)\n\nNews", (copy / "CHANGELOG.md").read_text())
+    names = run("git", "-C", copy, "grep", "-oE", r"(ottla[a-z-]*[:_-]|newTag: |appVersion: )[0-9]+\.[0-9]+\.[0-9]+", "--", ":!*.rs")
+    assert not [name for name in names.splitlines() if not name.endswith("9.8.7")], names
+
+
+@SUITE.case
+def notices_have_bundled_libraries(_context: Context) -> None:
+    """They have what is linked in, with the C libraries inside of crates, and nothing that only tests use."""
+    notices = run(DEPLOY / "notices")
+    for heading in (r"tokio \S+: LICENSE", r"zstd-sys \S+: zstd/LICENSE", r"object_store \S+: NOTICE.txt", r"openraft \S+"):
+        assert re.search(f"^{heading}$", notices, re.MULTILINE), heading
+    assert "proptest" not in notices and "GNU GENERAL PUBLIC LICENSE" not in notices
 
 
 def check_settings(context: Context, properties: Path, expected: str, **environment: str) -> None:

@@ -13,11 +13,12 @@ from pathlib import Path
 
 from .. import tools
 from ..context import Context
+from ..release import VERSION
 from ..suite import Skip
 from . import packages
 from .sandbox import Machine, Sandbox, Word
 
-IMAGE, DROP_IN = "ottla:0.1.0", "ottla-drop-in:0.1.0"
+IMAGE, DROP_IN = f"ottla:{VERSION}", f"ottla-drop-in:{VERSION}"
 DOCKERFILE = packages.DOCKER / "Dockerfile"
 
 
@@ -42,15 +43,18 @@ def has_docker() -> bool:
 
 
 class Docker:
-    """`sandbox` is `None` if it is this machine's."""
+    """`sandbox` is `None` if it is this machine's. With the `archive` of a release, the images get its binary."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, archive: Path | None = None) -> None:
         self.context, self.binary = context, binary_under_test(context)
         self.sandbox = None if has_docker() else Sandbox(context)
         self.machine = self.sandbox or Machine()
         self.machine.environment["DOCKER_BUILDKIT"] = "1"
         if self.sandbox:
             self.start(self.sandbox)
+        if archive:
+            self.machine.run(packages.DOCKER / "build", archive, limit_s=tools.LIMIT_S)
+            return
         for image, options in ((IMAGE, ()), (DROP_IN, ("--target=drop-in",))):
             self.machine.run("docker", "build", "--build-arg=OTTLA_GIT_REV", f"--file={DOCKERFILE}", f"--tag={image}", *options,
                              tools.ROOT.parent, limit_s=tools.LIMIT_S)
@@ -60,17 +64,16 @@ class Docker:
         sandbox.environment["DOCKER_HOST"] = "unix:///run/docker.sock"
         sandbox.serve("dockerd", {"data-root": sandbox.folder / "docker", "storage-driver": "overlay2"})
         sandbox.wait_for("docker", "info")
-        rust_image, debian_image = re.findall(r"^FROM ((?:rust|debian):\S+)", DOCKERFILE.read_text(), re.MULTILINE)
+        rust_image, debian_image, _ = re.findall(r"^FROM ((?:rust|debian):\S+)", DOCKERFILE.read_text(), re.MULTILINE)
         sandbox.run("sh", "-c", 'tar -cC "$0" . | docker import - "$1"', debian, debian_image)
         root = self.folder()
         copy_program(self.binary, root / "delivery", "/ottla")
-        scripts = {"apk": "", "cargo": "cp -r /delivery /rootfs && mkdir -p target/release && mv /rootfs/ottla target/release"}
-        for folder in ("usr/local/bin", "etc/ssl/certs"):
-            (root / folder).mkdir(parents=True)
+        scripts = {"apk": "", "python3": "",
+                   "cargo": "cp -r /delivery /rootfs && mkdir -p target/release && mv /rootfs/ottla target/release"}
+        (root / "usr/local/bin").mkdir(parents=True)
         for name, script in scripts.items():
             (root / "usr/local/bin" / name).write_text(f"#!/bin/sh\n{script}\n")
             (root / "usr/local/bin" / name).chmod(0o755)
-        shutil.copy("/etc/ssl/certs/ca-certificates.crt", root / "etc/ssl/certs")
         self.build(rust_image, debian_image, root)
 
     def folder(self) -> Path:
