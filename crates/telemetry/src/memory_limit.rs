@@ -122,9 +122,14 @@ impl MemoryLimit {
 
     /// The bytes in use, and those from which on new entries are refused.
     pub fn usage(&self) -> LimitUsage {
+        self.usage_for(Claimant::New)
+    }
+
+    /// The bytes in use, and those from which on `claimant` is refused.
+    pub fn usage_for(&self, claimant: Claimant) -> LimitUsage {
         LimitUsage {
             used: self.used(),
-            capacity: self.ceiling(Claimant::New),
+            capacity: self.ceiling(claimant),
         }
     }
 

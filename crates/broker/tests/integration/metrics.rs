@@ -242,6 +242,7 @@ async fn client_requests_are_counted() {
         "kafka_server_group_coordinator_metrics_offset_commit_count 1",
         "kafka_server_group_coordinator_metrics_num_partitions{state=\"failed\"} 0",
         &format!("ottla_sendfile_bytes_total{{tls=\"false\"}} {size}"),
+        "ottla_limit_capacity{limit=\"transactional_ids_bytes\"} 805306368",
         "ottla_clients_refused_total{listener=\"PLAINTEXT\",reason=\"unsupported_version\",software=\"test 1\"} 1",
         &format!("kafka_server_socket_server_metrics_connection_count{listener} 1"),
     ] {

@@ -84,10 +84,7 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     /// Adds the series of the limits on the memory of transactions.
     pub fn write_limits(&self, page: &mut Page) {
-        self.limits.ids.write("transactional_ids_bytes", page);
-        self.limits
-            .partitions
-            .write("transaction_partitions_bytes", page);
+        self.limits.write(page);
     }
 
     /// Create a coordinator without shards; [`Self::start`] starts them. Must be called within an async runtime.

@@ -11,6 +11,7 @@ use super::state::Partitions;
 use crate::config::BrokerConfig;
 use crate::config::state_budget::{BudgetShare, StateKind};
 use crate::memory_limit::{Claimant, MemoryLimit, Reservation};
+use crate::telemetry::Page;
 
 /// A transactional id without its name, in a hash table that has just doubled, bytes.
 const ID_BYTES: usize = 352;
@@ -38,6 +39,17 @@ impl TransactionLimits {
     pub(super) fn of(config: &BrokerConfig) -> Self {
         let bytes = config.transactions.ottla_transactions_memory_bytes;
         Self::within(&|kind| config.budget_share(kind), bytes)
+    }
+
+    /// Add the series of both limits. Unlike those of groups, they keep no part free for entries that exist.
+    pub(super) fn write(&self, page: &mut Page) {
+        for (name, limit) in [
+            ("transactional_ids_bytes", &self.ids),
+            ("transaction_partitions_bytes", &self.partitions),
+        ] {
+            let usage = limit.usage_for(Claimant::Existing);
+            usage.write_with_refusal(name, limit.recent_refusal(), page);
+        }
     }
 
     fn within(share: &dyn Fn(StateKind) -> Option<BudgetShare>, bytes: i64) -> Self {
