@@ -22,7 +22,7 @@ RULES = {
     "*.md docs/*": "documentation",
     ".github/* tests/ktls/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
     "deploy/python/* deploy/java/* deploy/node/* examples/*": "scripts in-tests",
-    "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus*",
+    "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus* service-unit",
     "grafana/*": "scripts tests documentation prometheus*",
     "crates/broker/tests/*": f"{RUST} jar-tests prometheus",
     "tests/* crates/bench/* crates/*/tests/* crates/*/tests.rs crates/*/benches/* crates/*/fuzz/*": RUST,

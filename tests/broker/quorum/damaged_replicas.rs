@@ -122,7 +122,7 @@ fn damage_between_two_passes_does_not_postpone_the_next_one() {
     let node = node.started();
     fs::write(segment_path(&node, 0), []).unwrap();
     eventually(|| {
-        drop(node.ask("consume t --timeout-ms 500", ""));
+        drop(node.ask("consume t --follow --timeout-ms 500", ""));
         let text = fs::read_to_string(&checkpoint).unwrap();
         let has_kept_its_time = checkpoint.metadata().unwrap().modified().unwrap() == last_pass;
         (text.contains("\nt 0 ") && has_kept_its_time)

@@ -1,7 +1,6 @@
 //! `ottla consume`: prints the records of topics, like `cat`, or with `--follow` like `tail -f`.
 
 use clap::Args;
-use futures_util::StreamExt;
 
 use super::connect::{self, ConnectArgs};
 use super::escapes::unescape;

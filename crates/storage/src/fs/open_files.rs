@@ -220,9 +220,16 @@ impl OpenFiles {
 
 /// Call `open`. While no descriptor is left for it, close an idle file and try again.
 pub(super) fn making_room<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    making_room_among(&OPEN_FILES, open)
+}
+
+fn making_room_among<T>(
+    files: &Mutex<OpenFiles>,
+    open: impl Fn() -> io::Result<T>,
+) -> io::Result<T> {
     loop {
         match open() {
-            Err(error) if is_out_of_descriptors(&error) && close_one(&OPEN_FILES) => {}
+            Err(error) if is_out_of_descriptors(&error) && close_one(files) => {}
             result => return result,
         }
     }
@@ -301,6 +308,21 @@ mod tests {
             assert_eq!(close_one(&files), has_closed);
             assert_eq!(slots.each_ref().map(|slot| slot.is_open()), open);
         }
+    }
+
+    #[test]
+    fn an_open_is_repeated_while_a_file_can_be_closed() {
+        let (dir, files) = (tempfile::tempdir().unwrap(), Mutex::new(OpenFiles::new()));
+        let slots = [(); 3].map(|()| opened(&dir));
+        lock(&files).slots.extend(slots.iter().map(Arc::downgrade));
+        let count = || slots.iter().filter(|slot| slot.is_open()).count();
+        let open_below = |limit| {
+            let none_left = || rustix::io::Errno::MFILE.into();
+            let open = || (count() < limit).then_some(()).ok_or_else(none_left);
+            (making_room_among(&files, open).is_ok(), count())
+        };
+        assert_eq!(open_below(2), (true, 1));
+        assert_eq!(open_below(0), (false, 0));
     }
 
     #[test]
