@@ -1,15 +1,16 @@
 //! Checks before the broker starts: volatile file systems, nearly full disks, and container volumes that are not used or
 //! cannot be written.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ottla_storage::log_dir::LOCK_FILE;
 use ottla_storage::meta_properties;
 use ottla_storage::platform::{self, FileSystem as Kind};
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
+use ottla_tiering::settings::Location;
+use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
 use rustix::process::{getegid, geteuid};
 
 use crate::config::{BrokerConfig, Origin};
@@ -28,7 +29,7 @@ pub(crate) fn warnings(dir: &Path) -> Vec<String> {
     let Some(existing) = absolute.ancestors().find(|ancestor| ancestor.is_dir()) else {
         return Vec::new();
     };
-    let Ok(space) = rustix::fs::statvfs(existing) else {
+    let Ok(space) = statvfs(existing) else {
         return Vec::new();
     };
     let fs = FileSystem {
@@ -61,36 +62,85 @@ fn file_system_warnings(dir: &Path, fs: FileSystem) -> Vec<String> {
     lines
 }
 
-/// A warning if `dir`, which may not exist yet, is read-only for this process.
-pub(crate) fn read_only_warning(dir: &Path) -> Option<String> {
-    let dir = std::path::absolute(dir).ok()?;
-    let existing = dir.ancestors().find(|path| path.exists())?;
-    (access(existing, Access::WRITE_OK) == Err(Errno::ROFS)).then(|| read_only(&dir))
+/// The directories in which a node keeps data, with that of a remote tier.
+pub(crate) fn written_dirs(config: &BrokerConfig) -> BTreeSet<PathBuf> {
+    let mut dirs = BTreeSet::from_iter(config.log_dirs());
+    dirs.insert(config.metadata_log_dir());
+    if let Some(Location::Directory(tier)) = config.remote_storage().map(|it| &it.storage.location)
+    {
+        dirs.insert(tier.clone());
+    }
+    dirs
 }
 
-fn read_only(dir: &Path) -> String {
-    let dir = dir.display();
-    let mut text = format!("{dir} is mounted read-only: mount a writable volume there");
-    // systemd sets this for its services.
-    if std::env::var_os("INVOCATION_ID").is_some() {
-        text += &format!(
-            ". If only the service may not write there, run `systemctl edit ottla`, and add ReadWritePaths={dir} under [Service]"
-        );
+/// `dir` without links, or else the closest of its parents that exists.
+fn existing_part(dir: &Path) -> Option<PathBuf> {
+    let dir = std::path::absolute(dir).ok()?;
+    dir.ancestors().find_map(|path| path.canonicalize().ok())
+}
+
+/// A warning if `dir`, which may not exist yet, is read-only for this process.
+pub(crate) fn read_only_warning(dir: &Path) -> Option<String> {
+    let flags = statvfs(existing_part(dir)?).ok()?.f_flag;
+    if !flags.contains(StatVfsMountFlags::RDONLY) {
+        return None;
     }
-    text
+    let shown = dir.display();
+    // systemd sets this variable for its services.
+    Some(if std::env::var_os("INVOCATION_ID").is_none() {
+        format!("{shown} is mounted read-only: mount a writable volume there")
+    } else if dir.starts_with("/home") || dir.starts_with("/root") {
+        format!(
+            "systemd keeps this service out of home directories: choose another place than {shown}"
+        )
+    } else {
+        format!(
+            "{shown} is mounted read-only for this service: create the directory for the service's user, run \
+             `systemctl edit ottla`, and add ReadWritePaths={shown} under [Service]"
+        )
+    })
+}
+
+/// Refuses a directory that systemd deletes whenever our service stops, because its unit has `PrivateTmp=true`.
+pub(crate) fn check_private_tmp(dir: &Path) -> Result<(), String> {
+    let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    if existing_part(dir)
+        .is_some_and(|dir| is_in_private_tmp(&dir, &String::from_utf8_lossy(&mounts)))
+    {
+        return Err(format!(
+            "systemd would delete {} each time that this service stops: choose a directory outside of /tmp and /var/tmp",
+            dir.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Each line of `mounts` has the mounted directory as its fourth field, and the mount point as its fifth.
+fn is_in_private_tmp(dir: &Path, mounts: &str) -> bool {
+    let above = mounts.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(3);
+        fields
+            .next()
+            .zip(fields.next())
+            .filter(|(_, point)| dir.starts_with(point))
+    });
+    let closest = above.max_by_key(|(_, point)| point.len());
+    closest.is_some_and(|(source, _)| {
+        source.contains("/systemd-private-") && source.contains("-ottla.service-")
+    })
 }
 
 /// What to do if this process cannot write to the data directory `dir`, which may not exist yet.
 pub(crate) fn access_advice(dir: &Path) -> Option<String> {
+    if let Some(advice) = read_only_warning(dir) {
+        return Some(advice);
+    }
     let lock = std::path::absolute(dir).ok()?.join(LOCK_FILE);
     let existing = lock.ancestors().filter(|path| path.exists());
     // The files of a directory that everybody can write may still be those of another user.
     let mut nearest = existing.take(if lock.exists() { 2 } else { 1 });
-    let (path, error) = nearest.find_map(|it| Some((it, access(it, Access::WRITE_OK).err()?)))?;
+    let path = nearest.find(|it| access(*it, Access::WRITE_OK).is_err())?;
     let shown = if path == lock { dir } else { path }.display();
-    if error == Errno::ROFS {
-        return Some(read_only(dir));
-    }
     let owner = path.metadata().ok()?;
     let (owner, group) = (owner.uid(), owner.gid());
     let (user, own_group) = (geteuid().as_raw(), getegid().as_raw());
@@ -156,6 +206,26 @@ pub(crate) fn unused_volume(config: &BrokerConfig, volume: &Path) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_private_tmp_of_our_service_is_refused() {
+        let mounts = "1 0 8:1 / / ro - ext4 /dev/a rw\n\
+            2 1 0:9 / /tmp rw - tmpfs tmpfs rw\n\
+            3 2 0:9 /systemd-private-0f-ottla.service-Ab/tmp /tmp rw - tmpfs tmpfs rw\n\
+            4 3 8:2 / /tmp/disk rw - ext4 /dev/b rw\n\
+            5 1 8:1 /var/tmp/systemd-private-0f-tests.service-Cd/tmp /var/tmp rw - ext4 /dev/a rw\n";
+        let dirs = [
+            "/tmp",
+            "/tmp/logs",
+            "/tmp/disk/logs",
+            "/tmpfiles",
+            "/var/tmp/logs",
+        ];
+        assert_eq!(
+            dirs.map(|dir| is_in_private_tmp(Path::new(dir), mounts)),
+            [true, true, false, false, false]
+        );
+    }
     use crate::config::load::{Input, load};
 
     fn config(file: &str, variables: &[(&str, &Path)]) -> BrokerConfig {

@@ -1,5 +1,6 @@
 //! `ottla serve`: loads the configuration, runs the broker, and stops it in order.
 
+use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,7 +12,6 @@ use ottla_cli::cli::load::{self, LoadedConfig};
 use ottla_cli::cli::node_command::ServeArgs;
 use ottla_storage::LogDirError;
 use ottla_storage::log_dir::in_use;
-use ottla_tiering::settings::Location;
 
 use super::ephemeral;
 use crate::banner::Started;
@@ -89,22 +89,22 @@ pub(super) fn run(args: &ServeArgs) -> Exit {
     if let Err(reason) = preflight::check_image_data(&config) {
         return fail_logged(Exit::Config, &reason);
     }
-    let dirs = match args.ephemeral {
-        true => Vec::new(),
-        false => config.log_dirs(),
+    let (dirs, written): (Vec<_>, BTreeSet<_>) = match args.ephemeral {
+        true => Default::default(),
+        false => (config.log_dirs(), preflight::written_dirs(&config)),
     };
-    let warnings = dirs.iter().flat_map(|dir| preflight::warnings(dir));
-    let tier = config
-        .remote_storage()
-        .and_then(|remote| match &remote.storage.location {
-            Location::Directory(dir) => Some(dir),
-            _ => None,
-        });
-    let read_only = dirs
+    if let Err(reason) = written
         .iter()
-        .chain(tier)
-        .filter_map(|dir| preflight::read_only_warning(dir));
-    let warnings = warnings.chain(read_only);
+        .try_for_each(|dir| preflight::check_private_tmp(dir))
+    {
+        return fail_logged(Exit::Config, &reason);
+    }
+    let warnings = dirs.iter().flat_map(|dir| preflight::warnings(dir));
+    let warnings = warnings.chain(
+        written
+            .iter()
+            .filter_map(|dir| preflight::read_only_warning(dir)),
+    );
     let volumes = ["/bitnami", "/bitnami/kafka"].map(Path::new);
     let volume = volumes
         .into_iter()

@@ -92,7 +92,7 @@ fn instructions(dir: &Path, host: &str, user: &str) -> String {
     format!(
         "\
 # Certificates for a trial, valid for a year, are in {dir}
-# If the broker runs as another user, give broker.pem to that user with chown
+# For a service, keep them outside of /home, and give broker.pem to the service's user with chown
 
 # server.properties of the broker
 listeners=PLAINTEXT://127.0.0.1:9092,SSL://:9093
