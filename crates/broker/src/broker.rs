@@ -52,8 +52,8 @@ pub struct Broker {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) transactional_clients: open_transactions::TransactionalClients,
-    /// The versions of Ottla that other nodes have told with their events, by node id.
-    pub(crate) node_versions: Mutex<BTreeMap<i32, String>>,
+    /// The versions of Ottla on the nodes that are only controllers, by node id. The exchange of events notes them.
+    pub(crate) controller_versions: Arc<Mutex<BTreeMap<i32, String>>>,
     pub(crate) shutdown: Shutdown,
     pub(crate) metadata: MetadataService,
     pub(crate) quotas: Arc<ClientQuotas>,

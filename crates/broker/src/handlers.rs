@@ -273,7 +273,10 @@ static OWN_APIS: &[Api] = &[
 ];
 
 /// Those of them that the controller listeners have too.
-static OWN_CONTROLLER_APIS: &[Api] = &[api::<ottla_events::OttlaEvents>()];
+static OWN_CONTROLLER_APIS: &[Api] = &[
+    api::<ottla_events::OttlaEvents>(),
+    ottla_health::CONTROLLER_API,
+];
 
 /// Those of [`OWN_APIS`] that the listeners of `broker` serve.
 fn own_apis_of(broker: &Broker) -> &'static [Api] {

@@ -45,7 +45,7 @@ impl Handler for OttlaEvents {
         if !is_allowed {
             return OttlaEventsResponse {
                 error_code: denial.code(),
-                ..OttlaEventsResponse::default()
+                events: Vec::new(),
             };
         }
         let known = request.known.iter().map(|it| (it.process, it.number));
@@ -60,7 +60,6 @@ impl Handler for OttlaEvents {
         OttlaEventsResponse {
             error_code: 0,
             events,
-            release: crate::version::VERSION.to_owned(),
         }
     }
 }

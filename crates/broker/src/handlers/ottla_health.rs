@@ -25,6 +25,9 @@ pub(super) const API: Api = Api {
     ..api::<OttlaHealth>()
 };
 
+/// On a controller listener, it only tells the version of Ottla.
+pub(super) const CONTROLLER_API: Api = api::<problems::OttlaProblems>();
+
 /// Version 0 of the OttlaHealth API.
 #[derive(Debug)]
 struct OttlaHealth;

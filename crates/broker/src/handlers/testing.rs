@@ -140,7 +140,7 @@ pub(super) fn broker_with(metadata: MetadataService, clock: Arc<dyn Clock>) -> B
     let first_batches = Arc::new(FirstBatches::new(&metadata, &metadata.image()));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     Broker {
-        node_versions: Default::default(),
+        controller_versions: Default::default(),
         transactional_clients: Default::default(),
         role: Role::Broker(BrokerParts {
             producer_limit: ProducerLimit::new(&config),

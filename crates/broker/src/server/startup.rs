@@ -177,7 +177,7 @@ pub(super) fn assemble(
     let first_batches = Arc::new(FirstBatches::new(&metadata, source.image()));
     let authorizer = Authorizer::new(&config.security, Arc::clone(&metadata.cache));
     let broker = Broker {
-        node_versions: Default::default(),
+        controller_versions: Default::default(),
         transactional_clients: Default::default(),
         config: Arc::clone(config),
         clock: Arc::clone(clock),

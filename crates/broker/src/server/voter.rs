@@ -171,7 +171,7 @@ impl RunningVoter {
         // The server has the cluster id, once there is one.
         let (no_id, no_epoch) = (Arc::default(), BrokerEpoch::default());
         let handlers = Arc::new(Broker {
-            node_versions: Default::default(),
+            controller_versions: Default::default(),
             transactional_clients: Default::default(),
             config: Arc::clone(config),
             clock: Arc::clone(clock),

@@ -1,11 +1,12 @@
 //! Copies the events of the other nodes into this node's list: before a page shows them, and every few seconds, so that
 //! they are still known when their node has gone.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::declared::ottla_events::{OttlaEventsRequest, OttlaEventsResponse};
+use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::ids::BrokerId;
 use tokio::runtime::Handle;
 
@@ -14,6 +15,7 @@ use crate::broker::Broker;
 use crate::client::{Brokers, ClientConfig, ClientError, Connection};
 use crate::config::{BrokerConfig, Endpoint};
 use crate::lock::lock;
+use crate::version;
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
 const ASKED: usize = 3;
@@ -28,19 +30,13 @@ pub(super) struct EventExchange {
     next_node: AtomicUsize,
 }
 
-/// Answers that are on their way, with the ids of their nodes.
-pub(super) struct Asked(Vec<(i32, Pending<OttlaEventsResponse>)>);
+/// Answers that are on their way.
+pub(super) struct Asked(Vec<Pending<OttlaEventsResponse>>);
 
 impl Asked {
     /// Blocks. A node that does not answer is asked again later.
     pub(super) fn keep(self, broker: &Broker) {
-        for (id, answer) in self.0 {
-            let Ok(response) = answer.wait() else {
-                // It may return with another version.
-                lock(&broker.node_versions).remove(&id);
-                continue;
-            };
-            lock(&broker.node_versions).insert(id, response.release);
+        for response in self.0.into_iter().filter_map(|it| it.wait().ok()) {
             broker.telemetry().events.copy(response.events);
         }
     }
@@ -90,11 +86,12 @@ impl EventExchange {
             rebalances_of: None,
         };
         let asked = nodes.into_iter().map(|(id, controller)| match controller {
-            None => (id, self.peers.ask(id, request.clone(), 0)),
+            None => self.peers.ask(id, request.clone(), 0),
             Some(endpoint) => {
                 let (open, config) = (Arc::clone(&self.controllers), Arc::clone(config));
-                let answer = ask_controller(open, config, id, endpoint, request.clone());
-                (id, self.peers.ask_controller(id, Box::pin(answer)))
+                let versions = Arc::clone(&broker.controller_versions);
+                let answer = ask_controller(open, versions, config, id, endpoint, request.clone());
+                self.peers.ask_controller(id, Box::pin(answer))
             }
         });
         Asked(asked.collect())
@@ -103,6 +100,7 @@ impl EventExchange {
 
 async fn ask_controller(
     open: Controllers,
+    versions: Arc<Mutex<BTreeMap<i32, String>>>,
     config: Arc<BrokerConfig>,
     id: i32,
     endpoint: Endpoint,
@@ -112,9 +110,13 @@ async fn ask_controller(
     let connection = match idle.filter(|it| !it.is_closed() && *it.endpoint() == endpoint) {
         Some(connection) => connection,
         None => {
+            lock(&versions).remove(&id);
             let client = ClientConfig::for_controllers(&config);
             let client = client.map_err(|error| ClientError::Invalid(error.to_string()))?;
-            Connection::open(&endpoint, &client).await?
+            let connection = Connection::open(&endpoint, &client).await?;
+            let version = version_of(&connection).await;
+            lock(&versions).extend(version.map(|version| (id, version)));
+            connection
         }
     };
     let response = connection.call(&request, 0).await;
@@ -123,4 +125,14 @@ async fn ask_controller(
         lock(&open).insert(id, connection);
     }
     response
+}
+
+/// The version of Ottla on a controller. It cannot change while the connection lasts.
+async fn version_of(connection: &Connection) -> Option<String> {
+    connection.version::<OttlaEventsRequest>(0).ok()?;
+    match connection.call(&OttlaProblemsRequest::default(), 1).await {
+        Ok(response) => (response.error_code == 0).then_some(response.release),
+        Err(ClientError::Unsupported { .. }) => Some(version::OLDER.to_owned()),
+        Err(_) => None,
+    }
 }

@@ -26,8 +26,6 @@ messages! {
         error_code: i16 [0+],
         /// Its own events, and its copies of those of others.
         events: Vec<Event> [0+],
-        /// Its version of Ottla.
-        release: String [0+] tag 0,
     }
 
     /// Something that has happened in a cluster.

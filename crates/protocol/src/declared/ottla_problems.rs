@@ -27,8 +27,10 @@ messages! {
         partitions: Vec<StalledPartition> [1+],
         /// The open transactions that it coordinates and that include a partition of `stalls`.
         transactions: Vec<OpenTransaction> [1+],
-        /// Its own version of Ottla, and those that other nodes have told it in their last answers.
-        releases: Vec<NodeRelease> [1+] tag 0,
+        /// Its version of Ottla.
+        release: String [1+] tag 0,
+        /// Those of the nodes that are only controllers, as far as it is connected to them.
+        controller_releases: Vec<NodeRelease> [1+] tag 1,
     }
 
     /// The version of Ottla that a node runs.

@@ -50,6 +50,10 @@ impl Handler for OttlaProblems {
             response.error_code = ResponseError::ClusterAuthorizationFailed.code();
             return response;
         }
+        response.release = VERSION.to_owned();
+        if broker.controller_server().is_some() {
+            return response;
+        }
         if !request.stalls.is_empty() {
             response.partitions = run_long(|| broker.stalled_partitions(&request.stalls));
             response.transactions = broker.open_transactions(&request.stalls).await;
@@ -75,14 +79,9 @@ impl Handler for OttlaProblems {
                 reason,
             });
             response.absent = absent.collect();
-            let mut versions = lock(&broker.node_versions).clone();
-            versions.insert(response.node_id, VERSION.to_owned());
-            let told = versions
-                .into_iter()
-                .filter(|(_, release)| !release.is_empty());
-            response.releases = told
-                .map(|(node_id, release)| NodeRelease { node_id, release })
-                .collect();
+            let versions = lock(&broker.controller_versions).clone().into_iter();
+            let releases = versions.map(|(node_id, release)| NodeRelease { node_id, release });
+            response.controller_releases = releases.collect();
         }
         response
     }

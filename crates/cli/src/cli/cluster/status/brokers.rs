@@ -19,8 +19,6 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// How long a broker may take to list its problems.
 const REPORT_LIMIT: Duration = Duration::from_secs(10);
-/// The version of all releases of Ottla that do not tell theirs.
-const OLDER_VERSION: &str = "0.1.0";
 
 /// What was found out about a broker that the controllers count as running.
 #[derive(Debug, Default)]
@@ -118,11 +116,9 @@ impl Report {
         let answer = connection.send(&request, 1, REPORT_LIMIT)?.await?;
         check(answer.error_code, None, "its problems")?;
         if answer.node_id == id {
-            self.versions = answer
-                .releases
-                .into_iter()
-                .map(|it| (it.node_id, it.release))
-                .collect();
+            let controllers = answer.controller_releases.into_iter();
+            self.versions = controllers.map(|it| (it.node_id, it.release)).collect();
+            self.versions.insert(id, answer.release);
             self.problems = answer.problems.into_iter().map(Problem::from).collect();
             self.absent = answer
                 .absent
@@ -143,7 +139,7 @@ impl Report {
     /// An older release has its problems in three places. Apache Kafka has none of them.
     async fn add_sentences(&mut self, connection: &Connection, id: i32) {
         if connection.version::<OttlaStatusRequest>(0).is_ok() {
-            self.versions.insert(id, OLDER_VERSION.to_owned());
+            self.versions.insert(id, crate::version::OLDER.to_owned());
         }
         let outcomes = [
             ("truncations", self.add_kept_tails(connection).await),
