@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       # The newest version, because older ones cannot read new kinds of advisories.
       - run: cargo install --locked --debug cargo-deny
       - run: cargo deny --locked check advisories

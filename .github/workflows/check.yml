@@ -37,7 +37,7 @@ jobs:
     env:
       CI_CACHE: /var/cache/ottla-ci
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           # The suite `upgrade` builds the last release.
           fetch-depth: 0
@@ -46,18 +46,18 @@ jobs:
       - run: >-
           apt-get update && apt-get install --yes --no-install-recommends
           cmake kcat maven openjdk-17-jdk-headless python3-pip python3-venv sudo zstd
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: "20"
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v5
         id: cache
         with:
           path: /var/cache/ottla-ci
@@ -67,7 +67,7 @@ jobs:
         env:
           COMMAND: ${{ inputs.command }}
       # Also after a failure, or the next run would build everything again.
-      - uses: actions/cache/save@v4
+      - uses: actions/cache/save@v5
         if: ${{ !cancelled() && inputs.saves && steps.cache.outputs.cache-hit != 'true' }}
         with:
           path: /var/cache/ottla-ci

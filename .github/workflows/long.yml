@@ -16,7 +16,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - id: list
         run: echo "names=$(.ci/long --list | jq --raw-input . | jq --slurp --compact-output .)" >>"$GITHUB_OUTPUT"
 

@@ -17,6 +17,7 @@ defaults:
 env:
   CARGO_INCREMENTAL: "0"
   GH_REPO: ${{ github.repository }}
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   # The name of an image must be in lower case, so the steps convert this.
   IMAGE: ${{ vars.IMAGE || format('ghcr.io/{0}', github.repository) }}
 
@@ -26,7 +27,7 @@ jobs:
     timeout-minutes: 240
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: >-
           apt-get update && apt-get install --yes --no-install-recommends
           default-jdk-headless maven npm python3-venv unzip
@@ -35,7 +36,7 @@ jobs:
       - run: cargo install --locked --debug cargo-deb@3.8.0
       - run: IMAGE=${IMAGE,,} deploy/release
       - run: deploy/try-release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: files
           path: target/dist
@@ -49,8 +50,8 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
         with:
           name: files
           path: target/dist
@@ -58,8 +59,9 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          awk '/^## / { section++; next } section == 1' CHANGELOG.md |
-            sed -E "s|\]\(([^:)]*)\)|]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/\1)|g" >"$RUNNER_TEMP/notes.md"
+          intro='See [which file to take](deploy/README.md#a-release). Before an upgrade, read the following.'
+          awk -v "intro=$intro" 'BEGIN { print intro } /^## / { section++; next } section == 1' CHANGELOG.md |
+            sed -E "s|\]\(([^:)]*)\)|]($REPOSITORY_URL/blob/$GITHUB_REF_NAME/\1)|g" >"$RUNNER_TEMP/notes.md"
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Ottla ${GITHUB_REF_NAME#v}" \
             --notes-file "$RUNNER_TEMP/notes.md" target/dist/*
 
@@ -76,16 +78,16 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
         with:
           name: files
           path: target/dist
       - run: >-
           deploy/docker/build target/dist/ottla-*-"$(uname -m)"-linux.tar.gz
-          --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GH_REPO"
+          --label "org.opencontainers.image.source=$REPOSITORY_URL"
       - run: docker save --output "image-$ARCH.tar" ottla ottla-drop-in
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: image-${{ matrix.arch }}
           path: image-${{ matrix.arch }}.tar
@@ -101,7 +103,7 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           pattern: image-*
           merge-multiple: true
@@ -136,19 +138,19 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v7
         with:
           name: files
           path: target/dist
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
           cache: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: "20"
-      - uses: actions/setup-dotnet@v4
+      - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: "8.0"
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends kcat maven
@@ -162,7 +164,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: "1.95"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
       - run: rustup toolchain install 1.95 --profile minimal --no-self-update
       # Without CI, tests that need Linux say that they are skipped, and do not fail.
       - run: ulimit -n 10240 && CI=false cargo test --workspace --locked --no-fail-fast
@@ -174,7 +176,7 @@ jobs:
           cp target/release/ottla LICENSE README.md CHANGELOG.md "$name"
           deploy/notices >"$name/THIRD-PARTY-NOTICES"
           tar -czf "$name.tar.gz" "$name"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: macos
           path: ottla-*-macos.tar.gz
@@ -187,7 +189,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           name: macos
       - env:
@@ -196,7 +198,7 @@ jobs:
           sha256sum ottla-*.tar.gz >SHA256SUMS-macos
           gh release upload --clobber "$GITHUB_REF_NAME" ottla-*.tar.gz SHA256SUMS-macos
 
-  # Each of these does nothing until the repository has its secrets.
+  # Each of these does nothing until the owner has turned it on.
   upload:
     needs: publish
     strategy:
@@ -205,9 +207,17 @@ jobs:
         registry: [crates, python, node, java]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
+    permissions:
+      contents: read
+      # For npm's trusted publishing.
+      id-token: write
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v5
+      - if: matrix.registry == 'node'
+        uses: actions/setup-node@v6
+        with:
+          node-version: "24"
+      - uses: actions/download-artifact@v7
         with:
           name: files
           path: target/dist
@@ -215,7 +225,7 @@ jobs:
         env:
           CARGO_REGISTRY_TOKEN: ${{ matrix.registry == 'crates' && secrets.CARGO_REGISTRY_TOKEN || '' }}
           PYPI_TOKEN: ${{ matrix.registry == 'python' && secrets.PYPI_TOKEN || '' }}
-          NPM_TOKEN: ${{ matrix.registry == 'node' && secrets.NPM_TOKEN || '' }}
+          PUBLISH_TO_NPM: ${{ vars.PUBLISH_TO_NPM }}
           MAVEN_URL: ${{ secrets.MAVEN_URL }}
           MAVEN_USER: ${{ secrets.MAVEN_USER }}
           MAVEN_PASSWORD: ${{ matrix.registry == 'java' && secrets.MAVEN_PASSWORD || '' }}

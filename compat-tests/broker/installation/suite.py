@@ -25,7 +25,8 @@ DEPLOY = tools.ROOT.parent / "deploy"
 TARGET = "x86_64-unknown-linux-musl"
 # What the Debian package must contain, besides manual pages.
 CONTENT = {"usr/bin/ottla", "etc/ottla/server.properties", "usr/lib/systemd/system/ottla.service",
-           "usr/lib/sysusers.d/ottla.sysusers.conf", "usr/share/doc/ottla/copyright", "usr/share/doc/ottla/THIRD-PARTY-NOTICES",
+           "usr/lib/sysusers.d/ottla.sysusers.conf", "usr/share/doc/ottla/copyright",
+           "usr/share/doc/ottla/LICENSE", "usr/share/doc/ottla/THIRD-PARTY-NOTICES",
            "usr/share/bash-completion/completions/ottla", "usr/share/zsh/vendor-completions/_ottla",
            "usr/share/fish/vendor_completions.d/ottla.fish"}
 
