@@ -5,6 +5,9 @@ use std::sync::Arc;
 use super::footprint::bytes;
 use super::tally::Tally;
 
+/// How much more a name takes here than in a list. It has a count, and sorted names leave the map's nodes half empty.
+const ENTRY: usize = 40;
+
 /// The names, whether or not the topics exist, with the number of their subscribers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct SubscribedTopics {
@@ -20,11 +23,11 @@ impl SubscribedTopics {
         }
         let mut has_changed = false;
         for name in after.iter().filter(|name| self.names.add(name)) {
-            self.bytes += bytes(name.len());
+            self.bytes += ENTRY + bytes(name.len());
             has_changed = true;
         }
         for name in before.iter().filter(|name| self.names.subtract(name)) {
-            self.bytes -= bytes(name.len());
+            self.bytes -= ENTRY + bytes(name.len());
             has_changed = true;
         }
         has_changed
@@ -49,6 +52,7 @@ impl SubscribedTopics {
     #[track_caller]
     pub(super) fn assert_counts<'a>(&self, names: impl Iterator<Item = &'a Arc<str>>) {
         self.names.assert_counts(names.cloned());
-        assert_eq!(self.bytes, super::footprint::texts(self.names()));
+        let entries = self.names().map(|name| ENTRY + bytes(name.len()));
+        assert_eq!(self.bytes, entries.sum::<usize>());
     }
 }
