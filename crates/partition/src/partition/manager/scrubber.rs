@@ -22,6 +22,8 @@ use crate::partition::Partition;
 const START_DELAY: Duration = Duration::from_secs(600);
 /// The progress of a pass is saved this often.
 const CHECKPOINT_PERIOD: Duration = Duration::from_secs(60);
+/// The time of a checkpoint that is written before the first pass has ended.
+const NEVER: Timestamp = Timestamp(0);
 /// Opening a segment counts as reading this many bytes.
 const SEGMENT_COST: i64 = 32 << 10;
 /// One call reads for at most this long, whatever the rate.
@@ -150,7 +152,7 @@ impl PartitionManager {
         }
         let mut state = lock(&self.scrubber.state);
         state.started_at = self.clock.monotonic();
-        state.last_pass = checkpoint.written;
+        state.last_pass = checkpoint.written.filter(|at| *at != NEVER);
         if !state.is_in_pass {
             state.is_in_pass = !checkpoint.next.is_empty();
             state.next.extend(checkpoint.next);
@@ -246,10 +248,10 @@ impl PartitionManager {
         }
         state.saved_damage = damage;
         state.save_at = (!state.next.is_empty()).then_some(now + CHECKPOINT_PERIOD);
-        let last_pass = state.last_pass;
+        let last_pass = state.last_pass.unwrap_or(NEVER);
         drop(state);
         let written = self.logs.write_scrub_checkpoint(&entries);
-        let backdate = |()| last_pass.map_or(Ok(()), |at| self.logs.backdate_scrub_checkpoint(at));
+        let backdate = |()| self.logs.backdate_scrub_checkpoint(last_pass);
         if let Err(error) = written.and_then(backdate) {
             ottla_runtime::warn!(%error, "cannot save the progress of the scrubber");
         }
