@@ -1,6 +1,8 @@
 //! Checks before the broker starts: volatile file systems, nearly full disks, and container volumes that are not used or
 //! cannot be written.
 
+mod systemd;
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -25,11 +27,10 @@ struct FileSystem {
 
 /// Warnings about a data directory, which may not exist yet.
 pub(crate) fn warnings(dir: &Path) -> Vec<String> {
-    let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let Some(existing) = absolute.ancestors().find(|ancestor| ancestor.is_dir()) else {
+    let Some(existing) = existing_part(dir).filter(|it| it.is_dir()) else {
         return Vec::new();
     };
-    let Ok(space) = statvfs(existing) else {
+    let Ok(space) = statvfs(&existing) else {
         return Vec::new();
     };
     let fs = FileSystem {
@@ -85,49 +86,24 @@ pub(crate) fn read_only_warning(dir: &Path) -> Option<String> {
     if !flags.contains(StatVfsMountFlags::RDONLY) {
         return None;
     }
-    let shown = dir.display();
-    // systemd sets this variable for its services.
-    Some(if std::env::var_os("INVOCATION_ID").is_none() {
-        format!("{shown} is mounted read-only: mount a writable volume there")
-    } else if dir.starts_with("/home") || dir.starts_with("/root") {
+    let advice = || {
         format!(
-            "systemd keeps this service out of home directories: choose another place than {shown}"
+            "{} is mounted read-only: mount a writable volume there",
+            dir.display()
         )
-    } else {
-        format!(
-            "{shown} is mounted read-only for this service: create the directory for the service's user, run \
-             `systemctl edit ottla`, and add ReadWritePaths={shown} under [Service]"
-        )
-    })
+    };
+    Some(systemd::read_only_advice(dir).unwrap_or_else(advice))
 }
 
 /// Refuses a directory that systemd deletes whenever our service stops, because its unit has `PrivateTmp=true`.
 pub(crate) fn check_private_tmp(dir: &Path) -> Result<(), String> {
-    let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    if existing_part(dir)
-        .is_some_and(|dir| is_in_private_tmp(&dir, &String::from_utf8_lossy(&mounts)))
-    {
+    if existing_part(dir).is_some_and(|dir| systemd::is_private_tmp(&dir)) {
         return Err(format!(
             "systemd would delete {} each time that this service stops: choose a directory outside of /tmp and /var/tmp",
             dir.display()
         ));
     }
     Ok(())
-}
-
-/// Each line of `mounts` has the mounted directory as its fourth field, and the mount point as its fifth.
-fn is_in_private_tmp(dir: &Path, mounts: &str) -> bool {
-    let above = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(3);
-        fields
-            .next()
-            .zip(fields.next())
-            .filter(|(_, point)| dir.starts_with(point))
-    });
-    let closest = above.max_by_key(|(_, point)| point.len());
-    closest.is_some_and(|(source, _)| {
-        source.contains("/systemd-private-") && source.contains("-ottla.service-")
-    })
 }
 
 /// What to do if this process cannot write to the data directory `dir`, which may not exist yet.
@@ -206,26 +182,6 @@ pub(crate) fn unused_volume(config: &BrokerConfig, volume: &Path) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_the_private_tmp_of_our_service_is_refused() {
-        let mounts = "1 0 8:1 / / ro - ext4 /dev/a rw\n\
-            2 1 0:9 / /tmp rw - tmpfs tmpfs rw\n\
-            3 2 0:9 /systemd-private-0f-ottla.service-Ab/tmp /tmp rw - tmpfs tmpfs rw\n\
-            4 3 8:2 / /tmp/disk rw - ext4 /dev/b rw\n\
-            5 1 8:1 /var/tmp/systemd-private-0f-tests.service-Cd/tmp /var/tmp rw - ext4 /dev/a rw\n";
-        let dirs = [
-            "/tmp",
-            "/tmp/logs",
-            "/tmp/disk/logs",
-            "/tmpfiles",
-            "/var/tmp/logs",
-        ];
-        assert_eq!(
-            dirs.map(|dir| is_in_private_tmp(Path::new(dir), mounts)),
-            [true, true, false, false, false]
-        );
-    }
     use crate::config::load::{Input, load};
 
     fn config(file: &str, variables: &[(&str, &Path)]) -> BrokerConfig {
