@@ -279,12 +279,9 @@ async fn start_http(
         certificates.watch(shutdown);
         telemetry.add(Arc::clone(&certificates) as _);
         on_hangup(move || certificates.reload());
-    } else if config.ottla.ottla_http_password.is_some()
-        && !address.ip().to_canonical().is_loopback()
-    {
-        tracing::warn!(
-            "ottla.http.password travels unencrypted: begin ottla.http.listener with https://"
-        );
+    }
+    if let Some(warning) = config.http_password_warning() {
+        tracing::warn!("{warning}");
     }
     let context = HttpContext {
         telemetry: Arc::clone(telemetry),

@@ -48,9 +48,8 @@ pub(super) fn check(file: PathBuf, strict: bool) -> Exit {
             lines.push_str(&format!("listener {listener}: {error}\n"));
             is_valid = false;
         }
-        let is_reachable = config.http_listener().is_some_and(|it| !it.is_loopback());
-        if is_reachable && !config.is_https() && config.ottla.ottla_http_password.is_some() {
-            lines.push_str("ottla.http.password travels unencrypted: begin ottla.http.listener with https://\n");
+        if let Some(warning) = config.http_password_warning() {
+            lines.push_str(&format!("{warning}\n"));
         }
         for fault in node_logins::faults(config) {
             is_valid &= !strict && matches!(fault, Fault::Refused(_));

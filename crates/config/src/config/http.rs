@@ -19,6 +19,15 @@ impl BrokerConfig {
             .eq_ignore_ascii_case("https")
     }
 
+    /// A warning if other machines would send the password of the HTTP listener in plain text.
+    #[doc(hidden)]
+    pub fn http_password_warning(&self) -> Option<&'static str> {
+        let is_exposed = !self.http_listener()?.is_loopback() && !self.is_https();
+        (is_exposed && self.ottla.ottla_http_password.is_some()).then_some(
+            "ottla.http.password travels unencrypted: begin ottla.http.listener with https://",
+        )
+    }
+
     /// What all links of the status page begin with: nothing, or a path without a final slash.
     #[doc(hidden)]
     pub fn http_path_prefix(&self) -> String {
