@@ -3,13 +3,13 @@
 import json
 import re
 import subprocess
-import tomllib
 from pathlib import Path
 
 from cluster.helm.chart import CHART, DEPLOY, NAMESPACE, Helm, Refused, Tree, binary, container, one, settings_files
 from harness import tools
 from harness.context import Context
 from harness.engines.packages import HELM_VERSION
+from harness.release import VERSION
 from harness.suite import Suite
 
 SUITE = Suite("helm", f"Helm {HELM_VERSION}")
@@ -47,9 +47,8 @@ def lint_passes(context: Context) -> None:
     for values in ({}, EVERYTHING):
         output = helm.run("lint", "--strict", CHART, values=values)
         assert "0 chart(s) failed" in output and not re.search("WARN|ERROR|fail:", output, re.IGNORECASE), output
-    version = tomllib.loads((DEPLOY.parent / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     [chart] = helm.parse((CHART / "Chart.yaml").read_text())
-    assert chart["version"] == chart["appVersion"] == version, f"Chart.yaml must have the version {version}"
+    assert chart["version"] == chart["appVersion"] == VERSION, f"Chart.yaml must have the version {VERSION}"
 
 
 @SUITE.case
