@@ -99,7 +99,8 @@ def ends_with_its_test(*command: str | Path, cwd: Path) -> None:
 def with_wheel(context: Context) -> Path:
     """The interpreter of a new environment, into which the wheel is installed from its file."""
     packages, environment = tools.python(HERE), context.temp() / "environment"
-    wheel = tools.run([DEPLOY / "python/build", binary(context), VERSION, platform.machine(), context.temp()], "the wheel").strip()
+    output = tools.run([DEPLOY / "python/build", binary(context), VERSION, platform.machine(), context.temp()], "the wheel")
+    wheel = output.strip().splitlines()[-1]
     tools.run([packages, "-m", "venv", "--without-pip", environment], "python -m venv")
     tools.run([packages, "-m", "pip", "--python", environment, "install", "--no-index", wheel], "pip install of the wheel")
     [others], [own] = (list(it.glob("lib/*/site-packages")) for it in (packages.parent.parent, environment))
