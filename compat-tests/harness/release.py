@@ -8,7 +8,7 @@ from .context import Context
 
 VERSION: str = tomllib.loads((tools.ROOT.parent / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 # The commit of the last release.
-RELEASE = "eba3a7f1288c8511f8ae363eb637fa1741eaba59"
+RELEASE = "0e4bc5cd37a1b2e7a7e6813897d6b8cead27f1fc"
 
 
 def last_release(context: Context) -> Path:

@@ -232,10 +232,9 @@ def an_upgrade_from_the_last_release(release: Release) -> None:
         release.apply({"image": {"tag": IMAGE.partition(":")[2]}}, "--reuse-values")
         assert {pod["spec"]["containers"][0]["image"] for pod in release.pods().values()} == {IMAGE}
         release.wait_until_healthy("kafka-1")
-        # It is not waited for, because the old pods take minutes.
+        # Only its first pod is waited for.
         release.helm("rollback", RELEASE)
         wait_until(lambda: "last-release" in release.attempt("get", "pod/kafka-3", "--output=yaml").stdout, "an old pod", PATIENCE_S, pause_s=1)
-        release.kubectl("get", "service/kafka-1-internal")
     client.check_records("orders")
 
 

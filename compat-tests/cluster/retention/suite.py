@@ -7,13 +7,13 @@ import urllib.request
 from collections.abc import Iterable
 from contextlib import closing
 
-from cluster.upgrade.suite import last_release
 from harness import batch, schema, session, tools, wire
 from harness.broker import ApacheKafka, Started
 from harness.cluster import Cluster, launch, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
 from harness.member import Member
+from harness.release import last_release
 from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters, three_brokers
 from harness.waiting import assert_eventually, wait_until
@@ -190,10 +190,10 @@ def the_command_and_the_page_say_when_expired_records_go(context: Context) -> No
 
 
 @SUITE.case
-def an_upgrade_deletes_nothing_and_shows_what_the_last_release_has_hidden(context: Context) -> None:
-    """The last release has the mode `grace` by default. Each node leads one topic."""
+def an_upgrade_deletes_nothing_and_shows_what_the_mode_grace_has_hidden(context: Context) -> None:
+    """The nodes of the last release have that mode, and get the default with the upgrade. Each node leads one topic."""
     only_for_ottla(context)
-    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | BRISK))
+    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | GRACE))
     new = voters.nodes[1].binary
     for node in voters.nodes.values():
         node.binary = last_release(context)
@@ -206,6 +206,7 @@ def an_upgrade_deletes_nothing_and_shows_what_the_last_release_has_hidden(contex
     for number, node in nodes.items():
         node.stop()
         node.binary = new
+        del node.properties["ottla.retention.mode"]
         launch(node)
         voters.wait_until_whole()
         wait_for_checks(node, number)

@@ -29,8 +29,6 @@ CONFIGS: dict[str, list[object]] = {
     "leader.replication.throttled.replicas": ["*"],
     "follower.replication.throttled.replicas": ["*"],
 }
-# The last release expires records in another way, and has faults in these steps. They wait for the upgrade.
-NOT_BEFORE_UPGRADE = {"retention.ms", "retention.bytes", "evict", "overtake"}
 TRANSACTIONAL = ("v1", "v2")
 GROUPS = ("g", "h")
 
@@ -61,7 +59,6 @@ class Generator:
         self.is_mirrored = seed % 5 == 4
         # A mirror stops when its source is deleted. Like any consumer, it relies on tombstones and markers staying for a while.
         self.never = {"recreate", "delete.retention.ms"} if self.is_mirrored else set()
-        self.not_yet = NOT_BEFORE_UPGRADE if step("upgrade") in self.shared.values() else set()
         self.is_node_down = False
         self.partitions, self.age = 1, self.random.randrange(len(AGES))
         self.open: set[str] = set()
@@ -77,12 +74,11 @@ class Generator:
         return self.random.sample(choices, self.random.randint(1, len(choices)))
 
     def history(self) -> History:
-        steps = [step("create", replicas=self.replicas(), configs={"retention.ms": -1} if self.not_yet else {})]
+        steps = [step("create", replicas=self.replicas(), configs={})]
         for turn in range(1, OWN_STEPS):
             if shared := self.shared.get(turn):
                 steps.append(shared)
                 self.is_node_down = shared.action in ("stop", "kill")
-                self.not_yet = set()
             steps.append(self.own_step(turn))
         return History(self.seed, steps, self.is_mirrored)
 
@@ -93,7 +89,7 @@ class Generator:
                 return found
 
     def is_possible(self, name: str) -> bool:
-        return name not in self.never and name not in self.not_yet
+        return name not in self.never
 
     def opening(self, turn: int) -> Step | None:
         """Steps that have their own turns. With the default configs, few histories would ever get a second segment."""

@@ -47,7 +47,6 @@ fn invalid_command_lines_exit_with_2() {
     }
 }
 
-/// `.ci/public-interface` cannot follow this type into the crate that defines it.
 #[test]
 fn the_library_has_the_released_exit_codes() {
     use std::process::ExitCode;
