@@ -29,6 +29,7 @@ mod layout;
 mod list_config_resources;
 mod long_poll;
 mod memory;
+mod missing_disks;
 mod moves;
 mod offline_partitions;
 mod offsets;

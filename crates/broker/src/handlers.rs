@@ -81,6 +81,7 @@ mod ottla_events;
 mod ottla_health;
 mod ottla_lag;
 mod ottla_mirror;
+mod ottla_missing_dirs;
 mod ottla_status;
 mod partition_view;
 mod produce;
@@ -268,6 +269,7 @@ static OWN_APIS: &[Api] = &[
     api::<ottla_events::OttlaEvents>(),
     ottla_health::API,
     api::<ottla_lag::OttlaLag>(),
+    api::<ottla_missing_dirs::OttlaMissingDirs>(),
     api::<ottla_mirror::OttlaMirror>(),
     ottla_status::API,
 ];

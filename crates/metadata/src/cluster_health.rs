@@ -236,6 +236,7 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
         Kind::RegistryFailing => About::Registry,
         Kind::NotReady
         | Kind::DirectoryOffline
+        | Kind::DirectoryMissing
         | Kind::DiskFull
         | Kind::DiskHung
         | Kind::DiskSlow

@@ -43,6 +43,7 @@ pub mod damage;
 pub mod decompressed_limit;
 pub mod delayed_fetch;
 pub mod delivery_delay;
+mod directory_history;
 pub mod disk_health;
 pub mod disk_space;
 pub mod fetch_session;

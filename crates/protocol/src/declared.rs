@@ -21,6 +21,8 @@ pub mod ottla_events;
 pub mod ottla_health;
 pub mod ottla_lag;
 pub mod ottla_mirror;
+#[doc(hidden)]
+pub mod ottla_missing_dirs;
 pub mod ottla_presence;
 pub mod ottla_problems;
 pub mod ottla_raft;
@@ -95,6 +97,7 @@ static OWN: &[DeclaredApi] = &[
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_health::OttlaHealthRequest>(),
     api::<ottla_problems::OttlaProblemsRequest>(),
+    api::<ottla_missing_dirs::OttlaMissingDirsRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
     api::<ottla_presence::OttlaPresenceRequest>().large(),
 ];

@@ -16,6 +16,8 @@ use crate::fs::{
 };
 use crate::log_dir::meta_properties::{FILE_NAME, MetaProperties, MetaPropertiesError};
 
+#[doc(hidden)]
+pub mod known_dirs;
 pub mod log_manager;
 pub mod meta_properties;
 pub mod properties;
@@ -82,7 +84,7 @@ pub struct LogDir {
     path: PathBuf,
     meta: Option<MetaProperties>,
     clean_shutdown: Option<i64>,
-    _lock: Box<dyn LockGuard>,
+    locks: Vec<Box<dyn LockGuard>>,
 }
 
 impl LogDir {
@@ -109,8 +111,14 @@ impl LogDir {
             fs,
             path: path.to_owned(),
             meta,
-            _lock: lock,
+            locks: vec![lock],
         })
+    }
+
+    /// Keep `other` locked for as long as this directory is.
+    #[doc(hidden)]
+    pub fn keep_locked(&mut self, other: Self) {
+        self.locks.extend(other.locks);
     }
 
     /// Path of the directory.
@@ -190,10 +198,16 @@ impl LogDir {
         self.fs.available(&self.path)
     }
 
-    /// Whether the directory has been removed or unmounted since it was opened.
+    /// Whether the directory has been removed or unmounted since it was opened, or another one was mounted over it.
     pub(crate) fn is_gone(&self) -> bool {
-        let lacks = |name| matches!(self.fs.stat(&self.path.join(name)), Ok(None));
-        self.meta.is_some() && lacks(FILE_NAME) && lacks(LOCK_FILE)
+        let Some(own) = &self.meta else {
+            return false;
+        };
+        match read_meta(&*self.fs, &self.path) {
+            Ok(Some(found)) => found.directory_id != own.directory_id,
+            Ok(None) => matches!(self.fs.stat(&self.path.join(LOCK_FILE)), Ok(None)),
+            Err(_) => false,
+        }
     }
 
     /// Size of the file system, in bytes.

@@ -63,7 +63,10 @@ pub(super) fn run(format: FormatArgs) -> Exit {
         Ok(config) => config,
         Err(error) => return fail(Exit::Config, &error),
     };
-    let dirs = config.log_dirs();
+    let mut dirs = config.log_dirs();
+    if !dirs.contains(&config.metadata_log_dir()) {
+        dirs.push(config.metadata_log_dir());
+    }
     let formatted = dirs
         .iter()
         .find(|dir| dir.join(meta_properties::FILE_NAME).exists());

@@ -104,7 +104,7 @@ pub enum DataDirError {
     },
     /// The metadata directory is new, but the cluster already exists.
     #[error(
-        "{dir} holds no metadata, but the other directories belong to cluster {cluster_id}: set metadata.log.dir to the directory that has __cluster_metadata-0"
+        "{dir} holds no metadata, but the other directories belong to cluster {cluster_id}: mount its disk, or set metadata.log.dir to the directory that has __cluster_metadata-0"
     )]
     NoMetadata {
         /// The directory.
@@ -159,7 +159,10 @@ impl From<LogDirError> for DataDirError {
 
 /// The locked data directories, and the identity of this node according to them.
 pub(super) struct DataDirs {
+    /// The one with the metadata log comes first, so that a crash never leaves a cluster id without metadata.
     dirs: Vec<LogDir>,
+    /// The first directory has only the metadata log, because it is not in `log.dirs`.
+    is_metadata_separate: bool,
     failed: Vec<PathBuf>,
     cluster_id: String,
     identity: Identity,
@@ -183,7 +186,7 @@ impl DataDirs {
         Ok(dirs)
     }
 
-    /// Locks all of `log.dirs`, and checks that they belong together. If all are new, there is no cluster id yet.
+    /// Locks `log.dirs` and `metadata.log.dir`, and checks that they belong together. If all are new, there is no cluster id yet.
     pub(super) fn lock(fs: &Arc<dyn Fs>, config: &BrokerConfig) -> Result<Self, DataDirError> {
         let metadata_dir = config.metadata_log_dir();
         let mut dirs = Vec::new();
@@ -209,15 +212,22 @@ impl DataDirs {
                 }
             }
         }
+        let has_metadata =
+            |dir: &LogDir| dir.path() == metadata_dir || is_same(&**fs, dir.path(), &metadata_dir);
+        dirs.sort_by_key(|dir| !has_metadata(dir));
+        let is_metadata_separate = !dirs.first().is_some_and(has_metadata);
+        if is_metadata_separate {
+            dirs.insert(0, LogDir::open(Arc::clone(fs), &metadata_dir)?);
+        }
         let known = common_identity(&dirs, config)?;
         let is_new = known.is_none();
-        if is_new && !failed.is_empty() {
+        let is_none_left = dirs.len() == usize::from(is_metadata_separate);
+        if (is_new || is_none_left) && !failed.is_empty() {
             // The failed directory may belong to an existing cluster, so no new one is created.
             return Err(failed.swap_remove(0).1.into());
         }
-        // The metadata directory comes first, so that a crash never leaves a cluster id without metadata.
-        dirs.sort_by_key(|dir| dir.path() != metadata_dir);
-        for dir in &dirs {
+        // Up to 0.2.0, a separate directory for the metadata got no `meta.properties`.
+        for dir in &dirs[usize::from(is_metadata_separate)..] {
             if dir.meta().is_none() && has_segments(&**fs, &dir.path().join(METADATA_DIR))? {
                 return Err(DataDirError::NoMetaProperties(dir.path().to_owned()));
             }
@@ -226,6 +236,7 @@ impl DataDirs {
         Ok(Self {
             identity: identity(config, directory_id.unwrap_or_else(new_directory_id)),
             dirs,
+            is_metadata_separate,
             failed: failed.into_iter().map(|(path, _)| path).collect(),
             cluster_id: known.unwrap_or_default(),
             is_new,
@@ -242,18 +253,11 @@ impl DataDirs {
         cluster_id: Option<String>,
         now: Timestamp,
     ) -> Result<(), DataDirError> {
-        let metadata_dir = config.metadata_log_dir();
+        let begins_cluster = new_cluster.is_some() && self.begins_cluster(&**fs)?;
         if self.cluster_id.is_empty() {
             self.cluster_id = cluster_id.map_or_else(|| new_cluster_id(config), Ok)?;
         }
         for (index, dir) in self.dirs.iter_mut().enumerate() {
-            let new_cluster = new_cluster.filter(|_| dir.path() == metadata_dir);
-            if new_cluster.is_some() && !self.is_new && dir.meta().is_none() {
-                return Err(DataDirError::NoMetadata {
-                    dir: metadata_dir,
-                    cluster_id: self.cluster_id.clone(),
-                });
-            }
             if self.is_new {
                 acl_authorizer::mark(&**fs, config, dir.path())?;
             }
@@ -263,22 +267,48 @@ impl DataDirs {
                     _ => new_directory_id(),
                 };
                 let ids = (&*self.cluster_id, directory_id);
-                format_dir(
-                    fs,
-                    dir,
-                    config,
-                    ids,
-                    new_cluster.filter(|_| self.is_new),
-                    now,
-                )?;
+                let new_cluster = new_cluster.filter(|_| begins_cluster && index == 0);
+                format_dir(fs, dir, config, ids, new_cluster, now)?;
             }
         }
         Ok(())
     }
 
+    /// Whether a node that has to have the metadata begins a new cluster. An error if only some of its disks are new, and
+    /// it cannot go on with the others.
+    fn begins_cluster(&self, fs: &dyn Fs) -> Result<bool, DataDirError> {
+        let metadata = &self.dirs[0];
+        let dir = metadata.path().to_owned();
+        if metadata.meta().is_some() {
+            return Ok(false);
+        }
+        if has_segments(fs, &dir.join(METADATA_DIR))? {
+            return match self.log_dirs().first().filter(|_| self.is_new) {
+                Some(empty) => Err(DataDirError::Format {
+                    dir: empty.path().to_owned(),
+                    reason: format!(
+                        "it is empty, but {0} has the metadata of a cluster. Mount the disk of this directory. If that is lost for good, run `ottla log repair --yes {0}`",
+                        dir.display()
+                    ),
+                }),
+                None => Ok(false),
+            };
+        }
+        // `ottla format` of 0.2.0 has left a separate directory for the metadata to the first start.
+        let is_unused = |dir: &LogDir| {
+            let has_run = dir.clean_shutdown().is_some() || !matches!(dir.known_dirs(), Ok(None));
+            !has_run && matches!(dir.has_logs(), Ok(false))
+        };
+        if self.is_new || self.is_metadata_separate && self.log_dirs().iter().all(is_unused) {
+            return Ok(true);
+        }
+        let cluster_id = self.cluster_id.clone();
+        Err(DataDirError::NoMetadata { dir, cluster_id })
+    }
+
     /// Whether any of them contains partition logs.
     pub(super) fn have_logs(&self) -> io::Result<bool> {
-        let have = self.dirs.iter().map(LogDir::has_logs);
+        let have = self.log_dirs().iter().map(LogDir::has_logs);
         have.reduce(|one, other| Ok(one? || other?))
             .unwrap_or(Ok(false))
     }
@@ -298,9 +328,9 @@ impl DataDirs {
         &self.identity
     }
 
-    /// The ids of the directories.
+    /// The ids of the directories for partitions.
     pub(super) fn directory_ids(&self) -> Vec<Uuid> {
-        self.dirs
+        self.log_dirs()
             .iter()
             .filter_map(|dir| dir.meta()?.directory_id)
             .collect()
@@ -308,7 +338,7 @@ impl DataDirs {
 
     /// The broker epoch recorded at the last shutdown if that was clean in all directories; otherwise -1.
     pub(super) fn previous_broker_epoch(&self) -> i64 {
-        let mut epochs = self.dirs.iter().map(LogDir::clean_shutdown);
+        let mut epochs = self.log_dirs().iter().map(LogDir::clean_shutdown);
         let first = epochs.next().flatten();
         match first {
             Some(epoch) if epochs.all(|other| other == first) => epoch,
@@ -316,13 +346,17 @@ impl DataDirs {
         }
     }
 
-    /// The opened directories.
+    /// The opened directories for partitions.
     pub(super) fn log_dirs(&self) -> &[LogDir] {
-        &self.dirs
+        &self.dirs[usize::from(self.is_metadata_separate)..]
     }
 
-    /// The opened directories, and the paths of failed ones.
-    pub(super) fn into_log_dirs(self) -> (Vec<LogDir>, Vec<PathBuf>) {
+    /// The opened directories for partitions, and the paths of failed ones.
+    pub(super) fn into_log_dirs(mut self) -> (Vec<LogDir>, Vec<PathBuf>) {
+        if self.is_metadata_separate {
+            let metadata = self.dirs.remove(0);
+            self.dirs[0].keep_locked(metadata);
+        }
         (self.dirs, self.failed)
     }
 }

@@ -1,5 +1,6 @@
 //! Starts the embedded controller: replays the metadata log, becomes its leader, and initializes it if it is new.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_protocol::messages::broker_registration_request::{Feature, Listener};
+use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
 
 use super::StartError;
@@ -33,15 +35,19 @@ pub(super) fn open(
 ) -> Result<EmbeddedController<MetadataLog>, StartError> {
     let dir = config.metadata_log_dir();
     let now = clock.now();
-    let log = LogReplay::open(
-        Arc::clone(fs),
-        &dir.join(METADATA_DIR),
-        identity,
-        limits(config),
-        now,
-    );
-    let mut log = log.map_err(failed)?;
-    let (loader, mut bootstrap) = replay(&mut log, config, now)?;
+    let open_log = || {
+        let path = dir.join(METADATA_DIR);
+        LogReplay::open(Arc::clone(fs), &path, identity.clone(), limits(config), now)
+            .map_err(failed)
+    };
+    let mut log = open_log()?;
+    let (mut loader, mut bootstrap) = replay(&mut log, config, now)?;
+    if loader.open_transaction().is_none() && has_changed_dirs(&**fs, &log, dirs)? {
+        let log_of_new_dir = log.hand_over(identity.voters(), loader.latest().to_records());
+        log_of_new_dir.complete(now).map_err(failed)?;
+        log = open_log()?;
+        (loader, bootstrap) = replay(&mut log, config, now)?;
+    }
     let is_empty = loader.latest().provenance == MetadataProvenance::EMPTY;
     if is_empty && dirs.have_logs()? {
         let what = format!(
@@ -67,6 +73,21 @@ pub(super) fn open(
         ))?;
     }
     Ok(controller)
+}
+
+/// Whether the only voter in `log` is this node under the id of another directory. Either the log was moved from there to a
+/// directory of its own, or a backup has taken it along from one.
+fn has_changed_dirs(fs: &dyn Fs, log: &LogReplay, dirs: &DataDirs) -> io::Result<bool> {
+    let own = dirs.identity();
+    let [voter] = log.voters() else {
+        return Ok(false);
+    };
+    let is_empty = log.end().end_offset == Offset(0);
+    if is_empty || voter.voter_id != own.node_id || voter.voter_directory_id == own.directory_id {
+        return Ok(false);
+    }
+    Ok(dirs.directory_ids().contains(&voter.voter_directory_id)
+        || restored::recognize(fs, dirs.log_dirs())?)
 }
 
 /// Replays the records of `log`. Those of a new cluster, which its first controller has to append, are returned as they are:

@@ -131,11 +131,11 @@ pub(super) fn lock_dirs(
     let dir = config.metadata_log_dir();
     let files = ottla_quorum::inspect(Arc::clone(fs), &dir.join(METADATA_DIR));
     let files = files.map_err(embedded_controller::failed)?;
-    if files.is_some_and(|files| files.group.is_some()) {
-        if dirs.is_new() {
+    if let Some(group) = files.and_then(|files| files.group) {
+        if dirs.is_new() && config.log_dirs().contains(&dir) {
             return Err(DataDirError::NoMetaProperties(dir).into());
         }
-        dirs.format(fs, config, None, None, clock.now())?;
+        dirs.format(fs, config, None, Some(group.cluster_id), clock.now())?;
     }
     Ok(dirs)
 }

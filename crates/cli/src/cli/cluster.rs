@@ -13,6 +13,7 @@ mod clients;
 mod config;
 mod cordon;
 pub(super) mod events;
+mod give_up_disk;
 pub(super) mod layout;
 mod min_insync_replicas;
 mod planner;
@@ -114,6 +115,17 @@ pub(super) enum ClusterCommand {
         #[arg(required = true, value_name = "BROKER")]
         brokers: Vec<i32>,
     },
+    /// Show the partitions that wait for a missing data directory of a broker. With --execute, the broker goes on
+    /// without the records in that directory
+    GiveUpDisk {
+        #[command(flatten)]
+        common: Common,
+        /// Give the directory up. Partitions without other replicas lose their records
+        #[arg(long)]
+        execute: bool,
+        /// Id of the broker, which must be running
+        broker: i32,
+    },
     /// Remove a broker from the cluster. The broker must be stopped and have no replicas
     Unregister {
         #[command(flatten)]
@@ -134,6 +146,7 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
     | ClusterCommand::Replicate { common, .. }
     | ClusterCommand::Retire { common, .. }
     | ClusterCommand::Drain { common, .. }
+    | ClusterCommand::GiveUpDisk { common, .. }
     | ClusterCommand::Unregister { common, .. }) = command;
     let json = common.json;
     connect::run(&common.connect, async |client| match command {
@@ -158,6 +171,9 @@ pub(super) fn run(command: &ClusterCommand) -> Exit {
         ClusterCommand::Drain { brokers, how, .. } => {
             rebalance::drain(&client, brokers, how, json).await
         }
+        ClusterCommand::GiveUpDisk {
+            broker, execute, ..
+        } => give_up_disk::run(&client, *broker, *execute, json).await,
         ClusterCommand::Unregister { broker, .. } => {
             retire::unregister(&client, *broker, json).await
         }

@@ -167,9 +167,8 @@ impl MetadataImage {
             R::Topic(record) => self.topics.create_topic(record)?,
             R::RemoveTopic(record) => {
                 let name = self.topics.remove_topic(record)?;
-                if may_have_segments(self.configs.topic(&name)) {
-                    self.topics.removed.add(record.topic_id);
-                }
+                let is_tiered = may_have_segments(self.configs.topic(&name));
+                self.topics.removed.add(record.topic_id, is_tiered);
                 self.configs.remove(&ConfigResource::topic(&name));
             }
             R::Partition(record) => self.topics.set_partition(record)?,

@@ -28,7 +28,9 @@ use crate::config::dynamic::{cordoned_log_dirs, is_cordoned, topic_config};
 use crate::config::mirror_topic::Mirror;
 use crate::lock::{lock, unpoisoned};
 use crate::metadata::delta::{ChangedTopic, MetadataDelta};
-use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage, TopicImage};
+use crate::metadata::image::{
+    ConfigResource, ConfigResourceType, MetadataImage, PartitionRegistration, TopicImage,
+};
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::topic_name;
 use crate::partition::cluster_clock::ClusterClock;
@@ -52,10 +54,12 @@ mod kept_markers;
 mod kept_tails;
 mod losses;
 mod lost_metadata;
+mod missing_dirs;
 mod moves;
 mod open_logs;
 mod replicas;
 mod scrubber;
+mod strays;
 mod tiering;
 mod trash;
 mod unsupported_configs;
@@ -65,8 +69,10 @@ pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use health::describe_clock;
 use losses::Losses;
+use missing_dirs::MissingDirs;
 pub use moves::{AssignReplica, PaceMove};
 use scrubber::Scrubber;
+use strays::Strays;
 
 /// Number of offline partitions that [`PartitionManager::offline_summary`] lists.
 const LISTED_OFFLINE: usize = 3;
@@ -97,6 +103,8 @@ pub struct PartitionManager {
     offline: OfflinePartitions,
     unchecked: UncheckedTopics,
     losses: Losses,
+    missing: MissingDirs,
+    strays: Strays,
     kept_tails: KeptTails,
     scrubber: Scrubber,
     /// The file with the records that recovery has cut off the metadata log of a single node.
@@ -194,7 +202,7 @@ impl PartitionManager {
             false => 0,
         });
         let cluster_clock = Arc::new(ClusterClock::new(Arc::clone(&clock)));
-        let manager = Self {
+        let mut manager = Self {
             lost_metadata: lost_metadata::find(&*fs, &config)?,
             tier: tiering::open(&config, image, &(Arc::clone(&cluster_clock) as _)),
             cluster_clock,
@@ -217,6 +225,8 @@ impl PartitionManager {
             offline: OfflinePartitions::default(),
             unchecked: UncheckedTopics::default(),
             losses: Losses::default(),
+            missing: MissingDirs::default(),
+            strays: Strays::default(),
             kept_tails: KeptTails::default(),
             grace,
             trash,
@@ -230,13 +240,16 @@ impl PartitionManager {
         let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
         manager.find_deletions(image, in_trash.collect());
         manager.find_trash(image);
-        manager.note_losses_at_start(image);
+        let displaced = manager.find_missing_dirs(image);
+        manager.find_deleted_topics(image);
+        manager.note_losses_at_start(image, &displaced);
         for topic in image.topics.iter() {
             let topic = Arc::new(manager.build(topic, image, None));
             manager.write().put(&topic);
         }
         manager.is_open.store(true, Ordering::Release);
-        (manager.logs).resolve_duplicates(&|log, id| manager.disposition(log, id))?;
+        manager.resolve_duplicates(image)?;
+        manager.save_known_dirs(image);
         manager.load_logs(&|partition| {
             topic_name::is_internal(&partition.topic) && !manager.offline.contains(partition)
         });
@@ -376,6 +389,7 @@ impl PartitionManager {
     /// Remove deleted files whose `file.delete.delay.ms` has elapsed, and topics whose time in the trash is over.
     pub fn delete_files(&self) {
         self.empty_trash();
+        self.check_strays();
         if let Err(error) = self.logs.housekeeping(self.clock.now()) {
             ottla_runtime::error!(%error, "cannot remove the files of deleted segments");
         }
@@ -563,9 +577,15 @@ impl PartitionManager {
             partition,
         };
         self.offline.remove(&id);
+        self.missing.forget(&id);
         if let Err(error) = self.logs.delete(&id, self.clock.now()) {
             ottla_runtime::error!(partition = %id, %error, "cannot delete the log of a deleted partition");
         }
+    }
+
+    /// The latest registration of a partition that has replicas on this broker and on others.
+    fn registration(&self, id: &TopicPartition) -> Option<Arc<PartitionRegistration>> {
+        self.topic(&id.topic)?.slot(id.partition)?.registration()
     }
 
     fn lock_updates(&self) -> MutexGuard<'_, ()> {

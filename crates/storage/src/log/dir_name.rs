@@ -67,6 +67,14 @@ pub(crate) fn parse_deleted(name: &str) -> Option<(TopicPartition, Uuid)> {
     Some((of, Uuid::try_parse(unique).ok()?))
 }
 
+/// Whether this is the name of a log that was renamed as a stray. The directories of a restore only end like one.
+pub(crate) fn is_stray(name: &str) -> bool {
+    let parts = name
+        .strip_suffix(STRAY_SUFFIX)
+        .and_then(|it| it.rsplit_once('.'));
+    parts.is_some_and(|(_, unique)| Uuid::try_parse(unique).is_ok())
+}
+
 /// The partition in the name of the directory of a future log. `None` if the topic name may be truncated.
 pub(crate) fn parse_future(name: &str) -> Option<TopicPartition> {
     let shown = match name.strip_suffix(DELETE_SUFFIX) {

@@ -41,7 +41,8 @@ impl LogDirFailure {
 
     /// Take the directory offline, because it is no longer at its path.
     pub(crate) fn report_gone(&self) {
-        let error = io::Error::new(io::ErrorKind::NotFound, "it was removed or unmounted");
+        let cause = "it was removed or unmounted, or another disk was mounted over it";
+        let error = io::Error::new(io::ErrorKind::NotFound, cause);
         let _ = self.error.set(Arc::new(error));
     }
 

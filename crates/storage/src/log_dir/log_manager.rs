@@ -43,6 +43,7 @@ mod removal;
 mod segment_list;
 mod shared_dirs;
 mod shared_sync;
+mod strays;
 mod tiered;
 mod trash;
 mod unopened;
@@ -60,6 +61,8 @@ use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
 use segment_list::SegmentList;
 pub(crate) use shared_dirs::check_targets;
+#[doc(hidden)]
+pub use strays::Stray;
 use trash::Trash;
 use unopened::{Found, Unopened};
 #[doc(hidden)]
@@ -238,6 +241,8 @@ pub struct LogManager {
     replicated: Mutex<HashSet<TopicPartition>>,
     /// See [`Self::set_once_tiered`].
     once_tiered: Mutex<HashSet<String>>,
+    /// See [`Self::keep_for`].
+    kept_dirs: Mutex<(Vec<usize>, HashSet<TopicPartition>)>,
 }
 
 struct Dir {
@@ -303,6 +308,12 @@ impl LogManager {
     pub fn is_cordoned(&self, dir: usize) -> bool {
         let dir = self.dirs.get(dir);
         dir.is_some_and(|dir| dir.is_cordoned.load(Ordering::Relaxed))
+    }
+
+    /// Create no other logs than those of `partitions` in the data directories `dirs`, as long as another one works.
+    #[doc(hidden)]
+    pub fn keep_for(&self, dirs: Vec<usize>, partitions: HashSet<TopicPartition>) {
+        *lock(&self.kept_dirs) = (dirs, partitions);
     }
 
     /// Release the disk space preallocated by the logs in a data directory.
@@ -389,7 +400,7 @@ impl LogManager {
         if found.is_none() {
             *found = self.take_back(partition, topic_id)?;
         }
-        let Some((dir, opening)) = self.choose_dir(*found) else {
+        let Some((dir, opening)) = self.choose_dir(partition, *found) else {
             return Err(OpenError::Io {
                 dir: partition.to_string().into(),
                 error: io::Error::other("the data directory has failed"),
@@ -439,14 +450,20 @@ impl LogManager {
 
     /// The data directory for a log and how to open it there: where it was found, or else the directory with the fewest
     /// logs, which is only cordoned if all are. `None` if that directory has failed.
-    fn choose_dir(&self, found: Option<Found>) -> Option<(usize, Opening)> {
+    fn choose_dir(
+        &self,
+        partition: &TopicPartition,
+        found: Option<Found>,
+    ) -> Option<(usize, Opening)> {
         let online = |dir: &usize| self.dirs[*dir].failure.error().is_none();
         if let Some(Found { dir, opening }) = found {
             return online(&dir).then_some((dir, opening));
         }
+        let (kept_dirs, kept_for) = &*lock(&self.kept_dirs);
+        let is_for_others = |dir| kept_dirs.contains(&dir) && !kept_for.contains(partition);
         let emptiest = (0..self.dirs.len()).filter(online).min_by_key(|dir| {
             let logs = self.dirs[*dir].logs.load(Ordering::Relaxed);
-            (self.is_cordoned(*dir), logs)
+            (self.is_cordoned(*dir), is_for_others(*dir), logs)
         });
         emptiest.map(|dir| (dir, Opening::UNKNOWN))
     }

@@ -634,6 +634,16 @@ async fn the_lag_at_offsets_is_for_brokers() {
 }
 
 #[tokio::test]
+async fn missing_directories_are_for_those_who_may_alter_the_cluster() {
+    for gives_up in [false, true] {
+        let request =
+            ottla_protocol::declared::ottla_missing_dirs::OttlaMissingDirsRequest { gives_up };
+        let denied = E::ClusterAuthorizationFailed;
+        check(0, request, &[(Alter, Cluster)], denied, |it| it.error_code).await;
+    }
+}
+
+#[tokio::test]
 async fn starting_a_scrub_needs_more_than_asking_about_it() {
     for (operation, starts_scrub) in [(Describe, false), (Alter, true)] {
         let request = ottla_protocol::declared::ottla_health::OttlaHealthRequest {

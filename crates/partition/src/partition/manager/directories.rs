@@ -4,6 +4,7 @@
 //! lost, so that another one leads (`write_health.rs`).
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Mutex;
 
 use ottla_protocol::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
@@ -190,14 +191,28 @@ impl PartitionManager {
         topic_id: TopicId,
         named: Option<Uuid>,
     ) -> Result<bool, OpenError> {
-        let is_complete = || {
-            let copy = self.logs.future_log(id).filter(|copy| copy.is_shown());
-            copy.is_some_and(|copy| self.directory_ids().nth(copy.dir_index()) == Some(named))
-        };
-        match self.dirs.any_lost() && !is_complete() {
-            true => Ok(false),
-            false => self.logs.recover_abandoned(id, topic_id),
+        if self.dirs.any_lost() && !self.has_complete_copy(id, named) {
+            return Ok(false);
         }
+        self.logs.recover_abandoned(id, topic_id)
+    }
+
+    /// Whether a move has copied all of a log to the directory that the metadata name.
+    pub(super) fn has_complete_copy(&self, id: &TopicPartition, named: Option<Uuid>) -> bool {
+        let copy = self.logs.future_log(id).filter(|copy| copy.is_shown());
+        copy.is_some_and(|copy| self.directory_ids().nth(copy.dir_index()) == Some(named))
+    }
+
+    /// Keep one log of each partition that has several.
+    pub(super) fn resolve_duplicates(&self, image: &MetadataImage) -> io::Result<()> {
+        let is_replaced = |id: &TopicPartition, dir, other| {
+            let topic = image.topics.by_name(&id.topic);
+            let known = topic.and_then(|topic| topic.partition(id.partition));
+            let named = known.and_then(|known| known.directory(self.config.node_id()));
+            self.missing.history.is_replaced(dir, other, named)
+        };
+        let decide = |log: &TopicPartition, id| self.disposition(log, id);
+        self.logs.resolve_duplicates_with(&decide, &is_replaced)
     }
 }
 

@@ -104,6 +104,8 @@ impl PartitionManager {
                 text,
             ));
         }
+        found.extend(self.missing_dirs_problem());
+        found.extend(self.stray_problems());
         found.extend(self.removed_records().iter().map(KeptTails::problem));
         found.extend(self.damaged_replicas());
         found.extend(self.unwritable_replicas());

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | the start finds its log | has others | `RESTARTED` |
 //! | the start finds none or an empty directory, or it was `INCOMPLETE` | has others | `INCOMPLETE` |
+//! | it stops waiting for a missing data directory (`missing_dirs.rs`) | has others | `INCOMPLETE` |
 //! | its data directory has lost records, or its log is set aside | is `RESTARTED` | `INCOMPLETE` |
 //! | the metadata change | is in sync with a leader, or is removed | `UNINTERRUPTED` |
 //! | a log with records is gone at the start | is the only one | an empty log, and a report |
@@ -20,12 +21,11 @@ use std::sync::{Arc, Mutex};
 use ottla_protocol::declared::ottla_presence::{
     INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE,
 };
-use ottla_protocol::ids::{BrokerId, Offset, PartitionIndex, TopicPartition};
+use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 
 use super::PartitionManager;
 use crate::lock::lock;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
-use crate::metadata::record::is_directory_id;
 use crate::partition::Partition;
 use crate::partition::offline::Cause;
 use crate::partition::role::{Assignment, Role};
@@ -95,8 +95,13 @@ impl PartitionManager {
         decided.unwrap_or(Verdict::Become(UNINTERRUPTED))
     }
 
-    /// Note what the start has found. This comes before empty logs are created in place of missing ones.
-    pub(super) fn note_losses_at_start(&self, image: &MetadataImage) {
+    /// Note what the start has found. This comes before empty logs are created in place of missing ones. The logs of
+    /// the `displaced` replicas may be in a missing data directory.
+    pub(super) fn note_losses_at_start(
+        &self,
+        image: &MetadataImage,
+        displaced: &HashSet<TopicPartition>,
+    ) {
         // The logs may be in a data directory that has failed.
         let missing = (!self.dirs.any_lost()).then(|| self.logs.missing_logs());
         let missing = missing.transpose().inspect_err(|error| {
@@ -106,7 +111,9 @@ impl PartitionManager {
             let (partition, durable) = (log.partition, log.durable);
             let topic = image.topics.by_name(&partition.topic);
             let known = topic.and_then(|topic| topic.partition(partition.partition));
-            if self.decide(Finding::Gone, known) == Verdict::Report {
+            if self.decide(Finding::Gone, known) == Verdict::Report
+                && !displaced.contains(&partition)
+            {
                 ottla_runtime::error!(%partition, %durable, "the directory of the log is missing, although it had records on disk: acknowledged records are lost");
                 let what = format!("was on disk up to offset {durable}, but has no directory");
                 self.report_loss(log.dir, &partition, &what);
@@ -127,8 +134,11 @@ impl PartitionManager {
             for (partition, known) in topic.partitions() {
                 let topic = topic.name().to_string();
                 let id = TopicPartition { topic, partition };
-                let is_complete = self.logs.is_waiting(&id)
+                let is_found = self.logs.is_waiting(&id)
                     && !self.logs.is_found_empty(&id)
+                    && !displaced.contains(&id);
+                // The log that a replica waits for has lost nothing.
+                let is_complete = (is_found || self.missing.is_awaited_by(&id))
                     && listed.as_ref().is_ok_and(|listed| !listed.contains(&id));
                 let verdict = self.decide(Finding::Start { is_complete }, Some(known));
                 if let Verdict::Become(history @ (RESTARTED | INCOMPLETE)) = verdict {
@@ -143,18 +153,16 @@ impl PartitionManager {
         self.save_incomplete_replicas();
     }
 
-    /// Report a log that was just created, if the metadata have it in a data directory that this broker no longer has.
-    pub(super) fn note_missing_dir(&self, new: &Partition, known: &PartitionRegistration) {
-        let is_gone = |id| is_directory_id(id) && self.directory_ids().all(|own| own != Some(id));
-        // A log that was taken back from the trash has its records.
-        if new.reader().log_end_offset() == Offset(0)
-            && known.directory(self.config.node_id()).is_some_and(is_gone)
-            && self.decide(Finding::Gone, Some(known)) == Verdict::Report
-        {
-            ottla_runtime::error!(partition = %new.id, "the data directory of the log was removed or replaced: acknowledged records may be lost");
-            let what = "was in a data directory that was removed or replaced";
-            self.report_loss(new.log().dir_index(), &new.id, what);
+    /// Note that these replicas go on without the logs that they have in a missing data directory.
+    pub(super) fn note_replaced(&self, replicas: &BTreeSet<TopicPartition>) {
+        for id in replicas {
+            if self.registration(id).is_some() {
+                lock(&self.losses.histories).insert(id.clone(), INCOMPLETE);
+            } else {
+                ottla_runtime::warn!(partition = %id, "the data directory of the log was given up: its records are lost");
+            }
         }
+        self.save_incomplete_replicas();
     }
 
     fn report_loss(&self, dir: usize, id: &TopicPartition, what: &str) {
@@ -220,7 +228,7 @@ impl PartitionManager {
     /// Rename one of the `retried` logs that is still damaged, so that a new one is created. The next one waits until
     /// that is in sync. Otherwise a disk that reads nothing for a moment would be filled with copies.
     pub(super) fn set_aside_damaged<'a>(&self, retried: impl Iterator<Item = &'a TopicPartition>) {
-        let known = |id: &TopicPartition| self.topic(&id.topic)?.slot(id.partition)?.registration();
+        let known = |id: &TopicPartition| self.registration(id);
         let mut replaced = lock(&self.losses.replaced);
         let last = replaced.as_ref().and_then(known);
         if last.is_some_and(|it| has_given_way(&it, self.config.node_id())) {
@@ -235,6 +243,7 @@ impl PartitionManager {
                 Ok(kept) => {
                     self.note_incomplete(&|other| other == id);
                     *replaced = Some(id.clone());
+                    self.find_strays();
                     ottla_runtime::warn!(partition = %id, kept = %kept.unwrap_or_default().display(), "the log is damaged and cannot be opened: copying the partition from its leader again");
                     // The next log may only be waiting for this one.
                     return self.offline.reset_backoff(self.clock.monotonic());

@@ -1,6 +1,7 @@
 //! Opens the logs of partitions: logs found at startup, logs of new partitions, and retries for logs that failed to
 //! open.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,7 +9,7 @@ use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog};
 use uuid::Uuid;
 
-use super::PartitionManager;
+use super::{PartitionManager, missing_dirs};
 use crate::metadata::image::{PartitionRegistration, TopicImage};
 use crate::partition::Partition;
 use crate::partition::load_progress;
@@ -24,6 +25,7 @@ impl PartitionManager {
         self.load_logs(&|partition| !self.offline.contains(partition));
         self.seal_trash();
         self.find_kept_tails();
+        self.find_strays();
         self.note_lost_records();
         self.is_loaded.store(true, Ordering::Release);
         self.check_directories(self.topics().iter().map(|topic| topic.id));
@@ -39,7 +41,11 @@ impl PartitionManager {
 
     /// Retry the logs that could not be opened or created, if a retry is due.
     pub fn retry_offline(&self) {
-        let due = self.offline.due(self.clock.monotonic());
+        self.copy_waiting_replicas();
+        self.retry(&self.offline.due(self.clock.monotonic()));
+    }
+
+    pub(super) fn retry(&self, due: &BTreeMap<TopicPartition, Cause>) {
         if due.is_empty() {
             return;
         }
@@ -66,7 +72,12 @@ impl PartitionManager {
         };
         let done = |partition: &TopicPartition, outcome| self.on_opened(partition, outcome);
         let load = || self.logs.load(wanted, &decide, &done, self.clock.now());
-        log_report(&load_progress::log_during(&started, total, load));
+        let loaded = load_progress::log_during(&started, total, load);
+        log_report(&loaded);
+        self.delete_strays(&loaded.strays);
+        if self.is_loaded() && !loaded.strays.is_empty() {
+            self.find_strays();
+        }
     }
 
     /// Whether to open the log in a partition directory. It is a stray if its topic was deleted, even if there is a new
@@ -146,6 +157,10 @@ impl PartitionManager {
             topic: topic.name().to_string(),
             partition: index,
         };
+        if self.missing.is_awaited_by(&id) {
+            self.finish_open(&id, &slot, Err(missing_dirs::cause()));
+            return slot;
+        }
         let opened = match self.is_open.load(Ordering::Acquire) || rules.refusal.is_some() {
             true if had_replica && self.may_be_lost(&id) => Err(missing_log()),
             true => self.create_partition(&id, topic.id(), rules),
@@ -154,8 +169,7 @@ impl PartitionManager {
                 Ok(true) => return slot,
                 Ok(false) => {
                     ottla_runtime::warn!(partition = %id, "no log found for the partition in any of log.dirs, creating an empty one");
-                    let created = self.create_partition(&id, topic.id(), rules);
-                    created.inspect(|new| self.note_missing_dir(new, registration))
+                    self.create_partition(&id, topic.id(), rules)
                 }
                 Err(cause) => Err(cause),
             },

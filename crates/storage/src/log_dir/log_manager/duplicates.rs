@@ -1,9 +1,9 @@
 //! Detects partitions with several log directories.
 //!
 //! A partition can have a log in two data directories if one of them was offline while the topic was deleted and
-//! created again. The old log is then a stray, which its topic id shows. If both logs belong to the topic, only an
-//! administrator can decide which one to keep, and the broker does not start, as in Apache Kafka. If the broker was killed
-//! at the end of a move between two data directories, the old log is deleted.
+//! created again. The old log is then a stray, which its topic id shows. If both logs belong to the topic, the broker
+//! does not start, as in Apache Kafka, unless it knows that one has replaced the other while a disk was away. If the broker
+//! was killed at the end of a move between two data directories, the old log is deleted.
 
 use std::io;
 use std::path::PathBuf;
@@ -25,6 +25,17 @@ impl LogManager {
     /// # Errors
     /// Two logs of a partition belong to its current topic.
     pub fn resolve_duplicates(&self, decide: &Decide<'_>) -> io::Result<()> {
+        self.resolve_duplicates_with(decide, &|_, _, _| false)
+    }
+
+    /// As [`Self::resolve_duplicates`]. `is_replaced` gets a partition and two data directories, and says whether the log in
+    /// the second has taken the place of that in the first, which is then a stray.
+    #[doc(hidden)]
+    pub fn resolve_duplicates_with(
+        &self,
+        decide: &Decide<'_>,
+        is_replaced: &dyn Fn(&TopicPartition, usize, usize) -> bool,
+    ) -> io::Result<()> {
         let duplicates = std::mem::take(&mut *lock(&self.duplicates));
         for (partition, other) in duplicates {
             let Some(first) = self.unopened.get(&partition) else {
@@ -43,7 +54,8 @@ impl LogManager {
                 self.belongs_to_topic(&partition, first.dir, decide)?,
                 self.belongs_to_topic(&partition, other.dir, decide)?,
             ) {
-                (true, true) => {
+                (true, true) if is_replaced(&partition, other.dir, first.dir) => other,
+                (true, true) if !is_replaced(&partition, first.dir, other.dir) => {
                     let [one, two] =
                         [first, other].map(|found| self.path_of(&partition, found.dir));
                     let what = format!(
@@ -53,7 +65,7 @@ impl LogManager {
                     );
                     return Err(io::Error::new(io::ErrorKind::InvalidData, what));
                 }
-                (false, true) => {
+                (_, true) => {
                     self.unopened.replace(&partition, other);
                     first
                 }
@@ -65,7 +77,7 @@ impl LogManager {
             let renamed = self.rename_dir(&partition, stray.dir, STRAY_SUFFIX)?;
             self.sync_data_dir(stray.dir)?;
             if let Some(to) = renamed {
-                tracing::warn!(%partition, dir = %to.display(), "found a second log of the partition, which belongs to no topic: renamed as a stray");
+                tracing::warn!(%partition, dir = %to.display(), "found a second log of the partition, which is out of date: renamed as a stray");
             }
         }
         Ok(())

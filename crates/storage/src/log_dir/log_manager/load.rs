@@ -177,6 +177,7 @@ impl LogManager {
             tiered: Mutex::default(),
             replicated: Mutex::default(),
             once_tiered: Mutex::default(),
+            kept_dirs: Mutex::default(),
         };
         for (dir, is_damaged) in damaged_journals.into_iter().enumerate() {
             manager.find_lost_records(dir, is_damaged);
@@ -189,6 +190,12 @@ impl LogManager {
     /// Whether a log was found but is not open yet.
     pub fn is_waiting(&self, partition: &TopicPartition) -> bool {
         self.unopened.contains(partition)
+    }
+
+    /// The index of the data directory in which a log was found, while it is not open.
+    #[doc(hidden)]
+    pub fn found_in(&self, partition: &TopicPartition) -> Option<usize> {
+        self.unopened.get(partition).map(|found| found.dir)
     }
 
     /// Whether the directory of a log that is not open yet has no files. A mount point remains when its log is moved.

@@ -318,7 +318,7 @@ impl LogManager {
         saved.into_iter().collect()
     }
 
-    fn online_dirs(&self) -> impl Iterator<Item = &Dir> {
+    pub(super) fn online_dirs(&self) -> impl Iterator<Item = &Dir> {
         self.dirs.iter().filter(|dir| dir.failure.error().is_none())
     }
 }

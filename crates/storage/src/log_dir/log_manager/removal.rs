@@ -81,7 +81,9 @@ impl LogManager {
         let dir = &self.dirs[found.dir];
         let needed = 2 * size_of_dir(&*self.fs, &self.path_of(partition, found.dir));
         // The copy comes to one of these two data directories.
-        let emptiest = self.choose_dir(None).map_or(dir, |(it, _)| &self.dirs[it]);
+        let emptiest = self
+            .choose_dir(partition, None)
+            .map_or(dir, |(it, _)| &self.dirs[it]);
         if dir.log_dir.available()?.min(emptiest.log_dir.available()?) < needed {
             let what = format!("a new copy needs {needed} free bytes");
             return Err(io::Error::new(io::ErrorKind::StorageFull, what));

@@ -92,6 +92,7 @@ actions! {
     DiskSick: Cluster, "disk sick", WARNING;
     DiskRecovered: Cluster, "disk recovered", PLAIN;
     RecordsLost: Cluster, "records lost", WARNING;
+    DirectoryGivenUp: Change, "directory given up", PLAIN;
 }
 
 impl Action {

@@ -76,6 +76,8 @@ kinds! {
     // Disks and logs.
     DirectoryOffline "directory_offline" Problem true "data directories are offline"
         "So are its replicas. Repair the disk, then restart the broker.";
+    DirectoryMissing "directory_missing" Problem true "data directories are missing" "";
+    DirectoryReplaced "directory_replaced" Note false "new data directories have replaced missing ones" "";
     DiskFull "disk_full" Problem true "disks are full"
         "Producers are refused until there is space; consumers are not affected. Shorten retention.ms, delete topics, or add space.";
     DiskLow "disk_low" Warning false "disks are almost full"
@@ -91,6 +93,8 @@ kinds! {
         "The log of this start says what was found and which files were kept. Other replicas restore the records that they have. Check the disk.";
     RecordsRemoved "records_removed" Problem true "replicas have removed committed records" "";
     RecordsSetAside "records_set_aside" Note false "replicas have removed records that may have been committed" "";
+    StrayLogs "stray_logs" Warning false "data directories keep logs that no partition uses"
+        "Their topics were deleted, their replicas moved, or other copies have replaced them. Retention does not apply to them. `ottla log dump --print-data-log FOLDER` shows the records. If you do not need them, delete the folders; the broker may keep running.";
     MetadataDamaged "metadata_damaged" Problem true "the metadata log was damaged" "";
     CompactionStopped "compaction_stopped" Warning false "partitions are not compacted" "";
     RetentionFailing "retention_failing" Warning false "expired records are not deleted"

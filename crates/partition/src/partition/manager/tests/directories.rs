@@ -177,13 +177,27 @@ fn a_deleted_log_is_never_missing_whenever_the_power_fails() {
 }
 
 #[test]
-fn a_replaced_disk_is_a_loss_but_a_new_partition_and_a_failed_disk_are_not() {
-    let site = Site::new(directory(1));
-    let first = site.start(&[1], 0);
-    assert!(!first.logs().may_have_lost_records());
-    append(&first);
-    assert!(!site.start(&[2], 1).logs().may_have_lost_records());
-    assert!(site.start(&[2], 0).logs().may_have_lost_records());
+fn only_a_missing_disk_can_be_given_up_and_not_one_that_has_failed() {
+    // The controller may not have heard where the log is, or may have been told that it is lost.
+    for named in [directory(1), DIRECTORY_UNASSIGNED, DIRECTORY_LOST] {
+        let site = Site::new(named);
+        append(&site.start(&[1, 2], 0));
+        let failed = site.start(&[2], 1);
+        failed.give_up_missing_dirs();
+        assert!(end(&failed).unwrap_err().contains("has failed"));
+        drop(failed);
+        for _ in 0..2 {
+            assert!(
+                end(&site.start(&[3, 2], 0))
+                    .unwrap_err()
+                    .contains("missing")
+            );
+        }
+        assert_eq!(end(&site.start(&[1, 2], 0)), Ok(Offset(1)));
+        let manager = site.start(&[2], 0);
+        manager.give_up_missing_dirs();
+        assert_eq!(end(&manager), Ok(Offset(0)));
+    }
 }
 
 #[test]
@@ -238,7 +252,9 @@ fn the_broker_reports_directories_that_the_metadata_do_not_know() {
         directory(7),
     ];
     for named in unknown {
-        let site = Site::new(named);
+        let site = Site::new(DIRECTORY_UNASSIGNED);
+        site.start(&[1, 2, 7], 0);
+        let site = site.with_directory(named);
         let manager = site.start(&[1, 2], 0);
         let [found] = reported(&manager, &site.image)[..] else {
             panic!("no report instead of {named}");
@@ -271,6 +287,9 @@ fn a_log_is_used_wherever_it_is_found() {
             image: site.image.clone(),
         };
         let site = site.with_directory(named);
+        // Another broker has run on the directory, or it is from a backup.
+        let known_dirs = path(1).join(ottla_storage::own_files::DIRECTORIES);
+        site.disk.remove_file(&known_dirs).unwrap();
         assert_eq!(end(&site.start(&[1], 1)), Ok(Offset(1)));
         assert_eq!(end(&site.start(&[1], 0)), Ok(Offset(1)));
     }
@@ -337,6 +356,8 @@ fn the_copy_of_a_moved_log_is_used_when_its_disk_was_replaced() {
         let error = end(&site.start(&[2], 1)).unwrap_err();
         assert!(error.contains("a data directory has failed"), "{error}");
         let manager = site.start(&[3, 2], 0);
+        assert!(end(&manager).is_err());
+        manager.give_up_missing_dirs();
         assert_eq!(end(&manager), Ok(Offset(1)));
         assert!(manager.logs().future_logs().is_empty());
     }

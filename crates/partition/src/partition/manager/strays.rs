@@ -1,0 +1,103 @@
+//! The directories of logs that no partition uses. One is deleted if its topic was deleted while this broker was down, and
+//! the broker has replayed that deletion. All others are kept, and listed as a problem.
+
+use std::collections::{BTreeMap, HashSet};
+use std::path::Path;
+use std::sync::Mutex;
+
+use ottla_protocol::ids::TopicId;
+use ottla_storage::log_manager::Stray;
+
+use super::PartitionManager;
+use crate::lock::lock;
+use crate::metadata::image::MetadataImage;
+use crate::telemetry::events::words::{counted, first_of, size};
+use crate::telemetry::problem::{Kind, Problem, Subject};
+
+/// Number of strays that are named for each data directory.
+const LISTED: usize = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Strays {
+    /// The topics whose deletion the start has replayed.
+    deleted_topics: HashSet<TopicId>,
+    kept: Mutex<Vec<Stray>>,
+}
+
+impl PartitionManager {
+    /// Take the evidence of deletions from the metadata of the start.
+    ///
+    /// The log of a single node is none, because it may have lost the record that has brought a topic back. And a topic may
+    /// have been deleted only because its disk was away, so nothing is deleted after a change of the directories.
+    pub(super) fn find_deleted_topics(&mut self, image: &MetadataImage) {
+        if !self.config.is_single_node() && !self.missing.history.has_changed() {
+            let removed = image.topics.removed.of_any_kind();
+            let gone = removed.filter(|id| image.topics.get(*id).is_none());
+            self.strays.deleted_topics = gone.collect();
+        }
+    }
+
+    /// Delete those of the strays with these names whose topics were deleted. Older strays stay, because they may be the
+    /// only copy of records that somebody wants to rescue.
+    pub(super) fn delete_strays(&self, renamed: &[String]) {
+        let deleted = &self.strays.deleted_topics;
+        if renamed.is_empty() || deleted.is_empty() {
+            return;
+        }
+        let renamed: HashSet<&str> = renamed.iter().map(String::as_str).collect();
+        for stray in self.logs.strays() {
+            if renamed.contains(name_of(&stray))
+                && stray.topic_id.is_some_and(|id| deleted.contains(&id))
+            {
+                ottla_runtime::info!(dir = %stray.path.display(), bytes = stray.bytes, "deleting a stray, because its topic was deleted while the broker was down");
+                self.logs.delete_stray(stray, self.now());
+            }
+        }
+    }
+
+    /// Read the data directories again, after logs have been renamed as strays.
+    pub(super) fn find_strays(&self) {
+        let found = self.logs.strays();
+        *lock(&self.strays.kept) = found;
+    }
+
+    /// Forget the strays that somebody has deleted.
+    pub(super) fn check_strays(&self) {
+        let kept = lock(&self.strays.kept).clone();
+        let is_gone = |stray: &Stray| matches!(self.fs.stat(&stray.path), Ok(None));
+        if kept.iter().any(is_gone) {
+            self.find_strays();
+        }
+    }
+
+    /// One for each data directory with strays. This needs no disk.
+    pub(super) fn stray_problems(&self) -> Vec<Problem> {
+        let kept = lock(&self.strays.kept);
+        let mut by_dir = BTreeMap::<_, Vec<&Stray>>::new();
+        for stray in kept.iter() {
+            let dir = stray.path.parent().unwrap_or(Path::new(""));
+            by_dir.entry(dir).or_default().push(stray);
+        }
+        by_dir.into_iter().map(problem).collect()
+    }
+}
+
+fn name_of(stray: &Stray) -> &str {
+    let name = stray.path.file_name().and_then(|name| name.to_str());
+    name.unwrap_or_default()
+}
+
+fn problem((dir, mut strays): (&Path, Vec<&Stray>)) -> Problem {
+    strays.sort_by_key(|stray| std::cmp::Reverse(stray.bytes));
+    let in_words = |stray: &&Stray| format!("{} ({})", name_of(stray), size(stray.bytes as f64));
+    let names = Vec::from_iter(strays.iter().map(in_words));
+    let bytes: u64 = strays.iter().map(|stray| stray.bytes).sum();
+    let dir = dir.display().to_string();
+    let text = format!(
+        "{dir} keeps {} in {} that no partition uses",
+        size(bytes as f64),
+        counted(strays.len(), "folder")
+    );
+    let problem = Problem::new(Kind::StrayLogs, Subject::Directory(dir), text);
+    problem.with_detail(first_of(&names, LISTED))
+}
