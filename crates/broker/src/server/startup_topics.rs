@@ -146,7 +146,7 @@ async fn other_brokers(broker: &Broker) {
 /// The topic will never be created with this configuration.
 async fn create(broker: &Broker, topic: &StartupTopic) -> Result<Option<String>, String> {
     let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic.creatable()])
+        .with_topics(vec![broker.config.with_own_defaults(topic.creatable())])
         .with_timeout_ms(TIMEOUT_MS);
     let response = broker.metadata.controller.create_topics(request).await;
     let Some(result) = response.ok().and_then(|mut response| response.topics.pop()) else {

@@ -17,7 +17,7 @@ use super::{BrokerConfig, topic_name, units};
 pub const KEY: &str = "ottla.create.topics";
 const POLICY: &str = "cleanup.policy";
 
-/// A topic that is to exist. `None` means the default of the broker.
+/// A topic that is to exist. `None` means the default, see [`BrokerConfig::with_own_defaults`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StartupTopic {
     pub name: String,
@@ -47,6 +47,20 @@ impl BrokerConfig {
     #[doc(hidden)]
     pub fn startup_topics(&self) -> Vec<StartupTopic> {
         parse(&self.ottla.ottla_create_topics).unwrap_or_default()
+    }
+
+    /// Complete a topic that this broker creates by itself (KIP-1211). `num.partitions` and `default.replication.factor`
+    /// apply if they are set here. Otherwise the number stays -1, and the controller uses its own default.
+    #[doc(hidden)]
+    pub fn with_own_defaults(&self, mut topic: CreatableTopic) -> CreatableTopic {
+        if topic.num_partitions == -1 && self.setting("num.partitions").is_some() {
+            topic.num_partitions = self.node.num_partitions;
+        }
+        if topic.replication_factor == -1 && self.setting("default.replication.factor").is_some() {
+            let factor = self.node.default_replication_factor;
+            topic.replication_factor = i16::try_from(factor).unwrap_or(i16::MAX);
+        }
+        topic
     }
 
     pub(super) fn startup_topics_fault(&self) -> Option<String> {
@@ -150,6 +164,22 @@ mod tests {
             .map(show)
             .collect::<Vec<_>>()
             .join(" | "))
+    }
+
+    #[test]
+    fn only_defaults_that_the_broker_sets_replace_those_of_the_controller() {
+        let partitions = ("num.partitions", "1");
+        let replicas = ("default.replication.factor", "2");
+        for (set, topic, expected) in [
+            (&[][..], "t", (-1, -1)),
+            (&[partitions], "t", (1, -1)),
+            (&[replicas], "t", (-1, 2)),
+            (&[partitions, replicas], "t:6:3", (6, 3)),
+        ] {
+            let config = BrokerConfig::with_overrides(set.iter().copied()).unwrap();
+            let topic = config.with_own_defaults(parse(topic).unwrap()[0].creatable());
+            assert_eq!((topic.num_partitions, topic.replication_factor), expected);
+        }
     }
 
     #[test]

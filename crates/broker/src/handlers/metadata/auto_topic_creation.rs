@@ -26,9 +26,6 @@ pub(super) async fn auto_create(
 ) -> Vec<(TopicName, i16)> {
     let missing: Vec<CreatableTopic> = {
         let image = metadata.image();
-        // The controller may have other defaults.
-        let defaults = &metadata.config.node;
-        let factor = i16::try_from(defaults.default_replication_factor).unwrap_or(i16::MAX);
         let names = topics
             .iter()
             .filter(|topic| topic.topic_id == Uuid::nil())
@@ -57,10 +54,11 @@ pub(super) async fn auto_create(
                     }
                     _ => CreatableTopic::default()
                         .with_name(name.clone())
-                        .with_num_partitions(defaults.num_partitions)
-                        .with_replication_factor(factor),
+                        .with_num_partitions(-1)
+                        .with_replication_factor(-1),
                 },
             )
+            .map(|topic| metadata.config.with_own_defaults(topic))
             .collect()
     };
     if missing.is_empty() {
