@@ -3,6 +3,9 @@
 //! Every controller names the leader that it knows, with its epoch; the highest epoch counts. While the leader answers,
 //! only the leader is asked. If it does not, the bootstrap servers are asked in turn whether there is a new one, and
 //! between them the leader again.
+//!
+//! A leader's address can change within its epoch: a controller that has moved is elected before the metadata has its new
+//! address. So an address is only kept while the leader answers there. Otherwise the one that was named last counts.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +128,15 @@ impl LeaderFinder {
             self.leader = None;
         }
         let was_silent = std::mem::take(&mut self.is_leader_silent);
-        if self.leader.is_none() {
+        if let Some(leader) = &mut self.leader {
+            let is_there = is_leader && leader.endpoint == *from;
+            if !is_there
+                && named.leader == Some(leader.id)
+                && let Some(endpoint) = named.endpoint
+            {
+                leader.endpoint = endpoint;
+            }
+        } else {
             self.leader = named.leader.and_then(|id| {
                 let known = named.endpoint.or_else(|| self.voters.get(&id).cloned());
                 Some(Leader {
@@ -135,20 +146,17 @@ impl LeaderFinder {
                 })
             });
         }
+        // If the leader stays silent, another one may know more.
+        if was_silent || self.leader.is_none() {
+            self.skip();
+        }
         if is_leader && !is_new && self.leader.is_some() {
             return Verdict::Valid;
         }
-        match &self.leader {
-            None => self.skip(),
+        if let Some(leader) = &self.leader {
             // It has resigned, and the others may know its successor.
-            Some(leader) => {
-                let has_resigned = named.error == Some(NotLeaderOrFollower);
-                self.is_leader_silent = has_resigned && leader.endpoint == *from;
-                // If the leader stays silent, another one may know more.
-                if was_silent {
-                    self.skip();
-                }
-            }
+            let has_resigned = named.error == Some(NotLeaderOrFollower);
+            self.is_leader_silent = has_resigned && leader.endpoint == *from;
         }
         Verdict::AskAgain
     }
@@ -275,6 +283,48 @@ mod tests {
         };
         assert_eq!(quorum.ask(&mut finder), Some(Verdict::AskAgain));
         assert_eq!(quorum.ask(&mut finder), Some(Verdict::Valid));
+    }
+
+    /// The controller that is asked next says that node 1 leads, at the address of node `at`.
+    fn hear(finder: &mut LeaderFinder, error: Option<ResponseError>, at: i32) -> Verdict {
+        let named = Named {
+            error,
+            leader: Some(BrokerId(1)),
+            epoch: LeaderEpoch(4),
+            endpoint: Some(endpoint(at)),
+        };
+        let asked = finder.next().unwrap().clone();
+        finder.answered(&asked, named)
+    }
+
+    #[test]
+    fn a_leader_that_has_moved_is_found_within_its_epoch() {
+        // The new address comes from the leader itself, or from a follower.
+        for error in [None, Some(ResponseError::NotLeaderOrFollower)] {
+            let mut finder = finder();
+            hear(&mut finder, Some(ResponseError::FencedLeaderEpoch), 9);
+            assert_eq!(finder.next(), Some(&endpoint(9)));
+            finder.record_silence();
+            hear(&mut finder, error, 8);
+            assert_eq!(finder.leader().unwrap().endpoint, endpoint(8));
+            assert_eq!(finder.next(), Some(&endpoint(8)));
+        }
+    }
+
+    #[test]
+    fn a_follower_at_the_old_address_of_the_leader_leads_to_the_new_one() {
+        let mut finder = finder();
+        hear(&mut finder, Some(ResponseError::FencedLeaderEpoch), 2);
+        hear(&mut finder, Some(ResponseError::NotLeaderOrFollower), 3);
+        assert_eq!(finder.next(), Some(&endpoint(3)));
+    }
+
+    #[test]
+    fn an_address_at_which_the_leader_answers_is_kept() {
+        let mut finder = finder();
+        hear(&mut finder, Some(ResponseError::FencedLeaderEpoch), 1);
+        assert_eq!(hear(&mut finder, None, 9), Verdict::Valid);
+        assert_eq!(finder.next(), Some(&endpoint(1)));
     }
 
     #[test]
