@@ -36,7 +36,9 @@ impl Controller<'_> {
             let message = format!("Broker ID {id} is not currently registered");
             ApiError::new(ResponseError::BrokerIdNotRegistered, message)
         })?;
-        if !broker.record().fenced || id == self.config.node_id() {
+        // A node that is only a controller now may still be registered as the broker that it was.
+        let is_own_broker = id == self.config.node_id() && self.config.is_broker();
+        if !broker.record().fenced || is_own_broker {
             let message = format!("Broker ID {id} is still running and must be shut down first");
             return Err(ApiError::new(ResponseError::InvalidRequest, message));
         }

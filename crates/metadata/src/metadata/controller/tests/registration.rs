@@ -230,6 +230,19 @@ fn only_stopped_brokers_can_be_unregistered() {
 }
 
 #[test]
+fn the_active_controller_unregisters_its_own_id_only_if_it_is_no_broker() {
+    let mut cluster = Cluster::new();
+    cluster.run(|controller| controller.shut_down_broker(BrokerId(1)));
+    let request = messages::UnregisterBrokerRequest::default().with_broker_id(1.into());
+    let response = cluster.run(|controller| controller.unregister_broker(&request));
+    assert_eq!(response.error_code, ResponseError::InvalidRequest.code());
+    cluster.config.node.process_roles = vec!["controller".to_owned()];
+    let response = cluster.run(|controller| controller.unregister_broker(&request));
+    assert_eq!(response.error_code, 0);
+    assert!(cluster.image.cluster.broker(BrokerId(1)).is_none());
+}
+
+#[test]
 fn controllers_that_have_left_can_be_unregistered() {
     let mut cluster = Cluster::new();
     let unregister = |cluster: &mut Cluster, controller_id| {
