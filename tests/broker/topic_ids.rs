@@ -150,6 +150,20 @@ async fn transactions_commit_offsets_by_topic_id() {
 }
 
 #[tokio::test]
+async fn offsets_are_stored_with_the_id_of_their_topic_also_in_a_transaction() {
+    let broker = TestBroker::start_with(&[("offsets.topic.num.partitions", "1")]).await;
+    let mut client = broker.client().await;
+    let id = client.create_topic("t", 1, &[]).await.0;
+    let mut producer =
+        TransactionalProducer::begin(broker.client().await, "x", Version::V1, 60_000).await;
+    assert_eq!(producer.commit_offset("g", "t", 1).await, 0);
+    assert_eq!(producer.end(true).await, 0);
+    let stored = client.fetch("__consumer_offsets", 0, 0, 1 << 20).await;
+    let stored = stored.records.expect("records");
+    assert!(stored.windows(16).any(|bytes| bytes == id.as_bytes()));
+}
+
+#[tokio::test]
 async fn a_late_marker_does_not_end_the_next_transaction() {
     let broker = TestBroker::start().await;
     let mut client = broker.client().await;

@@ -24,6 +24,7 @@ use super::transaction_request::{begin_writes, producer};
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse};
+use crate::coordinator::group::transactional_offsets::request_topic;
 use crate::coordinator::shard::TransactionalProducer;
 use crate::coordinator::transaction::verification::{
     AddPartition, append_refusal, offset_commit_error,
@@ -120,11 +121,9 @@ fn sort_out(
                     .with_committed_leader_epoch(it.committed_leader_epoch)
                     .with_committed_metadata(it.committed_metadata.map(StrBytes::from_string))
             });
-            known.topics.push(
-                coordinator::TxnOffsetCommitRequestTopic::default()
-                    .with_name(StrBytes::from_string(topic.name().to_string()).into())
-                    .with_partitions(offsets.collect()),
-            );
+            known
+                .topics
+                .push(request_topic(topic.name(), topic.id()).with_partitions(offsets.collect()));
         }
         if let Some(codes) = checked.error_codes {
             let result = |(partition_index, error_code)| TxnOffsetCommitResponsePartition {

@@ -39,6 +39,7 @@ mod offset_commit;
 mod offset_expiration;
 mod offsets_topic;
 mod open_transactions;
+mod outdated_offsets;
 mod partition_for;
 mod rebalances;
 mod shard_state;
@@ -176,7 +177,9 @@ impl GroupShard {
         };
         let result = match error {
             Some(error) => Err(error),
-            None => self.offsets.fetch(request, require_stable, budget),
+            None => {
+                (self.offsets).fetch_current(&*self.shard.topics, request, require_stable, budget)
+            }
         };
         result.unwrap_or_else(|error| {
             OffsetFetchResponseGroup::default()
@@ -357,6 +360,7 @@ impl GroupShard {
             | TimerKey::ConsumerSync(id, member) => self.remove_consumer(&id, &member),
             TimerKey::ExpireOffsets => {
                 self.measure_all();
+                self.delete_outdated_offsets();
                 self.expire_offsets();
             }
             TimerKey::Heartbeat(id, member) => {

@@ -16,6 +16,7 @@ use thiserror::Error;
 use super::GroupShard;
 use super::message::{AfterAppend, GroupResponse};
 use super::offsets::CommittedOffset;
+use super::outdated_offsets::outdated_in;
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use crate::coordinator::record::CoordinatorRecord;
 use crate::coordinator::shard::ReplyTo;
@@ -139,7 +140,7 @@ impl GroupShard {
         records.retain(|record| match record {
             GroupRecord::OffsetCommit(key, Some(_)) => {
                 let current = self.offsets.get(&key.group, &key.topic, key.partition);
-                current.is_none()
+                current.is_none_or(outdated_in(&*self.shard.topics, &key.topic))
             }
             _ => false,
         });

@@ -24,8 +24,10 @@ use ottla_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse, TopicN
 
 use super::config::GroupConfig;
 use super::open_transactions::OpenTransactions;
+use super::outdated_offsets::{outdated_in, without_outdated};
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use super::shard_state::text;
+use super::topics::{NoTopics, Topics};
 use crate::response_budget::ResponseBudget;
 
 /// The memory of a group in a map of offsets, with the first node of its topics, bytes.
@@ -256,6 +258,17 @@ impl Offsets {
         &self,
         request: &OffsetFetchRequestGroup,
         require_stable: bool,
+        budget: ResponseBudget,
+    ) -> Result<OffsetFetchResponseGroup, ResponseError> {
+        self.fetch_current(&NoTopics, request, require_stable, budget)
+    }
+
+    /// As [`Self::fetch`], but without the offsets that are outdated according to `cluster`.
+    pub(super) fn fetch_current(
+        &self,
+        cluster: &dyn Topics,
+        request: &OffsetFetchRequestGroup,
+        require_stable: bool,
         mut budget: ResponseBudget,
     ) -> Result<OffsetFetchResponseGroup, ResponseError> {
         let group: &str = &request.group_id;
@@ -264,7 +277,8 @@ impl Offsets {
                 let code = ResponseError::UnstableOffsetCommit.code();
                 return no_offset(partition).with_error_code(code);
             }
-            match self.get(group, topic, partition) {
+            let committed = self.get(group, topic, partition);
+            match committed.filter(|committed| !outdated_in(cluster, topic)(committed)) {
                 None => no_offset(partition),
                 Some(committed) => OffsetFetchResponsePartitions::default()
                     .with_partition_index(partition)
@@ -293,8 +307,10 @@ impl Offsets {
                 })
                 .collect::<Result<_, _>>()?,
             None => (self.by_group.get(group).into_iter().flatten())
-                .map(|(name, partitions)| {
-                    let partitions = partitions.keys().map(|index| fetch_partition(name, *index));
+                .filter(|(name, all)| without_outdated(cluster, name, all).next().is_some())
+                .map(|(name, all)| {
+                    let current = without_outdated(cluster, name, all);
+                    let partitions = current.map(|(index, _)| fetch_partition(name, *index));
                     Ok(topic(
                         text(name).into(),
                         partitions.collect::<Result<_, _>>()?,

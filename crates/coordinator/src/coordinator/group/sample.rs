@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Offset;
 
 use super::GroupShard;
+use super::outdated_offsets::without_outdated;
 use super::records::GroupRecord;
 
 /// Metrics of one shard at the time of a scrape.
@@ -83,7 +84,7 @@ impl GroupShard {
             members: group.member_count(),
             offsets: (self.offsets.of(id).into_iter().flatten())
                 .flat_map(|(topic, partitions)| {
-                    let partitions = partitions.iter();
+                    let partitions = without_outdated(&*self.shard.topics, topic, partitions);
                     partitions.map(|(index, at)| (topic.clone(), *index, at.offset))
                 })
                 .collect(),

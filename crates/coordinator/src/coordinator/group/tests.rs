@@ -15,6 +15,7 @@ mod migration;
 mod migration_simulation;
 mod mixed_client;
 mod offsets;
+mod outdated_offsets;
 mod rebalances;
 mod requests;
 mod share;

@@ -25,6 +25,10 @@ pub trait Topics: Debug + Send + Sync {
     fn by_name(&self, name: &str) -> Option<Topic>;
     /// The topic with this id.
     fn by_id(&self, id: TopicId) -> Option<Topic>;
+    /// Whether this broker has seen the deletion of the topic. It may have been brought back since.
+    fn was_deleted(&self, _id: TopicId) -> bool {
+        false
+    }
     /// The names of all topics, including internal ones.
     fn names(&self) -> Vec<Arc<str>>;
     /// Increases whenever topics are created, but only after [`Self::names`] includes them.

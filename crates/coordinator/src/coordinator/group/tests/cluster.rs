@@ -1,6 +1,6 @@
 //! The topics and group configs that a shard under test sees; tests can change both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::ids::TopicId;
@@ -68,9 +68,13 @@ impl DynamicConfigs for TestConfigs {
     }
 }
 
-/// The topics of the cluster: version, partition counts by name, and number of deletions.
+/// The topics of the cluster: version, partition counts by name, and number of deletions. Then the ids of those
+/// whose deletion the broker has seen.
 #[derive(Debug, Default)]
-pub(super) struct TestTopics(Mutex<(i64, BTreeMap<String, i32>, u64)>);
+pub(super) struct TestTopics(
+    Mutex<(i64, BTreeMap<String, i32>, u64)>,
+    Mutex<BTreeSet<TopicId>>,
+);
 
 impl TestTopics {
     /// Create a topic or change its number of partitions.
@@ -85,6 +89,7 @@ impl TestTopics {
         let mut topics = self.0.lock().unwrap();
         topics.1.remove(name);
         topics.2 += 1;
+        self.1.lock().unwrap().insert(Self::id(name));
     }
 
     /// The id of a topic is derived from its name.
@@ -111,6 +116,10 @@ impl Topics for TestTopics {
         let names = self.names();
         let name = names.iter().find(|name| Self::id(name) == id)?;
         self.by_name(name)
+    }
+
+    fn was_deleted(&self, id: TopicId) -> bool {
+        self.1.lock().unwrap().contains(&id)
     }
 
     fn names(&self) -> Vec<Arc<str>> {

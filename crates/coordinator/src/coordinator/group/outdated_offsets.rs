@@ -1,0 +1,61 @@
+//! Committed offsets that have outlived their topic.
+//!
+//! A coordinator deletes the offsets of a topic when it hears of the topic's deletion. That does not happen if it is down,
+//! hangs or cannot write at that moment. The group would then skip the first records of a new topic with the same name.
+//!
+//! So each offset has the id of its topic. It is *outdated* if the name belongs to a topic with another id, or if this
+//! broker has seen the deletion of that id. Such an offset is hidden at once, which needs no write, and is deleted with
+//! the expired ones. A topic that is merely missing is no evidence, and an offset without an id is never outdated.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ottla_protocol::ids::TopicId;
+
+use super::GroupShard;
+use super::message::AfterAppend;
+use super::offsets::{CommittedOffset, tombstone};
+use super::topics::Topics;
+
+/// A test for the outdated offsets of the topic `name`.
+pub(super) fn outdated_in<'a>(
+    topics: &'a dyn Topics,
+    name: &str,
+) -> impl Fn(&CommittedOffset) -> bool + use<'a> {
+    let current = topics.by_name(name).map(|topic| topic.id);
+    move |committed| {
+        let id = committed.topic_id;
+        id != TopicId::ZERO && current.map_or_else(|| topics.was_deleted(id), |it| it != id)
+    }
+}
+
+/// The offsets of a group in the topic `name` that are not outdated, with their partitions.
+pub(super) fn without_outdated<'a>(
+    topics: &'a dyn Topics,
+    name: &str,
+    partitions: &'a BTreeMap<i32, CommittedOffset>,
+) -> impl Iterator<Item = (&'a i32, &'a CommittedOffset)> + use<'a> {
+    let is_outdated = outdated_in(topics, name);
+    (partitions.iter()).filter(move |(_, committed)| !is_outdated(committed))
+}
+
+impl GroupShard {
+    /// Delete the outdated offsets of all groups.
+    pub(super) fn delete_outdated_offsets(&mut self) {
+        let mut records = Vec::new();
+        let mut ids: Vec<&Arc<str>> = self.groups.keys().collect();
+        ids.sort();
+        for id in ids {
+            for (topic, partitions) in self.offsets.of(id).into_iter().flatten() {
+                let is_outdated = outdated_in(&*self.shard.topics, topic);
+                for (partition, committed) in partitions {
+                    // A tombstone would also delete what an open transaction has committed for the new topic.
+                    if is_outdated(committed) && !self.offsets.is_pending(id, topic, *partition) {
+                        records.push(tombstone(id, topic, *partition));
+                    }
+                }
+            }
+        }
+        self.append_in_batches(records, AfterAppend::Nothing);
+    }
+}
