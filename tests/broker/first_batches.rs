@@ -1,4 +1,4 @@
-//! The first batch of a producer in a partition is not overtaken, and running producers continue in a replaced topic.
+//! A refused batch of a producer is not overtaken, and running producers continue in a replaced topic.
 
 use ottla_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -7,6 +7,8 @@ use ottla_protocol::messages::{IncrementalAlterConfigsRequest, InitProducerIdReq
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
 use ottla_tests::records;
+
+use crate::undelete::undelete;
 
 const UNKNOWN_TOPIC: i16 = 3;
 const TRY_AGAIN: i16 = 19;
@@ -71,6 +73,28 @@ async fn batches_wait_for_a_refused_one_also_if_another_producer_was_faster() {
     let codes = send(client, "t", slow, &[1, 2, 0, 1, 2]).await;
     assert_eq!(codes, [TRY_AGAIN, TRY_AGAIN, 0, 0, 0]);
     assert_eq!(values(client, "t").await, ["0", "0", "1", "2"]);
+}
+
+#[tokio::test]
+async fn batches_of_a_known_producer_are_not_out_of_order_behind_a_refused_one() {
+    let broker = TestBroker::start_with(&[("ottla.topic.trash.retention.ms", "3600000")]).await;
+    let client = &mut broker.client().await;
+    let producer = new_producer(client).await;
+    let with_gap = new_producer(client).await;
+    client.create_topic("t", 1, &[]).await;
+    assert_eq!(send(client, "t", producer, &[0]).await, [0]);
+    assert_eq!(send(client, "t", with_gap, &[0]).await, [0]);
+    // A topic that comes back from the trash has refused batches, and still knows its producers.
+    client.delete_topic("t").await;
+    assert_eq!(send(client, "t", producer, &[1]).await, [UNKNOWN_TOPIC]);
+    assert_eq!(send(client, "t", with_gap, &[1]).await, [UNKNOWN_TOPIC]);
+    assert_eq!(undelete(client, "t", "latest").await.error_code, 0);
+    let codes = send(client, "t", producer, &[2, 3, 1, 2, 3, 5]).await;
+    assert_eq!(codes, [TRY_AGAIN, TRY_AGAIN, 0, 0, 0, OUT_OF_ORDER]);
+    // This one does not repeat the refused batch.
+    let codes = send(client, "t", with_gap, &[2, 2]).await;
+    assert_eq!(codes, [TRY_AGAIN, OUT_OF_ORDER]);
+    assert_eq!(values(client, "t").await, ["0", "0", "1", "2", "3"]);
 }
 
 #[tokio::test]

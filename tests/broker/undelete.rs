@@ -41,7 +41,7 @@ async fn create_with(
     client.call(7, &request).await.topics.remove(0)
 }
 
-async fn undelete(client: &mut Client, name: &str, which: &str) -> CreatableTopicResult {
+pub(crate) async fn undelete(client: &mut Client, name: &str, which: &str) -> CreatableTopicResult {
     create_with(client, name, &[("ottla.topic.undelete", which)]).await
 }
 

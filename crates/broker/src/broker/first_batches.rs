@@ -14,6 +14,10 @@
 //! created anew, restored or promoted, and that error is fatal for librdkafka. A producer is *new* if it cannot have
 //! such a past: this cluster gave it its id after this broker started, and after the topic was last deleted or
 //! promoted.
+//!
+//! A log that knows the producer notices the gap itself. But after OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka raises its
+//! epoch, and sends the unacknowledged batches of all its partitions again under new numbers. Those that are stored
+//! already are then written twice. So a batch behind a refused one gets NOT_ENOUGH_REPLICAS there as well.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -93,10 +97,29 @@ impl FirstBatches {
         now: Timestamp,
     ) {
         if batch.producer_id().0 >= 0 && comes_again(error) {
-            let until = Timestamp(now.0.saturating_add(REFUSAL_KEPT_MS));
+            let until = self.keep_from(now);
             lock(&self.refusals).add(self.key(place, batch), batch.base_sequence(), until);
-            self.refusals_until.store(until.0, Ordering::Relaxed);
         }
+    }
+
+    /// Note that a batch was refused only because it is behind a refused one.
+    pub(crate) fn held_back(&self, place: impl Hash, batch: &BatchHeader, now: Timestamp) {
+        let until = self.keep_from(now);
+        lock(&self.refusals).extend(self.key(place, batch), batch.base_sequence(), until);
+    }
+
+    /// When a refusal at `now` is forgotten.
+    fn keep_from(&self, now: Timestamp) -> Timestamp {
+        let until = now.0.saturating_add(REFUSAL_KEPT_MS);
+        self.refusals_until.store(until, Ordering::Relaxed);
+        Timestamp(until)
+    }
+
+    /// Whether the producer has sent this batch before it knew that an earlier one was refused.
+    #[inline]
+    pub(crate) fn is_behind(&self, place: impl Hash, batch: &BatchHeader, now: Timestamp) -> bool {
+        now.0 < self.refusals_until.load(Ordering::Relaxed)
+            && lock(&self.refusals).is_behind(self.key(place, batch), batch.base_sequence(), now)
     }
 
     /// Check a batch before it is appended to `partition`, which its request names as `place`.
@@ -112,8 +135,7 @@ impl FirstBatches {
         if id.0 < 0 {
             return Ok(());
         }
-        let is_behind = now.0 < self.refusals_until.load(Ordering::Relaxed)
-            && lock(&self.refusals).is_behind(self.key(place, batch), sequence, now);
+        let is_behind = self.is_behind(place, batch, now);
         // A mirror refuses all batches, and says why.
         if is_behind && !partition.is_mirror() && !partition.has_producer(id) {
             return Err(Overtaking::BehindRefused);
@@ -184,8 +206,8 @@ struct Refusals {
     older: HashMap<u64, Run>,
 }
 
-/// Batches with rising sequences that were refused one after the other. A producer repeats its batches in order, so
-/// one that does not continue the run is the earliest that it has.
+/// A refused batch, and those with rising sequences that were held back behind it. A producer repeats its batches in
+/// order, so one that does not continue the run is the earliest that it has.
 #[derive(Clone, Copy, Debug)]
 struct Run {
     last: Sequence,
@@ -194,8 +216,14 @@ struct Run {
 }
 
 impl Refusals {
+    /// Begin a new run. An earlier one may be left from batches that went to another leader.
     fn add(&mut self, key: u64, last: Sequence, until: Timestamp) {
-        let earlier = self.take(key).filter(|run| run.last < last);
+        self.take(key);
+        self.extend(key, last, until);
+    }
+
+    fn extend(&mut self, key: u64, last: Sequence, until: Timestamp) {
+        let earlier = self.take(key);
         if self.newer.len() >= MAX_REMEMBERED {
             self.older = std::mem::take(&mut self.newer);
         }
@@ -273,7 +301,7 @@ mod tests {
     fn holds(refusals: &mut Refusals, sequence: i32) -> bool {
         let is_behind = refusals.is_behind(1, Sequence(sequence), NOW);
         if is_behind {
-            refusals.add(1, Sequence(sequence), UNTIL);
+            refusals.extend(1, Sequence(sequence), UNTIL);
         }
         is_behind
     }
@@ -294,6 +322,16 @@ mod tests {
         assert_eq!(held, [true, true, true, true, false]);
         refusals.add(1, Sequence(0), UNTIL);
         assert!(!refusals.is_behind(1, Sequence(1), UNTIL));
+    }
+
+    #[test]
+    fn earlier_refusals_do_not_shorten_the_run_behind_a_new_one() {
+        let mut refusals = Refusals::default();
+        for sequence in [0, 1, 2, 3, 4, 50] {
+            refusals.add(1, Sequence(sequence), UNTIL);
+        }
+        let held = [51, 52, 53, 54, 50].map(|sequence| holds(&mut refusals, sequence));
+        assert_eq!(held, [true, true, true, true, false]);
     }
 
     #[test]

@@ -338,7 +338,12 @@ impl TopicProduce<'_> {
                     accept(index, &info)
                 }
                 Err(failure) => {
-                    note_refusal(self.broker, self.named, index, header, failure.cause);
+                    if let Some(header) = header.filter(|_| failure.is_behind_refused) {
+                        let first_batches = &self.broker.parts().first_batches;
+                        first_batches.held_back((self.named, index), &header, self.broker.now());
+                    } else {
+                        note_refusal(self.broker, self.named, index, header, failure.cause);
+                    }
                     self.log_rejection(index, bytes, &failure);
                     failure.response(index)
                 }
@@ -395,8 +400,10 @@ impl TopicProduce<'_> {
         let (records, bytes) = (batch.header().records_count(), batch.size());
         let stored_codec = batch.header().codec_id();
         let producer = batch.header().producer_id();
-        (self.broker.parts().first_batches)
-            .check((self.named, data.index), batch.header(), partition, now)
+        let first_batches = &self.broker.parts().first_batches;
+        let place = (self.named, data.index);
+        first_batches
+            .check(place, batch.header(), partition, now)
             .map_err(|overtaking| Failure::of_overtaking(overtaking, batch.header(), partition))?;
         if let Err(reached) = self
             .broker
@@ -438,6 +445,11 @@ impl TopicProduce<'_> {
             NotAppended::NotLeader | NotAppended::NotEnoughReplicas => error.code().into(),
             NotAppended::Log(AppendError::InvalidTxnState(_)) if is_transactional => {
                 self.not_in_transaction(partition, append_refusal(error.code()))
+            }
+            NotAppended::Log(AppendError::OutOfOrderSequence { .. })
+                if header.is_some_and(|header| first_batches.is_behind(place, &header, now)) =>
+            {
+                Failure::behind_refused()
             }
             NotAppended::Log(error) => Failure::of_append(&error, partition),
         })?;

@@ -93,15 +93,7 @@ impl Failure {
         partition: &Partition,
     ) -> Self {
         match overtaking {
-            Overtaking::BehindRefused => {
-                let reason = "an earlier batch of the producer was refused, and has to come first";
-                Self {
-                    message: Some(format!("Try again: {reason}")),
-                    reason: reason.to_owned(),
-                    is_behind_refused: true,
-                    ..ResponseError::NotEnoughReplicas.into()
-                }
-            }
+            Overtaking::BehindRefused => Self::behind_refused(),
             Overtaking::NotFirst => {
                 let error = AppendError::OutOfOrderSequence {
                     producer_id: batch.producer_id(),
@@ -110,6 +102,16 @@ impl Failure {
                 };
                 Self::of_append(&error, partition)
             }
+        }
+    }
+
+    pub(super) fn behind_refused() -> Self {
+        let reason = "an earlier batch of the producer was refused, and has to come first";
+        Self {
+            message: Some(format!("Try again: {reason}")),
+            reason: reason.to_owned(),
+            is_behind_refused: true,
+            ..ResponseError::NotEnoughReplicas.into()
         }
     }
 
