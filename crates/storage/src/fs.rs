@@ -170,7 +170,8 @@ pub trait File: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Preallocate disk space for `len` bytes at position `at`, without changing the length.
+    /// Preallocate disk space for `len` bytes at position `at`, without changing the length. If this fails, it keeps
+    /// none, and may have released what earlier calls had preallocated. Nobody may write to the file meanwhile.
     fn reserve(&self, at: u64, len: u64) -> io::Result<()>;
     /// Set the modification time, if the file system has one.
     fn set_modified(&self, _at: Timestamp) -> io::Result<()> {

@@ -17,6 +17,7 @@ pub(crate) mod flush;
 mod follower_append;
 mod inherited;
 mod invariants;
+mod joined_segment;
 pub(crate) mod journal_mark;
 mod kept_memory;
 pub(crate) mod kept_tail;
@@ -38,6 +39,7 @@ mod roll;
 mod shared_flush;
 pub(crate) mod split;
 pub(crate) mod truncate;
+pub(crate) mod unused_space;
 pub(crate) mod writeback;
 
 use std::collections::BTreeSet;

@@ -104,6 +104,7 @@ impl LogDir {
                 },
                 LockError::Io(error) => io(error),
             })?;
+        crate::log::unused_space::free_in_data_dir(&*fs, path);
         let meta = read_meta(&*fs, path)?;
         let marker = read_marker(&*fs, &path.join(CLEAN_SHUTDOWN_FILE)).map_err(io)?;
         Ok(Self {

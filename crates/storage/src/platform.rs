@@ -91,7 +91,8 @@ pub trait Platform: Sync {
     /// Preallocate disk space without changing the length of the file, on file systems that gain from it.
     ///
     /// # Errors
-    /// Callers write without preallocation after any error.
+    /// Also if it would take more than half of the free space. A call that fails keeps no space, and callers write
+    /// without preallocation after any error.
     fn reserve(&self, _file: &File, _at: u64, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

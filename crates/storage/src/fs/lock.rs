@@ -74,7 +74,11 @@ pub(super) fn take(path: &Path) -> Result<OsLock, LockError> {
         result => result.map_err(|error| at_path(error.into(), path))?,
     }
     file.set_len(0)?;
-    writeln!(file, "{}", std::process::id())?;
+    match writeln!(file, "{}", std::process::id()) {
+        // The id is only for messages, and the holder of the lock may be able to free space.
+        Err(error) if super::is_no_space(&error) => {}
+        written => written?,
+    }
     let id = id_of(&file.metadata()?);
     locked.insert(id);
     Ok(OsLock {

@@ -464,6 +464,15 @@ mod tests {
     }
 
     #[test]
+    fn a_preallocation_that_does_not_fit_takes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+        let too_much = 2 * OsFs.total(dir.path()).unwrap();
+        assert!(file.reserve(0, too_much).is_err());
+        assert_eq!(fs::metadata(dir.path().join("f")).unwrap().blocks(), 0);
+    }
+
+    #[test]
     fn space_preallocated_after_the_end_is_released() {
         let dir = tempfile::tempdir().unwrap();
         let file = OsFs.open(&dir.path().join("f"), OpenMode::Create).unwrap();

@@ -348,8 +348,14 @@ impl Loading<'_> {
         Ok(())
     }
 
-    /// Release the space that a process that did not stop cleanly may have preallocated after the active segment.
+    /// Release the space that an earlier release may have left after any segment, and a process that did not stop cleanly
+    /// after the active one.
     fn release_preallocation(&self) -> io::Result<()> {
+        if self.config.preallocate {
+            for segment in &self.segments {
+                super::unused_space::free_in_segment(&**self.fs, &segment.log.path());
+            }
+        }
         let Some(active) = self.segments.last().filter(|_| !self.opening.clean) else {
             return Ok(());
         };

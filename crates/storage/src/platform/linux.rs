@@ -5,7 +5,7 @@ use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use memmap2::MmapMut;
@@ -51,11 +51,21 @@ impl Platform for Linux {
 
     fn reserve(&self, file: &File, at: u64, len: u64) -> io::Result<()> {
         // Btrfs frees an extent only as a whole, so the space that is not written would never come back.
-        if ![EXT4, XFS].contains(&(rustix::fs::fstatfs(file)?.f_type as u32)) {
+        let disk = rustix::fs::fstatfs(file)?;
+        if ![EXT4, XFS].contains(&(disk.f_type as u32)) {
             return Err(io::ErrorKind::Unsupported.into());
         }
-        let flags = FallocateFlags::KEEP_SIZE;
-        Ok(rustix::fs::fallocate(file, flags, at, len)?)
+        // An attempt that cannot succeed would fill the disk for a moment, and the writes to other files would fail.
+        if len > disk.f_bavail.saturating_mul(disk.f_bsize as u64) / 2 {
+            return Err(Errno::NOSPC.into());
+        }
+        let before = file.metadata()?;
+        let reserved = rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, at, len);
+        // The file keeps the blocks that it got before the failure, for example up to a quota.
+        if reserved.is_err() && file.metadata()?.blocks() > before.blocks() {
+            file.set_len(before.len())?;
+        }
+        Ok(reserved?)
     }
 
     fn syncs_file_system(&self, file: &File) -> bool {
