@@ -15,6 +15,7 @@ use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::{ProducerState, snapshot};
 use crate::log::read::LogReader;
 use crate::log::recovery::files::DELETED_SUFFIX;
+use crate::log::split::WholeSegment;
 use crate::log::{Log, SegmentMeta};
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::transaction_index::AbortedTxn;
@@ -67,6 +68,28 @@ impl LogReader {
             };
             let segments = set.all().iter().zip(ends.chain([end]));
             segments.map(describe).collect()
+        })
+    }
+
+    /// As [`Self::local_segments_at`], but the parts of a split segment count as one.
+    #[doc(hidden)]
+    pub fn whole_local_segments_at(&self, now: Timestamp) -> Result<Vec<SegmentMeta>, ReadError> {
+        self.retry_if_replaced(|set| {
+            let (_, end) = set.active().end(Source::Disk)?;
+            let all = self.whole_segments(set);
+            let ends = all.iter().skip(1).map(WholeSegment::base).chain([end]);
+            let describe = |(segment, end_offset): (&WholeSegment<'_>, Offset)| {
+                Ok(SegmentMeta {
+                    base_offset: segment.base(),
+                    end_offset,
+                    size: segment.size(),
+                    max_timestamp: match segment.newest_timestamp()? {
+                        ahead if ahead > now => segment.modified()?,
+                        newest => newest,
+                    },
+                })
+            };
+            all.iter().zip(ends).map(describe).collect()
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A backup can only link a closed segment, and a repair can only replace one. After a roll, retention and compaction would
 //! take its records earlier than Apache Kafka does. So they *split* the segment instead: the log goes on in new files, but
-//! retention, compaction and the next roll take the parts as one segment.
+//! retention, compaction, the next roll and the remote tier take the parts as one segment.
 //!
 //! The file `ottla.splits` has a line `BASE FIRST_BASE BYTES FIRST_TIMESTAMP MAX_TIMESTAMP` for each part but the first. It
 //! is not synced, because without it the parts are ordinary segments. That is also what they are to Apache Kafka.
@@ -67,8 +67,21 @@ impl WholeSegment<'_> {
         }
         match largest.0 {
             0.. => Ok(largest),
-            _ => self.parts[self.parts.len() - 1].log.modified(),
+            _ => self.modified(),
         }
+    }
+
+    /// As [`Self::largest_timestamp`], but a segment that has never had a record has none.
+    pub(super) fn newest_timestamp(&self) -> io::Result<Timestamp> {
+        if self.size() == 0 && self.earlier.is_none() {
+            return Ok(Timestamp::NONE);
+        }
+        self.largest_timestamp()
+    }
+
+    /// When its last file was changed.
+    pub(super) fn modified(&self) -> io::Result<Timestamp> {
+        self.parts[self.parts.len() - 1].log.modified()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Copies the oldest closed segment that is not in the tier and ends at or below the last stable offset: write "started"
 //! with a new random id, upload the three objects, write "copied", and read that back.
+//!
+//! A segment that a backup or a repair has split is copied when its last part is closed, and as one.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -29,7 +31,8 @@ impl Turn<'_> {
         let reader = self.log.reader();
         let (history, local_start) = (reader.leader_epochs(), reader.local_start_offset());
         let next = self.look(|segments| segments.copied_until(&history, local_start));
-        let mut segments = reader.local_segments().map_err(io::Error::other)?;
+        let segments = reader.whole_local_segments_at(Timestamp(i64::MAX));
+        let mut segments = segments.map_err(io::Error::other)?;
         let copied = segments.partition_point(|segment| segment.end_offset <= next);
         segments.drain(..copied.min(segments.len() - 1));
         Ok((next, segments))
@@ -110,19 +113,9 @@ impl Turn<'_> {
             ));
         }
         self.manager.check_pause()?;
-        let closed = self.log.closed_segment(first.base_offset, now);
-        self.log.lock().close_idle_files();
-        let closed = closed.inspect_err(|_| _ = self.replica.report_damage(first.base_offset));
-        let Some(closed) = closed.map_err(io::Error::other)? else {
+        let Some(closed) = self.open_whole(first, next, now)? else {
             return Ok(false);
         };
-        // All replicas delete their segments once the tier has this one.
-        if !closed.is_intact().unwrap_or(false) && !self.replica.report_damage(first.base_offset) {
-            return Err(io::Error::other(format!(
-                "the segment at offset {} is damaged, and is copied when it is repaired",
-                first.base_offset
-            )));
-        }
         let counters = &self.tier.counters;
         counters.copy_requests.fetch_add(1, Ordering::Relaxed);
         let copied = self.copy(&closed, epoch, now);
@@ -131,6 +124,53 @@ impl Turn<'_> {
             Err(_) => counters.copy_errors.fetch_add(1, Ordering::Relaxed),
         };
         copied.map(|()| true)
+    }
+
+    /// Join the parts of a segment, from the one with the offset `next` on. `None` if the log has changed.
+    fn open_whole(
+        &self,
+        whole: &SegmentMeta,
+        next: Offset,
+        now: Timestamp,
+    ) -> io::Result<Option<ClosedSegment>> {
+        let mut joined: Option<ClosedSegment> = None;
+        let mut base = whole.base_offset;
+        while base < whole.end_offset {
+            let Some(part) = self.open_part(base, now)? else {
+                return Ok(None);
+            };
+            base = part.meta.end_offset;
+            joined = match joined {
+                // An earlier leader has copied this part.
+                None if base <= next => None,
+                None => Some(part),
+                Some(before) if before.can_join(&part) => Some(before.join(part)?),
+                // A repair has added more than a segment can hold. The rest becomes a copy of its own.
+                Some(_) => break,
+            };
+        }
+        if let Some(joined) = &mut joined {
+            // Parts that are gone or left out count too. So do indexes that were rebuilt just now.
+            joined.meta.max_timestamp = joined.meta.max_timestamp.max(whole.max_timestamp);
+        }
+        Ok(joined)
+    }
+
+    /// Open and check the closed segment or part with this base offset, if there is one.
+    fn open_part(&self, base: Offset, now: Timestamp) -> io::Result<Option<ClosedSegment>> {
+        let closed = self.log.closed_segment(base, now);
+        self.log.lock().close_idle_files();
+        let closed = closed.inspect_err(|_| _ = self.replica.report_damage(base));
+        let Some(closed) = closed.map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        // All replicas delete their segments once the tier has this one.
+        if !closed.is_intact().unwrap_or(false) && !self.replica.report_damage(base) {
+            return Err(io::Error::other(format!(
+                "the segment at offset {base} is damaged, and is copied when it is repaired"
+            )));
+        }
+        Ok(Some(closed))
     }
 
     fn copy(&self, closed: &ClosedSegment, epoch: LeaderEpoch, now: Timestamp) -> io::Result<()> {

@@ -22,7 +22,7 @@ impl Turn<'_> {
             return Ok(());
         }
         let (reader, now) = (self.log.reader(), self.tier.clock.now());
-        let segments = reader.local_segments_at(now).map_err(io::Error::other)?;
+        let segments = (reader.whole_local_segments_at(now)).map_err(io::Error::other)?;
         let beyond = self.policy.beyond_local_retention(&segments, now);
         let (history, local_start) = (reader.leader_epochs(), reader.local_start_offset());
         let copied = self.look(|segments| segments.copied_until(&history, local_start));

@@ -12,5 +12,6 @@ mod formats;
 mod outages;
 mod s3;
 mod settings;
+mod splits;
 mod stores;
 mod world;
