@@ -35,6 +35,8 @@ const S3_BACKEND: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
 const DIRECTORY_BACKEND: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
 const DEFAULT_CHUNK_SIZE: u32 = 4 << 20;
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
+/// The token file of a container whose token is in its environment.
+pub(crate) const NO_TOKEN_FILE: &str = "/dev/null";
 
 /// Looks up a config or an environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -135,7 +137,7 @@ pub enum Credentials {
     Pod {
         /// `AWS_CONTAINER_CREDENTIALS_FULL_URI`
         url: String,
-        /// `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`
+        /// `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`, or `/dev/null` if the token is in `AWS_CONTAINER_AUTHORIZATION_TOKEN`.
         token_file: String,
     },
     /// The metadata service of an EC2 instance has them.
@@ -331,8 +333,10 @@ impl Credentials {
         let from_environment = keys(env, variables)?;
         let web_identity = (env("AWS_WEB_IDENTITY_TOKEN_FILE").zip(env("AWS_ROLE_ARN")))
             .map(|(token_file, role)| Self::WebIdentity { token_file, role });
+        let token_file = env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
+            .or_else(|| env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(|_| NO_TOKEN_FILE.into()));
         let pod = (env("AWS_CONTAINER_CREDENTIALS_FULL_URI"))
-            .zip(env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"))
+            .zip(token_file)
             .map(|(url, token_file)| Self::Pod { url, token_file });
         let task = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(Secret);
         let container = task.map(|path| Self::Task { path }).or(pod);

@@ -56,7 +56,7 @@ impl Bucket {
             return Err((Exit::Config, format!("{} is no directory", root.display())));
         }
         Ok(Some(Self {
-            store: store::open_with(&storage.location, &options, || {}),
+            store: store::open_with(&storage.location, &options.for_command(), || {}),
             storage,
             selected: selected.trim_end_matches('/').to_owned(),
         }))

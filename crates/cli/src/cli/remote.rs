@@ -105,7 +105,7 @@ impl Remote {
         };
         Ok(Self {
             config,
-            store: remote.open(|| {}),
+            store: remote.open_for_command(),
             url: remote.storage.to_string(),
             prefix: remote.storage.prefix,
             topic: remote.metadata_topic,

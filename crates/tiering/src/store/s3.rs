@@ -32,10 +32,12 @@ use crate::lock::lock;
 use crate::object_key::OWN_FOLDER;
 use crate::settings::S3Settings;
 
+mod agent;
 mod connector;
 mod dialect;
 mod http;
 pub mod options;
+mod retries;
 
 /// Parts that all uploads together have in memory.
 const PARTS_IN_MEMORY: usize = 4;
@@ -460,10 +462,7 @@ fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
 
 /// Whether the store has answered that it does not take such a request, rather than that it fails.
 fn is_refused(error: &StoreError) -> bool {
-    let text = error.to_string();
-    ["status code: 40", "status code: 501"]
-        .iter()
-        .any(|status| text.contains(status))
+    error.to_string().contains("status code: 40")
 }
 
 fn failed(settings: &S3Settings, error: &dyn std::fmt::Display) -> StoreError {

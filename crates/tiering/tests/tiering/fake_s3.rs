@@ -55,6 +55,8 @@ pub(crate) struct State {
     pub(crate) pause: Duration,
     /// The target and the headers of each request. As a proxy, it answers what comes through a tunnel itself.
     pub(crate) seen: Vec<(String, HashMap<String, String>)>,
+    /// The parameters in the URL of the last request.
+    pub(crate) last_query: HashMap<String, String>,
 }
 
 pub(crate) struct FakeS3 {
@@ -109,6 +111,7 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
             continue;
         }
         state.requests += 1;
+        state.last_query.clone_from(&request.query);
         let fault = state.faults.pop_front().unwrap_or(Fault::None);
         let (status, headers, mut body) = match fault {
             Fault::Status(status, code) => error(status, code, &request),
@@ -269,9 +272,10 @@ fn answer(state: &mut State, request: Request) -> Response {
             let Some(object) = state.objects.get(&key) else {
                 return error(404, "NoSuchKey", &request);
             };
-            let (from, last) = request.headers["range"]["bytes=".len()..]
-                .split_once('-')
-                .unwrap();
+            let Some(range) = request.headers.get("range") else {
+                return (200, String::new(), object.clone());
+            };
+            let (from, last) = range["bytes=".len()..].split_once('-').unwrap();
             let (from, size) = (from.parse::<usize>().unwrap(), object.len());
             let last = last.parse::<usize>().unwrap().min(size - 1);
             match object.get(from..=last).filter(|bytes| !bytes.is_empty()) {

@@ -1,5 +1,6 @@
 //! Stores that differ from Amazon's defaults, and slow links to them.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -235,6 +236,88 @@ fn wrong_options_are_named_without_their_secrets() {
             .to_string()
             .contains("no certificate")
     );
+}
+
+#[test]
+fn a_command_outlasts_more_refusals_than_a_broker_but_asks_once_for_what_is_not_implemented() {
+    let fake = FakeS3::start();
+    let storage = storage(
+        "s3://b",
+        &[("storage.s3.endpoint.url", &fake.endpoint)],
+        ENVIRONMENT,
+    );
+    let options = S3Options::default().for_command();
+    let store = store::open_with(&storage.unwrap().location, &options, || {});
+    let slow_down = Fault::Status(503, "SlowDown");
+    fake.state().faults = [
+        slow_down,
+        Fault::Close,
+        Fault::Close,
+        Fault::Close,
+        slow_down,
+    ]
+    .into();
+    put(&*store, "k", b"x").unwrap();
+    fake.state().faults = [Fault::Status(501, "NotImplemented")].into();
+    assert!(put(&*store, "k", b"x").is_err());
+}
+
+/// The requests for one read, if the fake store is also the source of the keys.
+fn requests_for_keys(
+    fake: &FakeS3,
+    variables: Pairs<'_>,
+) -> Vec<(String, HashMap<String, String>)> {
+    let variables = [variables, &[("AWS_EC2_METADATA_DISABLED", "true")]].concat();
+    let storage = storage(
+        "s3://b",
+        &[("storage.s3.endpoint.url", &fake.endpoint)],
+        &variables,
+    );
+    let options = options(&variables).unwrap();
+    let store = store::open_with(&storage.unwrap().location, &options, || {});
+    drop(store.check(""));
+    std::mem::take(&mut fake.state().seen)
+}
+
+#[test]
+fn the_token_of_a_container_goes_only_to_its_agent_and_a_file_comes_first() {
+    let fake = FakeS3::start();
+    let keys = r#"{"AccessKeyId": "of-agent", "SecretAccessKey": "s", "Token": "t", "Expiration": "2999-01-01T00:00:00Z"}"#;
+    fake.state().objects.insert("keys".into(), keys.into());
+    let url = format!("{}/keys", fake.endpoint);
+    let mut variables = vec![
+        ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*url),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "of variable"),
+    ];
+    let seen = requests_for_keys(&fake, &variables);
+    assert_eq!(seen[0].1["authorization"], "of variable");
+    assert!(seen[1].1["authorization"].contains("Credential=of-agent/"));
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "of file").unwrap();
+    variables.push((
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+        file.path().to_str().unwrap(),
+    ));
+    let seen = requests_for_keys(&fake, &variables);
+    assert_eq!(seen[0].1["authorization"], "of file");
+}
+
+#[test]
+fn a_web_identity_has_the_name_of_its_session() {
+    let fake = FakeS3::start();
+    fake.state().faults = [Fault::Status(403, "AccessDenied")].into();
+    let token = tempfile::NamedTempFile::new().unwrap();
+    let variables = [
+        (
+            "AWS_WEB_IDENTITY_TOKEN_FILE",
+            token.path().to_str().unwrap(),
+        ),
+        ("AWS_ROLE_ARN", "role"),
+        ("AWS_ROLE_SESSION_NAME", "nightly"),
+    ];
+    assert_eq!(requests_for_keys(&fake, &variables).len(), 1);
+    assert_eq!(fake.state().last_query["RoleSessionName"], "nightly");
 }
 
 /// No connection is made.

@@ -1,20 +1,13 @@
 //! Builds the library's client of a bucket, in one of the ways in which stores differ.
 
-use std::time::Duration;
-
 use object_store::aws::{
     AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider, Checksum,
 };
 use object_store::client::HttpConnector;
-use object_store::{BackoffConfig, RetryConfig};
 
 use super::options::{S3Options, bucket_url};
-use super::{Outcome, failed};
+use super::{Outcome, failed, retries};
 use crate::settings::{Credentials, S3Settings};
-
-/// The library repeats no request whose first attempt began longer ago than this. On a slow link one attempt takes
-/// minutes, so only the number of attempts is meant to be a limit. `http.rs` ends a request that makes no progress.
-const RETRY_BUDGET: Duration = Duration::from_secs(60 * 60);
 
 /// How requests are made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,21 +28,12 @@ pub(super) fn build(
     connector: impl HttpConnector,
 ) -> Outcome<AmazonS3> {
     use AmazonS3ConfigKey as Key;
-    let retry = RetryConfig {
-        backoff: BackoffConfig {
-            init_backoff: Duration::from_millis(50),
-            max_backoff: Duration::from_secs(2),
-            base: 3.0,
-        },
-        max_retries: 4,
-        retry_timeout: RETRY_BUDGET,
-    };
     let slash = if dialect.is_rooted { "/" } else { "" };
     let mut builder = AmazonS3Builder::new()
         .with_http_connector(connector)
         .with_bucket_name(&settings.bucket)
         .with_region(&settings.region)
-        .with_retry(retry)
+        .with_retry(retries::config(options))
         // With this, the library takes the endpoint for the URL of the bucket as it is.
         .with_virtual_hosted_style_request(true)
         .with_endpoint(bucket_url(settings) + slash)
@@ -82,6 +66,7 @@ pub(super) fn build(
         Credentials::WebIdentity { token_file, role } => vec![
             (Key::WebIdentityTokenFile, Some(token_file)),
             (Key::RoleArn, Some(role)),
+            (Key::RoleSessionName, options.session_name.as_ref()),
         ],
         Credentials::Task { path } => vec![(Key::ContainerCredentialsRelativeUri, Some(&path.0))],
         Credentials::Pod { url, token_file } => vec![

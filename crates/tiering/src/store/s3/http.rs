@@ -27,8 +27,10 @@ use object_store::{ClientOptions, CredentialProvider};
 use tokio::sync::Notify;
 use tokio::time::Sleep;
 
+use super::agent::AgentToken;
 use super::connector::{self, Connector};
 use super::options::S3Options;
+use super::retries::Contacts;
 use crate::settings::{S3Settings, is_http_url, is_of_amazon};
 use crate::store::StoreError;
 
@@ -48,6 +50,9 @@ pub(super) struct Http {
     region: String,
     /// The source of the keys, which has a copy of this client.
     keys: Arc<OnceLock<Weak<dyn CredentialProvider<Credential = AwsCredential>>>>,
+    agent_token: Option<AgentToken>,
+    /// Only for a command.
+    contacts: Option<Arc<Contacts>>,
 }
 
 impl Http {
@@ -62,6 +67,8 @@ impl Http {
             timeout: settings.timeout,
             region: settings.region.clone(),
             keys: Arc::default(),
+            agent_token: AgentToken::of(settings, options)?,
+            contacts: options.is_for_command.then(Arc::default),
         })
     }
 
@@ -108,21 +115,30 @@ impl Http {
     /// Send a request, and wait for the head of its response.
     async fn send(&self, request: HttpRequest) -> Result<Response<Incoming>, HttpError> {
         let progress = Arc::new(Notify::new());
+        let to = request.uri().clone();
         let mut answer = pin!(self.client.request(request.map(|body| WatchedBody {
             left: body.content_length(),
             body,
             taken: Bytes::new(),
             progress: Arc::clone(&progress),
         })));
-        loop {
+        let answer = loop {
             tokio::select! {
                 biased;
-                // All requests can be repeated: the keys of objects are never used again.
-                answer = &mut answer => return answer.map_err(|error| described(HttpErrorKind::Request, &error)),
+                answer = &mut answer => break answer,
                 () = progress.notified() => {}
                 () = tokio::time::sleep(self.timeout) => return Err(timed_out()),
             }
-        }
+        };
+        let has_connected = !answer.as_ref().is_err_and(|error| error.is_connect());
+        let is_wrong = (self.contacts.as_ref()).is_some_and(|it| it.note(&to, has_connected));
+        // All other requests can be repeated: the keys of objects are never used again.
+        let kind = if is_wrong {
+            HttpErrorKind::Unknown
+        } else {
+            HttpErrorKind::Request
+        };
+        answer.map_err(|error| described(kind, &error))
     }
 }
 
@@ -134,7 +150,10 @@ impl HttpConnector for Http {
 
 #[async_trait::async_trait]
 impl HttpService for Http {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if let Some(token) = &self.agent_token {
+            token.add_to(&mut request);
+        }
         let is_of_upload = request.method() == Method::POST
             && (request.uri().query()).is_some_and(|query| query.contains("upload"));
         let has_range = request.headers().contains_key(RANGE);
@@ -180,6 +199,9 @@ impl HttpService for Http {
         } else if head.status == StatusCode::BAD_REQUEST && text == "RequestTimeout" {
             // S3 has waited too long for the body. The library repeats a request only after the usual status for that.
             head.status = StatusCode::REQUEST_TIMEOUT;
+        } else if head.status == StatusCode::NOT_IMPLEMENTED {
+            // This does not pass, but the library repeats a request after every status from 500 on.
+            head.status = StatusCode::METHOD_NOT_ALLOWED;
         }
         Ok(HttpResponse::from_parts(head, text.into()))
     }

@@ -27,6 +27,11 @@ pub struct S3Options {
     pub(super) encryption: Option<String>,
     /// `AWS_SSE_KMS_KEY_ID`
     pub(super) kms_key: Option<String>,
+    /// `AWS_ROLE_SESSION_NAME`
+    pub(super) session_name: Option<String>,
+    /// `AWS_CONTAINER_AUTHORIZATION_TOKEN`
+    pub(super) agent_token: Option<Secret>,
+    pub(super) is_for_command: bool,
 }
 
 /// An HTTP proxy that is asked for tunnels.
@@ -75,7 +80,18 @@ impl S3Options {
             proxy: proxy.transpose()?,
             encryption,
             kms_key,
+            session_name: variable("AWS_ROLE_SESSION_NAME"),
+            agent_token: variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Secret),
+            is_for_command: false,
         })
+    }
+
+    /// The same options for a command, which repeats a request for longer than a broker does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_command(mut self) -> Self {
+        self.is_for_command = true;
+        self
     }
 
     /// Where the token of a web identity is sent. One that is meant for another store never goes to Amazon: MinIO and Ceph

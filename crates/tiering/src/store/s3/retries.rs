@@ -1,0 +1,74 @@
+//! How often a request is repeated after an error that may pass, such as `SlowDown`.
+//!
+//! A broker gives up within seconds, because its next turn or the next fetch tries again. A command has no next turn, so it
+//! goes on for about two minutes. But it does not wait that long for an address that it has never reached.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use hyper::Uri;
+use hyper::http::uri::Authority;
+use object_store::{BackoffConfig, RetryConfig};
+
+use super::options::S3Options;
+use crate::lock::lock;
+
+/// The library repeats no request whose first attempt began longer ago than this. On a slow link one attempt takes
+/// minutes, so only the number of attempts is meant to be a limit. `http.rs` ends a request that makes no progress.
+const BUDGET: Duration = Duration::from_secs(60 * 60);
+/// A command takes an address for wrong if this many attempts to connect fail, and none has ever worked.
+const FIRST_ATTEMPTS: u32 = 3;
+/// The number of addresses that are remembered. There are only those of the store, of its keys, and of redirects.
+const MAX_ADDRESSES: usize = 16;
+
+/// A request is signed only once, so all its pauses together must stay below the 15 minutes for which that is valid.
+pub(super) fn config(options: &S3Options) -> RetryConfig {
+    let (max_retries, least_pause_ms, most_pause_ms) = if options.is_for_command {
+        (40, 500, 5000)
+    } else {
+        (4, 50, 2000)
+    };
+    RetryConfig {
+        backoff: BackoffConfig {
+            init_backoff: Duration::from_millis(least_pause_ms),
+            max_backoff: Duration::from_millis(most_pause_ms),
+            base: 3.0,
+        },
+        max_retries,
+        retry_timeout: BUDGET,
+    }
+}
+
+/// For each address that a command has tried, its failed attempts to connect; `None` once one has worked.
+#[derive(Debug, Default)]
+pub(super) struct Contacts(Mutex<HashMap<Option<Authority>, Option<u32>>>);
+
+impl Contacts {
+    /// Note an attempt to connect. True if the address seems to be wrong.
+    pub(super) fn note(&self, to: &Uri, has_connected: bool) -> bool {
+        let mut known = lock(&self.0);
+        if known.len() > MAX_ADDRESSES {
+            known.clear();
+        }
+        let failures = known.entry(to.authority().cloned()).or_insert(Some(0));
+        *failures = failures.filter(|_| !has_connected).map(|it| it + 1);
+        *failures >= Some(FIRST_ATTEMPTS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_address_that_was_never_reached_is_given_up_early() {
+        let contacts = Contacts::default();
+        let store = Uri::from_static("http://store.test/a");
+        let wrong = Uri::from_static("http://wrong.test/a");
+        assert!(!contacts.note(&store, true));
+        let fail = |to| [(); 4].map(|()| contacts.note(to, false));
+        assert_eq!(fail(&store), [false; 4]);
+        assert_eq!(fail(&wrong), [false, false, true, true]);
+    }
+}
