@@ -333,3 +333,14 @@ async fn deleted_records_do_not_reappear_after_sigkill() {
     let data = client.fetch("t", 0, 150, 1 << 20).await;
     assert_eq!((data.error_code, data.high_watermark), (0, 200));
 }
+
+#[tokio::test]
+async fn the_first_check_comes_after_the_initial_delay_and_not_after_an_interval() {
+    let mut broker = TestBroker::start_with(&[("log.initial.task.delay.ms", "0")]).await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 1, &[("retention.ms", "0")]).await;
+    client.produce("t", 0, records::batch(&["a"])).await;
+    broker.restart().await;
+    wait_for_start(&mut broker.client().await, "t", 1).await;
+    broker.stop().await;
+}

@@ -7,15 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
+use tokio::time::sleep;
 
+use self::deletion_gate::DeletionGate;
 use crate::broker::Broker;
 use crate::computation::spawn;
+use crate::config::BrokerConfig;
 use crate::partition::manager::PartitionManager;
 
 mod assignments_manager;
 pub mod cleaner;
 mod controller_tasks;
 mod delegation_tokens;
+mod deletion_gate;
 mod moves;
 pub(crate) mod replica_health;
 mod returning_topics;
@@ -68,14 +72,23 @@ pub fn start(broker: &Arc<Broker>) {
     job("journal marks", MARK_PERIOD, |partitions| {
         partitions.logs().mark_logs()
     });
-    job(
+    let partitions = Arc::clone(broker.partitions());
+    scheduler::every_after(
         "checkpoint",
+        sleep(initial_delay(broker.config(), checkpoint_period)),
         checkpoint_period,
-        PartitionManager::checkpoint,
+        broker.shutdown(),
+        move || partitions.checkpoint(),
     );
+    let delay = sleep(initial_delay(broker.config(), retention_period));
+    let gate = DeletionGate::of(broker);
     let (retaining, runtime) = (Arc::clone(broker), Handle::current());
-    scheduler::every(
+    scheduler::every_after(
         "retention",
+        async move {
+            gate.opened().await;
+            delay.await;
+        },
         retention_period,
         broker.shutdown(),
         move || {
@@ -126,11 +139,34 @@ pub(crate) fn start_controller(controller: &Arc<Broker>) {
     controller_tasks::start(controller);
 }
 
+/// The time until the first run of a job with this `period`. Apache Kafka waits for the default even if the period is shorter.
+fn initial_delay(config: &BrokerConfig, period: Duration) -> Duration {
+    const KEY: &str = "log.initial.task.delay.ms";
+    let delay = Duration::from_millis(config.limit(KEY).unwrap_or(0) as u64);
+    if config.setting(KEY).is_some() {
+        delay
+    } else {
+        delay.min(period)
+    }
+}
+
 /// The interval of the flush job. By default Apache Kafka never checks, so that `flush.ms` of a topic has no effect
 /// there.
 fn flush_period(scheduler_interval_ms: i64) -> Duration {
     match u64::try_from(scheduler_interval_ms) {
         Ok(ms) if scheduler_interval_ms < i64::MAX => Duration::from_millis(ms.max(1)),
         _ => FLUSH_PERIOD,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_the_key_the_first_run_is_after_30_s_or_a_shorter_interval() {
+        let config = BrokerConfig::default();
+        let delay_s = |period_s| initial_delay(&config, Duration::from_secs(period_s)).as_secs();
+        assert_eq!([300, 1].map(delay_s), [30, 1]);
     }
 }

@@ -18,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::deletion_gate::DeletionGate;
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::config::BrokerConfig;
@@ -68,7 +69,11 @@ pub fn start(broker: &Arc<Broker>) {
     }));
     let (broker, busy) = (Arc::clone(broker), broker.shutdown().busy());
     spawn::task(async move {
-        while backoff(&broker).await {
+        tokio::select! {
+            () = broker.shutdown().requested() => {}
+            () = DeletionGate::of(&broker).opened() => {}
+        }
+        while !broker.shutdown().is_requested() && backoff(&broker).await {
             pass(&broker, &cleaner, &exclusions).await;
             let partitions = Arc::clone(broker.partitions());
             let expire = move || partitions.apply_retention_to_compacted();

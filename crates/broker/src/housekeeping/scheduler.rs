@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::MissedTickBehavior;
 
 use crate::computation::spawn;
 use crate::shutdown::Shutdown;
@@ -16,13 +16,30 @@ pub fn every(
     shutdown: &Shutdown,
     work: impl Fn() + Send + Sync + 'static,
 ) {
+    let first = async move { tokio::time::sleep(period).await };
+    every_after(name, first, period, shutdown, work);
+}
+
+/// As [`every`], but for the first time when `first` has ended.
+pub(super) fn every_after(
+    name: &'static str,
+    first: impl Future<Output = ()> + Send + 'static,
+    period: Duration,
+    shutdown: &Shutdown,
+    work: impl Fn() + Send + Sync + 'static,
+) {
     let (shutdown, busy) = (shutdown.clone(), shutdown.busy());
     let work = Arc::new(work);
     spawn::task(async move {
-        let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
+        tokio::select! {
+            () = shutdown.requested() => {}
+            () = first => {}
+        }
+        let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
+                biased;
                 () = shutdown.requested() => break,
                 _ = ticks.tick() => {}
             }

@@ -14,6 +14,7 @@ use ottla_tiering::{Host, PartitionId, Policy, RemoteLogManager, Replica, Tier};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::deletion_gate::DeletionGate;
 use crate::broker::Broker;
 use crate::client::Brokers;
 use crate::clock::Clock;
@@ -43,6 +44,7 @@ pub(crate) fn start(
         metadata: broker.metadata().clone(),
         brokers,
         clock: Arc::clone(broker.partitions().cluster_clock()) as _,
+        gate: DeletionGate::of(broker),
         shutdown: broker.shutdown().clone(),
         runtime: Handle::current(),
     });
@@ -78,6 +80,7 @@ struct BrokerHost {
     /// In a cluster, the others.
     brokers: Option<Arc<Brokers>>,
     clock: Arc<dyn Clock>,
+    gate: DeletionGate,
     shutdown: Shutdown,
     runtime: Handle,
 }
@@ -101,6 +104,7 @@ impl Host for BrokerHost {
             partition,
             policy,
             clock: Arc::clone(&self.clock),
+            may_expire: self.gate.is_open(),
         }))
     }
 
@@ -160,6 +164,7 @@ struct TieredReplica {
     partition: Arc<Partition>,
     policy: Policy,
     clock: Arc<dyn Clock>,
+    may_expire: bool,
 }
 
 impl Replica for TieredReplica {
@@ -199,6 +204,9 @@ impl Replica for TieredReplica {
     }
 
     fn apply_retention(&self, records: &dyn RetainedLog) -> io::Result<()> {
+        if !self.may_expire {
+            return Ok(());
+        }
         (self.partition.apply_retention(records, self.clock.now())).map_err(io::Error::other)
     }
 }

@@ -9,9 +9,10 @@ use std::process::Command;
 
 use ottla_broker::config::{KEYS, Key, TOPIC_KEYS};
 
-/// Keys that are not in Kafka's tables: keys of its authorizer, and keys of Ottla.
-const NOT_IN_KAFKAS_TABLE: [&str; 4] = [
+/// Keys that are not in Kafka's tables: keys of its authorizer, and internal ones.
+const NOT_IN_KAFKAS_TABLE: [&str; 5] = [
     "allow.everyone.if.no.acl.found",
+    "log.initial.task.delay.ms",
     "super.users",
     "unstable.api.versions.enable",
     "unstable.feature.versions.enable",

@@ -40,6 +40,9 @@ config_keys! {
         producer_id_expiration_ms: i32, "producer.id.expiration.ms" = 86400000, ClusterWide, AtLeast(1), Applied;
     }
     without_field {
+        /// Time from the start to the first retention check and the first checkpoint, in ms. If this key is not set, a job
+        /// with a shorter interval first runs after that interval.
+        Long "log.initial.task.delay.ms" = 30000, ReadOnly, AtLeast(0), Applied;
         /// How long a broker keeps running if a data directory has failed and the broker cannot report that to the
         /// controller, in ms.
         Long "log.dir.failure.timeout.ms" = 30000, ReadOnly, AtLeast(1), NoEffect;
