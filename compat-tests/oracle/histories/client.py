@@ -16,7 +16,7 @@ Item = TypeVar("Item")
 PATIENCE_S = 90
 TIMEOUT_MS = 60_000
 PAUSE_S, GATHERING_S = 0.05, 0.1
-EARLIEST, LATEST, NEWEST = -2, -1, -3
+EARLIEST, LATEST, NEWEST, EARLIEST_LOCAL, LATEST_TIERED = -2, -1, -3, -4, -5
 GROUP, TRANSACTION = 0, 1
 TOPIC, BROKER = 2, 4
 UNKNOWN_TOPIC = 3
@@ -166,7 +166,7 @@ class Client:
 
     def offsets(self, partitions: Iterable[Partition], timestamp: int, is_committed: bool = False) -> dict[Partition, int]:
         """A search that finds nothing gives -1. After an error, a partition is left out."""
-        answers = self.to_leaders(schema.LIST_OFFSETS, 7, {"isolation_level": int(is_committed)}, {one: {"timestamp": timestamp} for one in partitions})
+        answers = self.to_leaders(schema.LIST_OFFSETS, 9, {"isolation_level": int(is_committed)}, {one: {"timestamp": timestamp} for one in partitions})
         return {partition: one["offset"] for partition, one in answers.items() if not one["error_code"]}
 
     def fetch(self, offsets: Mapping[Partition, int], is_committed: bool = False) -> dict[Partition, dict]:

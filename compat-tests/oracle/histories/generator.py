@@ -7,10 +7,12 @@ that some go deep into compaction, and others into transactions or moves.
 import random
 from collections.abc import Callable
 
+from .groups import CLASSIC, CONSUMER
 from .steps import HOUR_MS, NODES, History, Step, step
 
 ROUND = 500
 OWN_STEPS = 34
+STEPS_AFTER_PROMOTION = 8
 # Each turn of a round takes as long as its slowest step, so transactions time out only in these.
 TIMEOUT_TURNS = (9, 24)
 # The ages of records in hours. None is near a limit below, so it does not matter how long a round takes.
@@ -31,9 +33,18 @@ CONFIGS: dict[str, list[object]] = {
 }
 TRANSACTIONAL = ("v1", "v2")
 GROUPS = ("g", "h")
+# All closed segments leave the local disk.
+TIERED = {"remote.storage.enable": "true", "local.retention.bytes": 1}
+# Apache Kafka compacts no tiered topic, and never copies a segment whose producer snapshot is missing.
+NOT_IF_TIERED = {"cleanup.policy", "remove"}
+BACKUP_TURN = 4
+# In these turns, some tiered topics get a segment whose records expire before the backup, but not after it.
+AROUND_BACKUP = {
+    BACKUP_TURN - 2: step("fill", partition=0, age=100), BACKUP_TURN - 1: step("fill", partition=0, age=100),
+    BACKUP_TURN: step("write", by="plain", partition=0, keys="a", ages=[30]), BACKUP_TURN + 1: step("alter", configs={"retention.ms": 72 * HOUR_MS})}
 
 
-def shared_steps(number: int) -> dict[int, Step]:
+def shared_steps(number: int, is_slow: bool) -> dict[int, Step]:
     """The shared steps of a round, by the number of own steps before them."""
     chance = random.Random(f"round {number}")
 
@@ -41,24 +52,30 @@ def shared_steps(number: int) -> dict[int, Step]:
         return [step(how, node=chance.choice(NODES)), step("start", disk=disks[number % len(disks)])]
     episodes = [absence("stop", ["kept", "copied", "without checkpoints"]), absence("kill", ["empty", "kept", "without checkpoints", "kept"]),
                 [step("scrub")], [step("quotas", bytes_per_second=4 << 20)], [step("crash" if number % 2 else "restore")]]
+    if is_slow:
+        # A restored node leaves the tier alone. Without its checkpoints, a node does not know where a tiered log starts.
+        episodes = [absence("stop", ["kept", "copied"]), absence("kill", ["empty", "kept"]), [step("scrub")], [step("backup")], [step("crash")]]
     chance.shuffle(episodes)
-    steps = [*([step("upgrade")] if number % 4 == 3 else []), *(one for episode in episodes for one in episode)]
-    return dict(zip(sorted(chance.sample(range(8, OWN_STEPS, 2), len(steps))), steps))
+    steps = [*([step("upgrade")] if number % 4 == 3 and not is_slow else []), *(one for episode in episodes for one in episode)]
+    first = {BACKUP_TURN: step("backup")} if is_slow else {}
+    return first | dict(zip(sorted(chance.sample(range(8, OWN_STEPS, 2), len(steps))), steps))
 
 
-def generate(seed: int) -> History:
-    return Generator(seed).history()
+def generate(seed: int, is_slow: bool = False) -> History:
+    """In a slow round, every second topic is tiered, and offsets expire."""
+    return Generator(seed, is_slow).history()
 
 
 class Generator:
     """One history in the making."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, is_slow: bool) -> None:
         self.seed, self.random = seed, random.Random(f"history {seed}")
-        self.shared = shared_steps(seed // ROUND)
-        self.is_mirrored = seed % 5 == 4
+        self.shared = shared_steps(seed // ROUND, is_slow)
+        self.is_mirrored = seed % 5 == 4 and not is_slow
+        self.is_tiered = seed % 2 == 0 and is_slow
         # A mirror stops when its source is deleted. Like any consumer, it relies on tombstones and markers staying for a while.
-        self.never = {"recreate", "delete.retention.ms"} if self.is_mirrored else set()
+        self.never = {"recreate", "delete.retention.ms"} if self.is_mirrored else NOT_IF_TIERED if self.is_tiered else set()
         self.is_node_down = False
         self.partitions, self.age = 1, self.random.randrange(len(AGES))
         self.open: set[str] = set()
@@ -67,20 +84,26 @@ class Generator:
         self.configs = ["cleanup.policy", "retention.ms", *self.some(list(CONFIGS))]
         weights: dict[Callable[[], Step | None], float] = {
             self.alter: 5, self.unset: 2, self.end: 6, self.commit: 2, self.reset: 1, self.trim: 1, self.reassign: 2, self.elect: 1,
-            self.move: 0.7, self.repeat: 1, self.fence: 0.5, self.evict: 0.2, self.fill: 0.2, self.grow: 0.3, self.recreate: 0.3, self.remove: 8}
+            self.move: 0.7, self.repeat: 1, self.fence: 0.5, self.evict: 0.2, self.fill: 0.2, self.grow: 0.3, self.recreate: 0.3, self.remove: 8,
+            self.join: 1, self.leave: 0.7}
+        if is_slow:
+            weights |= {self.commit: 4, self.join: 2, self.leave: 2}
         self.weights = {self.write: 10.0} | {kind: weight * self.random.choice([0, 1, 1, 2]) for kind, weight in weights.items()}
 
     def some(self, choices: list[str]) -> list[str]:
         return self.random.sample(choices, self.random.randint(1, len(choices)))
 
     def history(self) -> History:
-        steps = [step("create", replicas=self.replicas(), configs={})]
+        steps = [step("create", replicas=self.replicas(), configs=TIERED if self.is_tiered else {})]
         for turn in range(1, OWN_STEPS):
             if shared := self.shared.get(turn):
                 steps.append(shared)
                 self.is_node_down = shared.action in ("stop", "kill")
             steps.append(self.own_step(turn))
-        return History(self.seed, steps, self.is_mirrored)
+        # The transactions that are still open end with the promotion.
+        self.open = set()
+        later = [self.own_step(OWN_STEPS) for _ in range(STEPS_AFTER_PROMOTION if self.is_mirrored else 0)]
+        return History(self.seed, steps, self.is_mirrored, later)
 
     def own_step(self, turn: int) -> Step:
         while True:
@@ -93,7 +116,12 @@ class Generator:
 
     def opening(self, turn: int) -> Step | None:
         """Steps that have their own turns. With the default configs, few histories would ever get a second segment."""
-        if turn == 1 and self.random.random() < 0.6:
+        if self.is_tiered and self.seed % 8 == 0 and turn in AROUND_BACKUP:
+            return AROUND_BACKUP[turn]
+        if self.is_tiered and self.seed % 8 != 0 and turn == 1:
+            self.altered.add("segment.ms")
+            return step("alter", configs={"segment.ms": self.random.choice(CONFIGS["segment.ms"])})
+        if not self.is_tiered and turn == 1 and self.random.random() < 0.6:
             policy = self.random.choice(CONFIGS["cleanup.policy"])
             self.altered |= {"cleanup.policy", "segment.ms"}
             return step("alter", configs={"cleanup.policy": policy, "segment.ms": 1, "min.cleanable.dirty.ratio": 0.01})
@@ -150,6 +178,12 @@ class Generator:
 
     def reset(self) -> Step:
         return step("reset", group=self.random.choice(GROUPS), partition=self.partition(), to=self.random.choice(["earliest", "latest", *AGES[1:4]]))
+
+    def join(self) -> Step:
+        return step("join", group=self.random.choice(GROUPS), protocol=self.random.choice([CLASSIC, CONSUMER]), subscribes=self.random.random() < 0.75)
+
+    def leave(self) -> Step:
+        return step("leave", group=self.random.choice(GROUPS))
 
     def evict(self) -> Step:
         return step("evict", group=self.random.choice(GROUPS))

@@ -43,13 +43,25 @@ class Entry:
 
 
 @dataclass
+class Commit:
+    """An offset of a group. `sent_at` is a time before the request, in seconds on a monotonic clock."""
+
+    offset: int
+    transaction: Transaction
+    sent_at: float
+    may_expire: bool = False
+    # The coordinator has answered without it.
+    has_expired: bool = False
+
+
+@dataclass
 class Ledger:
     """One partition."""
 
     replicas: list[int]
     entries: list[Entry] = field(default_factory=list)
     # For each group, the offsets that it has committed, in order.
-    commits: dict[str, list[tuple[int, Transaction]]] = field(default_factory=dict)
+    commits: dict[str, list[Commit]] = field(default_factory=dict)
     # The start of the log is at least this, and its end was this after the last step.
     earliest: int = 0
     latest: int = 0
@@ -69,7 +81,10 @@ class Ledger:
             entry.met_cleaner |= compacts
             entry.met_hasty_cleaner |= compacts and configs["delete.retention.ms"] < HOUR_MS
             later_bytes += entry.size
-        if deletes and 0 <= retention_ms < HOUR_MS:
+        # Apache Kafka deletes only what it has copied to the tier, and copies no segment with an open transaction.
+        is_held_back = "remote.storage.enable" in configs and any(one.transaction.state == OPEN for one in self.entries)
+        self.is_uncertain |= is_held_back and any(one.may_expire for one in self.entries)
+        if deletes and 0 <= retention_ms < HOUR_MS and not is_held_back:
             self.earliest = self.latest
         self.is_uncertain |= compacts and bool(self.entries)
 
@@ -100,5 +115,9 @@ class Ledger:
                 replaced.add(key)
         return kept[::-1]
 
+    def last_commit(self, group: str) -> Commit | None:
+        return next((one for one in reversed(self.commits.get(group, [])) if one.transaction.state == COMMITTED), None)
+
     def committed(self, group: str) -> int:
-        return next((offset for offset, transaction in reversed(self.commits.get(group, [])) if transaction.state == COMMITTED), -1)
+        last = self.last_commit(group)
+        return last.offset if last and not last.has_expired else -1

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from harness.batch import read_batches
 
-from .client import EARLIEST, LATEST, NEWEST, Client, Partition
+from .client import EARLIEST, EARLIEST_LOCAL, LATEST, NEWEST, Client, Partition, attempts
 from .ledger import Record
 from .steps import HOUR_MS
 
@@ -62,13 +62,15 @@ def consume(answer: dict, position: int, now_ms: int) -> tuple[list[Record], int
     return records, position
 
 
-def read(client: Client, starts: Mapping[Partition, int], is_committed: bool, now_ms: int) -> dict[Partition, list[Record] | str]:
-    """All records from these offsets on, or why they cannot be read."""
+def read(client: Client, starts: Mapping[Partition, int], is_committed: bool, now_ms: int, local_starts: Mapping[Partition, int]) -> dict[Partition, list[Record] | str]:
+    """All records from these offsets on, or why they cannot be read. Below the local start, an answer may be empty while the broker downloads."""
     records: dict[Partition, list[Record]] = {one: [] for one in starts}
     failures: dict[Partition, str] = {}
     positions = dict(starts)
+    patience = attempts()
     while positions:
         answers = client.fetch(positions, is_committed)
+        waiting: dict[Partition, int] = {}
         for one, position in list(positions.items()):
             del positions[one]
             if one not in answers or answers[one]["error_code"]:
@@ -79,6 +81,10 @@ def read(client: Client, starts: Mapping[Partition, int], is_committed: bool, no
             records[one] += found
             if following > position:
                 positions[one] = following
+            elif position < min(local_starts.get(one, 0), answers[one]["last_stable_offset" if is_committed else "high_watermark"]):
+                positions[one] = waiting[one] = position
+        if waiting and waiting == positions and next(patience, None) is None:
+            break
     return {**records, **failures}
 
 
@@ -88,13 +94,14 @@ def observe(client: Client, groups: Mapping[Partition, Mapping[str, int]], now_m
     searches = {hours: client.offsets(groups, now_ms - hours * HOUR_MS) for hours in SEARCHES}
     views = {one: View(offsets[0].get(one), offsets[1].get(one), offsets[2].get(one), offsets[3].get(one),
                        {hours: found.get(one) for hours, found in searches.items()}) for one in groups}
+    local_starts = client.offsets(groups, EARLIEST_LOCAL)
     for is_committed in (False, True):
-        for one, records in read(client, offsets[0], is_committed, now_ms).items():
+        for one, records in read(client, offsets[0], is_committed, now_ms, local_starts).items():
             if isinstance(records, str):
                 views[one].errors.append(records)
             else:
                 (views[one].committed if is_committed else views[one].uncommitted).extend(records)
     for group in sorted({name for names in groups.values() for name in names}):
-        for one, records in read(client, {one: names[group] for one, names in groups.items() if group in names}, True, now_ms).items():
+        for one, records in read(client, {one: names[group] for one, names in groups.items() if group in names}, True, now_ms, local_starts).items():
             views[one].resumes[group] = records if isinstance(records, str) else next((record.offset for record in records), None)
     return views

@@ -1,6 +1,8 @@
 """One history on one side: the steps of its applications and administrators, and what has come of them."""
 
 import functools
+import struct
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
@@ -10,13 +12,14 @@ from harness.batch import batch, record
 from harness.waiting import TooLate
 
 from .client import EARLIEST, GROUP, LATEST, TIMEOUT_MS, TRANSACTION, Partition, await_condition, by_topic, code
-from .ledger import ABORTED, COMMITTED, Entry, Ledger, Record, Transaction
+from .groups import CLASSIC, Group, Member
+from .ledger import ABORTED, COMMITTED, OPEN, Commit, Entry, Ledger, Record, Transaction
 from .observation import TRANSACTIONAL, VALUE_BYTES
-from .sides import KafkaSide, Side
+from .sides import SESSION_MS, KafkaSide, Side
 from .steps import HOUR_MS, Step
 
 LONGEST_TRANSACTION_MS, SHORT_TRANSACTION_MS = 900_000, 3000
-OUT_OF_ORDER_SEQUENCE, INVALID_PRODUCER_EPOCH = 45, 47
+UNKNOWN_MEMBER, OUT_OF_ORDER_SEQUENCE, INVALID_PRODUCER_EPOCH = 25, 45, 47
 LARGE_VALUE = b"large".ljust(600_000)
 Content = tuple[tuple[int, bytes | None, bytes | None], ...]
 
@@ -54,8 +57,8 @@ class Producer:
 def encoded(content: Content, producer: tuple[int, int, int], attributes: int) -> bytes:
     """A batch of records that are given as timestamp, key and value."""
     first = content[0][0]
-    records = b"".join(record(value, key, index, time - first) for index, (time, key, value) in enumerate(content))
-    return batch(content, first, producer, attributes=attributes, records=records, max_timestamp=max(time for time, _, _ in content))
+    records = b"".join(record(value, key, index, at - first) for index, (at, key, value) in enumerate(content))
+    return batch(content, first, producer, attributes=attributes, records=records, max_timestamp=max(at for at, _, _ in content))
 
 
 class Player:
@@ -69,6 +72,7 @@ class Player:
         self.configs: dict[str, Any] = {}
         self.first_configs: dict[str, Any] = {}
         self.producers: dict[str, Producer] = {}
+        self.groups: dict[str, Group] = {}
         self.last_batch: tuple[int, bytes, Entry] | None = None
 
     def play(self, step: Step) -> None:
@@ -90,6 +94,9 @@ class Player:
 
     def partitions(self) -> dict[Partition, Ledger]:
         return {(self.topic, index): ledger for index, ledger in enumerate(self.ledgers)}
+
+    def is_tiered(self) -> bool:
+        return "remote.storage.enable" in self.configs
 
     def existing(self, partition: int) -> tuple[Partition, Ledger]:
         index = partition % len(self.ledgers)
@@ -142,9 +149,9 @@ class Player:
         error, offset = self.produce(where, records, producer.name, 12 if by == "v2" else 7)
         if not error:
             producer.sequences[where[1]] = sequence + len(content)
-            ledger.entries += [Entry(Record(offset + index, None if time == -1 else time - self.now_ms, key, value and value[:VALUE_BYTES]),
+            ledger.entries += [Entry(Record(offset + index, None if at == -1 else at - self.now_ms, key, value and value[:VALUE_BYTES]),
                                      producer.transaction or Transaction(COMMITTED, has_marker=False), 0 if index else len(records))
-                               for index, (time, key, value) in enumerate(content)]
+                               for index, (at, key, value) in enumerate(content)]
             producer.last[where[1]] = ledger.entries[-1]
             if by == "idempotent":
                 # A broker forgets a producer by the timestamps of its records. Once a topic is compacted, it refuses records without a key.
@@ -216,24 +223,77 @@ class Player:
         name = f"{self.topic}-{group}"
         return self.side.client.to_coordinator(GROUP, name, api, version, {"group_id": name, **body})
 
-    def store(self, group: str, partition: int, offset: int, by: str | None = None) -> int:
+    def group(self, name: str) -> Group:
+        return self.groups.setdefault(name, Group())
+
+    def age_offsets(self, group: str) -> None:
+        if self.side.is_slow:
+            self.group(group).age((one for ledger in self.ledgers for one in ledger.commits.get(group, [])), time.monotonic())
+
+    def join(self, group: str, protocol: str, subscribes: bool) -> object:
+        """A consumer takes the place of the group's member. Its session outlasts the round, so it sends no heartbeats."""
+        self.leave(group)
+        topic, name = self.topic if subscribes else f"{self.topic}-other", f"member-{self.number}"
+        if protocol == CLASSIC:
+            subscription = struct.pack(f">hih{len(topic)}si", 0, 1, len(topic), topic.encode(), -1)
+            # With the id of an instance, a repeated request adds no second member.
+            joined = self.to_group(group, schema.JOIN_GROUP, 5, {
+                "session_timeout_ms": SESSION_MS, "rebalance_timeout_ms": TIMEOUT_MS, "group_instance_id": "only", "protocol_type": "consumer",
+                "protocols": [{"name": "range", "metadata": subscription}]})
+            member = Member(protocol, subscribes, joined["member_id"], joined["generation_id"])
+            error = code(joined) or code(self.to_group(group, schema.SYNC_GROUP, 3, {
+                "generation_id": member.epoch, "member_id": member.id, "group_instance_id": "only",
+                "assignments": [{"member_id": member.id, "assignment": struct.pack(">hii", 0, 0, -1)}]}))
+        else:
+            joined = self.to_group(group, schema.CONSUMER_GROUP_HEARTBEAT, 1, {
+                "member_id": name, "rebalance_timeout_ms": TIMEOUT_MS, "subscribed_topic_names": [topic]})
+            member, error = Member(protocol, subscribes, name, joined["member_epoch"]), code(joined)
+        self.age_offsets(group)
+        self.groups[group] = Group(None if error else member)
+        return error
+
+    def leave(self, group: str) -> None:
+        if not (member := self.group(group).member):
+            return
+        empty = Group(empty_since=time.monotonic() if member.protocol == CLASSIC else None)
+        if member.protocol == CLASSIC:
+            left = self.to_group(group, schema.LEAVE_GROUP, 3, {"members": [{"member_id": member.id, "group_instance_id": "only"}]})
+        else:
+            left = self.to_group(group, schema.CONSUMER_GROUP_HEARTBEAT, 1, {"member_id": member.id, "member_epoch": -1, "rebalance_timeout_ms": -1})
+        self.age_offsets(group)
+        self.groups[group] = empty
+        # The answer to an earlier attempt may have been lost.
+        if code(left) not in (0, UNKNOWN_MEMBER):
+            self.blame(f"group {group}", [("a member cannot leave", f"error {code(left)}")])
+
+    def stop_consumers(self) -> None:
+        for group in list(self.groups):
+            self.leave(group)
+
+    def stop_applications(self) -> None:
+        self.stop_consumers()
+        for by in [by for by, producer in self.producers.items() if producer.transaction]:
+            self.fence(by)
+
+    def store(self, group: str, partition: int, offset: int, by: str | None = None, member: Member | None = None) -> int:
         where, ledger = self.existing(partition)
+        sent_at = time.monotonic()
         if by and (producer := self.producer(by)).transaction:
             if by != "v2":
                 self.to_coordinator(producer, schema.ADD_OFFSETS_TO_TXN, 3, {**producer.named(), "group_id": f"{self.topic}-{group}"})
             transaction, answer = producer.transaction, self.to_group(group, schema.TXN_OFFSET_COMMIT, 5 if by == "v2" else 3, {
                 **producer.named(), "generation_id": -1, "topics": by_topic({where: {"index": where[1], "offset": offset, "leader_epoch": -1}})})
         else:
-            transaction, answer = Transaction(COMMITTED), self.to_group(group, schema.OFFSET_COMMIT, 8, {
-                "generation_id_or_member_epoch": -1,
+            transaction, answer = Transaction(COMMITTED), self.to_group(group, schema.OFFSET_COMMIT, 9, {
+                "generation_id_or_member_epoch": member.epoch if member else -1, "member_id": member.id if member else "",
                 "topics": by_topic({where: {"partition_index": where[1], "committed_offset": offset, "committed_leader_epoch": -1}})})
         if not code(answer):
-            ledger.commits.setdefault(group, []).append((offset, transaction))
+            ledger.commits.setdefault(group, []).append(Commit(offset, transaction, sent_at))
         return code(answer)
 
     def commit(self, group: str, partition: int, percent: int, by: str | None) -> object:
         """The group has read this share of all offsets, and pauses. With `by`, it commits in that producer's transaction."""
-        return self.store(group, partition, self.existing(partition)[1].latest * percent // 100, by)
+        return self.store(group, partition, self.existing(partition)[1].latest * percent // 100, by, self.group(group).member)
 
     def reset(self, group: str, partition: int, to: str | int) -> object:
         """As kafka-consumer-groups does it. A number is an age in hours."""
@@ -244,8 +304,11 @@ class Player:
 
     def evict(self, group: str) -> None:
         """A consumer joins and hangs, and an administrator removes it."""
+        self.leave(group)
         joined = self.to_group(group, schema.CONSUMER_GROUP_HEARTBEAT, 1, {
             "member_id": f"member-{self.number}", "rebalance_timeout_ms": TIMEOUT_MS, "subscribed_topic_names": [self.topic]})
+        self.age_offsets(group)
+        self.groups[group] = Group()
         left = self.to_group(group, schema.LEAVE_GROUP, 3, {"members": [{"member_id": f"member-{self.number}"}]})
         if error := code(joined) or code(left):
             self.blame(f"group {group}", [("a member cannot be removed", f"error {error}")])
@@ -255,13 +318,21 @@ class Player:
         found: dict[Partition, dict[str, int]] = {one: {} for one in self.partitions()}
         for group in sorted({group for ledger in self.ledgers for group in ledger.commits}):
             answer = self.to_group(group, schema.OFFSET_FETCH, 7, {"topics": [{"name": self.topic, "partition_indexes": list(range(len(self.ledgers)))}]})
+            self.age_offsets(group)
             for one in answer["topics"][0]["partitions"]:
                 index, offset = one["partition_index"], one["committed_offset"]
+                if offset < 0 and (last := self.ledgers[index].last_commit(group)) and last.may_expire:
+                    last.has_expired = True
                 if offset != (wanted := self.ledgers[index].committed(group)):
                     self.blame(f"partition {index}", [("a group has another offset", f"{group} is at {offset}, not {wanted}")])
                 if offset >= 0:
                     found[self.topic, index][group] = offset
         return found
+
+    def overdue_offsets(self) -> list[str]:
+        """The offsets that are still there, although neither a member nor an open transaction keeps them."""
+        return [f"{group} in partition {index}" for (_, index), offsets in self.group_offsets().items() for group in offsets
+                if not self.group(group).keeps_offsets() and all(one.transaction.state != OPEN for one in self.ledgers[index].commits.get(group, []))]
 
     # Administrators
 
@@ -274,7 +345,7 @@ class Player:
         groups = self.ledgers[0].commits
         if isinstance(self.side, KafkaSide):
             # See the end of `allowed.toml`.
-            self.alter(dict.fromkeys(self.configs))
+            self.alter(dict.fromkeys(self.configs.keys() - self.first_configs.keys()))
         answers = self.side.client.delete([self.topic]), self.create(self.ledgers[0].replicas, self.first_configs)
         self.ledgers[0].commits = {group: [] for group in groups}
         return answers

@@ -2,6 +2,7 @@
 
 import copy
 import threading
+import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,6 +11,7 @@ from harness.waiting import retrying
 
 from . import guarantees
 from .client import EARLIEST, GROUP, LATEST, PATIENCE_S, TRANSACTION, Partition
+from .groups import RETENTION_S
 from .ledger import Ledger
 from .observation import observe
 from .player import Player
@@ -31,7 +33,7 @@ class Round:
                         for index, one in enumerate(histories)]
         # The ends of the logs at the last shared step. A node that returns has to copy what came after them.
         self.ends: dict[Partition, int] = {}
-        self.sentinels = Sentinels(side.client, prefix, now_ms)
+        self.sentinels = Sentinels(side.client, prefix, now_ms, side.is_slow)
         # The first request for a coordinator creates its topic.
         for kind in (GROUP, TRANSACTION):
             side.client.to_any(schema.FIND_COORDINATOR, 2, {"key": prefix, "key_type": kind})
@@ -47,19 +49,38 @@ class Round:
                 if isinstance(turn, Step):
                     self.operate(turn)
                 else:
-                    steps = {player: step for player, step in zip(self.players, turn) if step and not player.is_stuck}
-                    # A transaction that is to time out must not have to queue for its write.
-                    for is_hurried in (False, True):
-                        some = sorted(((player, step) for player, step in steps.items() if (step.action == "time_out") == is_hurried),
-                                      key=lambda pair: pair[1].action)
-                        list(pool.map(lambda pair: pair[0].play(pair[1]), some))
-                    self.settle([player for player, step in steps.items() if step.action in PLACING])
-                    self.sample(steps, "after the step")
+                    self.take_turn(pool, self.players, turn)
         if self.side.down:
             self.operate(Step("start", {}))
+        if self.side.is_slow:
+            self.await_expiry()
         self.look(self.players)
 
+    def take_turn(self, pool: ThreadPoolExecutor, players: list[Player], turn: Sequence[Step | None]) -> None:
+        steps = {player: step for player, step in zip(players, turn) if step and not player.is_stuck}
+        # A transaction that is to time out must not have to queue for its write.
+        for is_hurried in (False, True):
+            some = sorted(((player, step) for player, step in steps.items() if (step.action == "time_out") == is_hurried), key=lambda pair: pair[1].action)
+            list(pool.map(lambda pair: pair[0].play(pair[1]), some))
+        self.settle([player for player, step in steps.items() if step.action in PLACING])
+        self.sample(steps, "after the step")
+        if self.side.is_slow:
+            list(pool.map(Player.group_offsets, [player for player in steps if not player.is_stuck]))
+
+    def await_expiry(self) -> None:
+        """Until the retention of all offsets has passed. Then only those that something keeps may be left, and they must."""
+        players = [player for player in self.players if player.groups and not player.is_stuck]
+        time.sleep(RETENTION_S if players else 0)
+        for _ in retrying(PATIENCE_S, 1):
+            if not (players := [player for player in players if player.overdue_offsets()]):
+                return
+        for player in players:
+            player.blame("in the end", [("an offset does not expire", one) for one in player.overdue_offsets()])
+
     def operate(self, step: Step) -> None:
+        if step.action == "restore":
+            for player in self.players:
+                player.stop_consumers()
         away, disk = set(self.side.down), step.arguments.get("disk")
         getattr(self.side, step.action)(**step.arguments)
         self.side.reconnect()
@@ -80,7 +101,7 @@ class Round:
         for player in self.players + list(moved):
             if player.topic in stuck and not player.is_stuck:
                 player.give_up(f"the replicas stay {self.side.client.describe([player.topic])}")
-        self.sentinels.settle(self.side.client)
+        self.sentinels.settle(self.side.client, ledgers(player for player in self.players if player.is_tiered()))
 
     def sample(self, players: Iterable[Player], when: str) -> None:
         """Notes and checks the bounds of the logs."""
@@ -115,8 +136,12 @@ class Round:
                     if view := views.get(one):
                         where = f"partition {one[1]} on node {ledger.replicas[0]}"
                         player.blame(where, guarantees.of_view(ledger, view, groups[one]))
+                        # Whether a member has come in time to keep an offset depends on timing. Apache Kafka looks for the newest record
+                        # only in local segments.
+                        left_out = {"resumes"} if self.side.is_slow else set()
+                        left_out |= {"newest"} if player.is_tiered() else set()
                         for name, value in vars(view).items():
-                            if name == "latest" or not ledger.is_uncertain:
+                            if name == "latest" or not ledger.is_uncertain and name not in left_out:
                                 player.note(f"the view's {name}", where, value)
 
     def look_at_mirrors(self, source: "Round", resume: Callable[[], set[str]]) -> dict[int, Player]:

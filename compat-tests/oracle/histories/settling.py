@@ -3,25 +3,26 @@
 No request tells whether retention and compaction have run. Two topics of our own do, of which each node leads one partition:
 
 - In the first, a record expires through a change of `retention.ms`. When it is gone, the node has applied all earlier changes of the
-  metadata, and has begun a check.
+  metadata, and has begun a check. If there is a tier, Apache Kafka has also copied the record there first.
 - In the second, a small record is replaced behind a large one. The cleaner takes the dirtiest log first, so this one comes last.
 
 Both are written with acks=all, so the followers have also fetched again, and know the high watermarks of all other partitions.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import schema, session
 from harness.batch import batch, read_batches, record
 from harness.waiting import wait_until
 
-from .client import EARLIEST, PATIENCE_S, PAUSE_S, Client, Partition, attempts
+from .client import EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PATIENCE_S, PAUSE_S, Client, Partition, attempts
 from .steps import HOUR_MS
 
 ASSIGNMENT = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
 DAY_MS = 24 * HOUR_MS
-MOST_PASSES = 1000
+MOST_PASSES = 5000
+QUIET_PASSES = 2
 
 
 def await_replicas(client: Client, wanted: Mapping[Partition, list[int]]) -> set[str]:
@@ -45,11 +46,11 @@ def await_replicas(client: Client, wanted: Mapping[Partition, list[int]]) -> set
 class Sentinels:
     """The two topics."""
 
-    def __init__(self, client: Client, prefix: str, now_ms: int) -> None:
+    def __init__(self, client: Client, prefix: str, now_ms: int, has_tier: bool) -> None:
         self.expiring, self.compacted = self.topics = [f"{prefix}-expiring", f"{prefix}-compacted"]
         self.replicas = {(topic, index): nodes for topic in self.topics for index, nodes in enumerate(ASSIGNMENT)}
         self.now_ms, self.days = now_ms, MOST_PASSES
-        client.create(self.expiring, ASSIGNMENT, {"retention.ms": -1})
+        client.create(self.expiring, ASSIGNMENT, {"retention.ms": -1, **({"remote.storage.enable": "true"} if has_tier else {})})
         client.create(self.compacted, ASSIGNMENT, {"cleanup.policy": "compact", "segment.ms": 1, "min.cleanable.dirty.ratio": 0})
         assert not await_replicas(client, self.replicas), "the first topics have no leaders"
         self.pool = ThreadPoolExecutor(len(self.replicas))
@@ -80,7 +81,12 @@ class Sentinels:
                    pause_s=PAUSE_S)
         wait_until(is_compacted, "compaction", PATIENCE_S, pause_s=PAUSE_S)
 
-    def settle(self, client: Client) -> None:
-        """The first pass may have begun before the step, and have been past some logs by then."""
-        self.await_pass(client)
-        self.await_pass(client)
+    def settle(self, client: Client, tiered: Collection[Partition]) -> None:
+        """The first pass may have begun before the step, and have been past some logs by then. A tiered segment takes several passes to be
+        rolled, copied and deleted, so these go on until the bounds of the tiers stand still."""
+        def bounds() -> list[dict[Partition, int]]:
+            return [client.offsets(tiered, which) for which in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED)]
+        seen = [bounds()]
+        while len(seen) <= QUIET_PASSES:
+            self.await_pass(client)
+            seen = [*seen, now] if (now := bounds()) == seen[-1] else [now]

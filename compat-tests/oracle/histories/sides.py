@@ -4,11 +4,12 @@ import json
 import re
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import schema
+from harness import archive, schema
 from harness.broker import Started
 from harness.cluster import Cluster, launch
 from harness.context import Context
@@ -18,6 +19,7 @@ from harness.waiting import retrying, wait_until
 from .client import BROKER, PATIENCE_S, Client
 from .steps import NODES
 
+SESSION_MS = 86_400_000
 SETTINGS = {
     # Shorter intervals.
     "log.segment.delete.delay.ms": "1000", "replica.fetch.backoff.ms": "200", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
@@ -26,6 +28,8 @@ SETTINGS = {
     "log.cleaner.dedupe.buffer.size": str(2 << 20), "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3",
     "offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3", "transaction.state.log.min.isr": "2",
     "auto.create.topics.enable": "false",
+    # Members stay without heartbeats.
+    **dict.fromkeys(("group.max.session.timeout.ms", "group.consumer.session.timeout.ms", "group.consumer.max.session.timeout.ms"), str(SESSION_MS)),
 }
 # Each fetch of a follower reads all of its partitions, so it had better wait for many writes.
 OF_KAFKA = {"log.initial.task.delay.ms": "0", "replica.fetch.min.bytes": "100000"}
@@ -41,13 +45,20 @@ def settings(interval_ms: int) -> dict[str, str]:
     return {**SETTINGS, **dict.fromkeys(checks, str(interval_ms)), "replica.fetch.wait.max.ms": str(interval_ms // 3)}
 
 
+def slow_settings(context: Context, interval_ms: int, is_apache_kafka: bool) -> dict[str, str]:
+    """A tier in a new directory, and offsets that expire after a minute."""
+    tier = archive.in_directory(Path(tempfile.mkdtemp(prefix="tier-", dir=context.temp())), is_apache_kafka, len(NODES))
+    return {**tier, "remote.log.manager.task.interval.ms": str(interval_ms), "offsets.retention.minutes": "1",
+            "offsets.retention.check.interval.ms": str(interval_ms)}
+
+
 class Side:
-    """Three brokers with two data directories each. At most one is down between two steps."""
+    """Three brokers with two data directories each. At most one is down between two steps. If it `is_slow`, it has `slow_settings`."""
 
     name = ""
 
-    def __init__(self, nodes: Mapping[int, Started]) -> None:
-        self.nodes = nodes
+    def __init__(self, nodes: Mapping[int, Started], is_slow: bool) -> None:
+        self.nodes, self.is_slow = nodes, is_slow
         self.down: set[int] = set()
         self.client = Client({})
         self.reconnect()
@@ -108,6 +119,9 @@ class Side:
     def scrub(self) -> None:
         """Only on Ottla."""
 
+    def backup(self) -> None:
+        """Only on Ottla."""
+
     def restore(self) -> None:
         """Only on Ottla."""
 
@@ -123,16 +137,23 @@ class Side:
             # Indexes are sparse, and the node may delete a file meanwhile.
             subprocess.run(["cp", "-a", node.log, *replicas, folder], check=False, stderr=subprocess.DEVNULL)
 
+    def close(self) -> None:
+        self.client.close()
+        for node in self.nodes.values():
+            node.close()
+
 
 class KafkaSide(Side):
     """It has a controller of its own, and serves all rounds."""
 
     name = "kafka"
 
-    def __init__(self, context: Context, interval_ms: int) -> None:
-        cluster = Cluster(context, 1, {"broker.session.timeout.ms": SETTINGS["broker.session.timeout.ms"]}, kind="kafka")
-        nodes = {number: cluster.apache_kafka(number, {**settings(interval_ms), **OF_KAFKA}) for number in NODES}
-        super().__init__(nodes)
+    def __init__(self, context: Context, interval_ms: int, is_slow: bool) -> None:
+        slow = slow_settings(context, interval_ms, True) if is_slow else {}
+        of_controller = {"broker.session.timeout.ms": SETTINGS["broker.session.timeout.ms"], "remote.log.storage.system.enable": str(is_slow).lower()}
+        cluster = Cluster(context, 1, of_controller, kind="kafka")
+        nodes = {number: cluster.apache_kafka(number, {**slow, **settings(interval_ms), **OF_KAFKA}) for number in NODES}
+        super().__init__(nodes, is_slow)
         for number, node in nodes.items():
             vars(node)["settings"]["log.dirs"] = ",".join(map(str, self.directories(number)))
         self.launch(NODES)
@@ -143,11 +164,12 @@ class OttlaSide(Side):
 
     name = "ottla"
 
-    def __init__(self, context: Context, interval_ms: int, more: dict[str, str], first: Path | None) -> None:
-        self.voters = Voters(context, dict.fromkeys(VOTERS, {**settings(interval_ms), **OF_OTTLA, **more}))
-        super().__init__(self.voters.nodes)
+    def __init__(self, context: Context, interval_ms: int, is_slow: bool, more: dict[str, str], first: Path | None) -> None:
+        slow = slow_settings(context, interval_ms, False) if is_slow else {}
+        self.voters = Voters(context, dict.fromkeys(VOTERS, {**slow, **settings(interval_ms), **OF_OTTLA, **more}))
+        super().__init__(self.voters.nodes, is_slow)
         self.binary = self.voters.nodes[1].binary
-        self.failed_scrubs: list[str] = []
+        self.failed_commands: list[str] = []
         for number, node in self.voters.nodes.items():
             node.properties["log.dirs"] = ",".join(map(str, self.directories(number)))
             node.binary = first or self.binary
@@ -174,19 +196,24 @@ class OttlaSide(Side):
             brokers = [json.loads(line) for line in self.ask("cluster", "scrub", "--json").stdout.splitlines()]
             return bool(brokers) and not any(one["bytesLeft"] is not None for one in brokers)
         if (started := self.ask("cluster", "scrub", "--start")).returncode:
-            self.failed_scrubs.append(f"cluster scrub: {started.stdout}{started.stderr}")
+            self.failed_commands.append(f"cluster scrub: {started.stdout}{started.stderr}")
         wait_until(is_over, "the end of the scrub", PATIENCE_S, pause_s=0.3)
+
+    def backups(self) -> dict[int, Path]:
+        return {number: node.directory / "backups" for number, node in self.nodes.items()}
+
+    def backup(self) -> None:
+        for number, folder in self.backups().items():
+            folder.mkdir(exist_ok=True)
+            self.on_files(number, "backup", folder)
 
     def restore(self) -> None:
         """Takes the cluster back to backups that were made just now, as `docs/backup.md` describes it."""
         self.start()
-        backups = {number: node.directory / "backups" for number, node in self.nodes.items()}
-        for number, folder in backups.items():
-            folder.mkdir()
-            self.on_files(number, "backup", folder)
+        self.backup()
         with ThreadPoolExecutor() as pool:
             list(pool.map(Started.stop, self.nodes.values()))
-        for number, folder in backups.items():
+        for number, folder in self.backups().items():
             self.on_files(number, "restore", folder)
         self.on_files(NODES[0], "quorum", "recover", "--execute")
         for number in NODES[1:]:
@@ -206,6 +233,12 @@ class OttlaSide(Side):
         lines = self.ask("mirror", "status", "kafka", "--json").stdout.splitlines()
         return {json.loads(line)["topic"] for line in lines if "cannot all be aborted" in line}
 
+    def promote(self, topics: list[str], ignored_groups: list[str]) -> str | None:
+        """Returns what the command says if it fails."""
+        ignored = ["--ignore-groups", "|".join(ignored_groups)] if ignored_groups else []
+        done = self.ask("mirror", "promote", "kafka", *topics, "--timeout", str(PATIENCE_S), *ignored)
+        return f"mirror promote: {done.stdout}{done.stderr}" if done.returncode else None
+
     def complaints(self) -> list[str]:
         """After a scrub: the reports of damage or loss in the logs, and what `ottla cluster status` says if it is not content."""
         self.scrub()
@@ -213,9 +246,4 @@ class OttlaSide(Side):
             if (status := self.ask("cluster", "status")).returncode == 0:
                 break
         logged = [line for node in self.nodes.values() for line in node.log.read_text(errors="replace").splitlines() if ALARM.search(line)]
-        return logged + self.failed_scrubs + ([f"cluster status: {status.stdout}{status.stderr}"] if status.returncode else [])
-
-    def close(self) -> None:
-        self.client.close()
-        for node in self.nodes.values():
-            node.close()
+        return logged + self.failed_commands + ([f"cluster status: {status.stdout}{status.stderr}"] if status.returncode else [])

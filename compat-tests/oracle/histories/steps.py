@@ -2,13 +2,13 @@
 
 import itertools
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 HOUR_MS = 3_600_000
 NODES = (1, 2, 3)
 # The methods of `sides.Side`. All other steps are methods of `player.Player`.
-SHARED = {"stop", "kill", "start", "crash", "quotas", "scrub", "restore", "upgrade"}
+SHARED = {"stop", "kill", "start", "crash", "quotas", "scrub", "backup", "restore", "upgrade"}
 
 
 @dataclass(frozen=True)
@@ -31,11 +31,13 @@ def step(action: str, **arguments: object) -> Step:
 
 @dataclass(frozen=True)
 class History:
-    """The first step creates the topic. If it `is_mirrored`, Ottla also mirrors the topic that it has on Apache Kafka."""
+    """The first step creates the topic. If it `is_mirrored`, Ottla also mirrors the topic that it has on Apache Kafka, and may
+    promote that mirror in the end."""
 
     seed: int
     steps: list[Step]
     is_mirrored: bool = False
+    after_promotion: list[Step] = field(default_factory=list)
 
     def shared(self) -> list[Step]:
         return [one for one in self.steps if one.is_shared()]

@@ -10,7 +10,8 @@ from oracle.generated.shrink import fewer_at_once
 from oracle.histories import guarantees
 from oracle.histories.comparison import Finding, differences
 from oracle.histories.generator import ROUND, generate
-from oracle.histories.ledger import ABORTED, COMMITTED, Entry, Ledger, Record, Transaction
+from oracle.histories.groups import CLASSIC, CONSUMER, Group, Member
+from oracle.histories.ledger import ABORTED, COMMITTED, Commit, Entry, Ledger, Record, Transaction
 from oracle.histories.observation import View
 from oracle.histories.steps import HOUR_MS, History
 from oracle.histories.versus import Result, Versus
@@ -21,15 +22,22 @@ LONG = Suite("histories-long", "Apache Kafka 4.4.0", quick=False)
 SUITES = [SUITE, LONG]
 QUICK_SEEDS = range(50)
 LONG_SEEDS = range(4 * ROUND)
+# Apache Kafka has tasks of their own for each tiered partition, so a slow round is smaller.
+SLOW_ROUND = 100
 
 
-def rounds(context: Context, default: range) -> Iterator[list[History]]:
+def rounds(context: Context, default: range, is_slow: bool = False) -> Iterator[list[History]]:
     options = context.options
     if context.brokers.external or options.broker == "kafka":
         raise Skip("starts both kinds of brokers itself")
     seeds = default if options.seed is None else range(options.seed, options.seed + options.seeds)
-    for _, some in itertools.groupby(seeds, lambda seed: seed // ROUND):
-        yield [generate(seed) for seed in some]
+    for _, some in itertools.groupby(seeds[:SLOW_ROUND] if is_slow else seeds, lambda seed: seed // ROUND):
+        yield [generate(seed, is_slow) for seed in some]
+
+
+def check_is_chosen(context: Context, case: str) -> None:
+    if context.options.only and case not in context.options.only.split(","):
+        raise Skip("not among --only")
 
 
 def confirmed(versus: Versus, results: list[Result]) -> list[tuple[History, Finding]]:
@@ -49,12 +57,18 @@ def confirmed(versus: Versus, results: list[Result]) -> list[tuple[History, Find
     return certain
 
 
+def after_promotion(history: History, finding: Finding) -> list[object]:
+    """The further steps that have led to a finding in a promoted mirror. They are not shrunk."""
+    count = finding.number - (len(history.steps) - len(history.shared()))
+    return ["after the promotion:", *history.after_promotion[:count]] if count > 0 else []
+
+
 def judge(versus: Versus, histories: list[History]) -> tuple[list[Result], list[str]]:
     """Plays a round, and prints one shrunk history for each kind of fault. Returns the results, and a line for each fault."""
     results = versus.play(histories, keeps=True)
     found = confirmed(versus, results)
     for history, one in versus.shrink(list({one.kind: (history, one) for history, one in reversed(found)}.values())) if found else []:
-        print(f"seed {history.seed}, shrunk: {one.kind}: {one.details}", *history.steps, sep="\n    ", flush=True)
+        print(f"seed {history.seed}, shrunk: {one.kind}: {one.details}", *history.steps, *after_promotion(history, one), sep="\n    ", flush=True)
     agreed = [result for result in results if not result.findings]
     print(f"seeds {histories[0].seed} to {histories[-1].seed}: {len(agreed)} histories of {sum(len(one.history.steps) for one in agreed)} steps agree,"
           f" {sum(bool(one.kafka.faults) for one in agreed)} of them until an allowed fault of Apache Kafka", flush=True)
@@ -72,7 +86,8 @@ def fixed_seeds(context: Context) -> None:
 @LONG.case
 def many_seeds(context: Context) -> None:
     """Apache Kafka also plays the first round twice, and has to agree with itself."""
-    versus, found = Versus(context, 700), []
+    check_is_chosen(context, "many_seeds")
+    versus, found = Versus(context, 700, promotes=True), []
     for number, histories in enumerate(rounds(context, LONG_SEEDS)):
         results, lines = judge(versus, histories)
         found += lines
@@ -80,8 +95,30 @@ def many_seeds(context: Context) -> None:
             found += [f"seed {result.history.seed}: in a second run on Apache Kafka, {one.kind}: {one.details}"
                       for result, second in zip(results, versus.on_kafka(histories)) if not second.faults
                       for one in differences(result.history, result.kafka, second)]
+    versus.kafka.close()
     found += versus.complaints
     assert not found, f"{len(found)} faults: {found[:5]}"
+
+
+@LONG.case
+def tiers_and_expiring_offsets(context: Context) -> None:
+    check_is_chosen(context, "tiers_and_expiring_offsets")
+    versus = Versus(context, 300, is_slow=True)
+    found = [line for histories in rounds(context, LONG_SEEDS, is_slow=True) for line in judge(versus, histories)[1]]
+    found += versus.complaints
+    assert not found, f"{len(found)} faults, printed above: {found[:5]}"
+
+
+@SUITE.case
+def offsets_may_expire_only_as_their_protocol_says(_context: Context) -> None:
+    """The commit is 100 s old."""
+    for group, may_expire in [
+        (Group(), True), (Group(empty_since=50), False), (Group(empty_since=30), True),
+        (Group(Member(CLASSIC, True, "m", 1)), False), (Group(Member(CONSUMER, False, "m", 1)), True),
+    ]:
+        commit = Commit(5, Transaction(COMMITTED), sent_at=0)
+        group.age([commit], now=100)
+        assert commit.may_expire == may_expire, group
 
 
 @SUITE.case

@@ -17,6 +17,7 @@ from oracle.generated.shrink import fewer_at_once
 
 from .comparison import IN_MIRROR, Finding, differences, faults
 from .player import Outcome
+from .promotion import promote
 from .rounds import Round
 from .sides import KafkaSide, OttlaSide, Side
 from .steps import History, Step, step
@@ -38,14 +39,15 @@ class Result:
 class Versus:
     """Apache Kafka starts once, and Ottla anew for each round."""
 
-    def __init__(self, context: Context, interval_ms: int) -> None:
+    def __init__(self, context: Context, interval_ms: int, promotes: bool = False, is_slow: bool = False) -> None:
+        self.promotes, self.is_slow = promotes, is_slow
         self.context, self.interval_ms, self.numbers = context, interval_ms, itertools.count()
         # What Ottla has reported without naming the topic of a history.
         self.complaints: list[str] = []
 
     @functools.cached_property
     def kafka(self) -> KafkaSide:
-        return KafkaSide(self.context, self.interval_ms)
+        return KafkaSide(self.context, self.interval_ms, self.is_slow)
 
     @functools.cached_property
     def kept(self) -> Path:
@@ -59,11 +61,12 @@ class Versus:
 
     def ottla(self, histories: Sequence[History], name: str, with_kafka: bool) -> OttlaSide:
         settings = {}
-        if with_kafka:
+        if with_kafka and not self.is_slow:
             source = self.context.temp() / "kafka.properties"
             source.write_text(f"bootstrap.servers={','.join(node.bootstrap for node in self.kafka.nodes.values())}\n")
             settings = {"ottla.mirror.kafka.config": str(source), "ottla.mirror.kafka.topics": f"{name}-kafka-.*-mirrored.*"}
-        return OttlaSide(self.context, self.interval_ms, settings, last_release(self.context) if step("upgrade") in histories[0].steps else None)
+        first = last_release(self.context) if step("upgrade") in histories[0].steps else None
+        return OttlaSide(self.context, self.interval_ms, self.is_slow, settings, first)
 
     def play(self, histories: Sequence[History], with_kafka: bool = True, keeps: bool = False) -> list[Result]:
         """One round. With `keeps`, the files of the histories with findings are kept, and all logs if the round itself fails."""
@@ -72,7 +75,7 @@ class Versus:
             sides = [ottla, self.kafka] if with_kafka else [ottla]
             try:
                 rounds = played(sides, histories, name)
-                results, complaints = judged(ottla, *rounds)
+                results, complaints = judged(ottla, self.promotes, *rounds)
             except Exception:
                 for side in sides:
                     side.keep([], self.kept / name)
@@ -137,9 +140,11 @@ def episodes(shared: list[Step]) -> list[range]:
     return [kept for kept in (range(0), *absences, *others) if len(kept) < len(shared)]
 
 
-def judged(ottla: OttlaSide, ours: Round, kafka: Round | None = None) -> tuple[list[Result], list[str]]:
+def judged(ottla: OttlaSide, promotes: bool, ours: Round, kafka: Round | None = None) -> tuple[list[Result], list[str]]:
     """The results, and the complaints of Ottla that belong to none of them."""
     mirrors = ours.look_at_mirrors(kafka, ottla.resume_mirrors) if kafka else {}
+    if kafka and promotes:
+        promote(ottla, ours, kafka, mirrors)
     players = [*ours.players, *mirrors.values()]
     complaints = ottla.complaints()
     for index, player in [*enumerate(ours.players), *mirrors.items()]:
