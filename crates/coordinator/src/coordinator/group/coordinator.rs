@@ -1,11 +1,11 @@
 //! The group coordinator of this broker: runs the shards of `__consumer_offsets` and routes requests to them.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -30,7 +30,6 @@ use crate::config::{
 };
 use crate::coordinator::group::{self, GroupShard, partition_for};
 use crate::coordinator::runtime::{Answer, CoordinatorRuntime, CurrentRuntime, ShardContext};
-use crate::lock::lock;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::metadata_publisher::MetadataPublisher;
@@ -40,9 +39,6 @@ use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Page;
 use crate::telemetry::events::EventLog;
-
-/// This many deleted topics are remembered for the offsets that have outlived them.
-const MAX_DELETED: usize = 10_000;
 
 /// The group coordinator of this broker.
 pub struct GroupCoordinator {
@@ -380,8 +376,6 @@ struct ImageView {
     last_image_with_new_topics: AtomicI64,
     /// See [`Topics::changes`].
     topic_changes: AtomicU64,
-    /// See [`Topics::was_deleted`].
-    deleted: Mutex<BTreeSet<TopicId>>,
     config: BrokerConfig,
     /// The configuration of groups without configs of their own.
     defaults: DynamicGroupConfig,
@@ -393,7 +387,6 @@ impl ImageView {
             last_image_with_new_topics: AtomicI64::new(image.provenance.last_contained_offset.0),
             image: ArcSwap::from_pointee(image.clone()),
             topic_changes: AtomicU64::new(0),
-            deleted: Mutex::default(),
             config: config.clone(),
             defaults: dynamic_group::effective(&BTreeMap::new(), config),
         }
@@ -409,16 +402,6 @@ impl ImageView {
 
     fn update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         self.image.store(Arc::clone(image));
-        // The shards of a single node hear of every deletion, and must keep the offsets until the trash has them.
-        if !self.config.is_single_node() {
-            let mut deleted = lock(&self.deleted);
-            for topic in delta.deleted_topics() {
-                if deleted.len() == MAX_DELETED {
-                    deleted.pop_first();
-                }
-                deleted.insert(topic.id());
-            }
-        }
         if delta.changed_topics().any(|topic| topic.before.is_none()) {
             let offset = image.provenance.last_contained_offset.0;
             self.last_image_with_new_topics
@@ -488,7 +471,9 @@ impl Topics for ImageView {
     }
 
     fn was_deleted(&self, id: TopicId) -> bool {
-        lock(&self.deleted).contains(&id)
+        // The shards of a single node hear of every deletion, and must keep the offsets until the trash has them.
+        let image = self.image.load();
+        !self.config.is_single_node() && image.topics.removed.of_any_kind().any(|it| it == id)
     }
 
     fn names(&self) -> Vec<Arc<str>> {

@@ -7,6 +7,7 @@
 //! broker has seen the deletion of that id. Such an offset is hidden at once, which needs no write, and is deleted with
 //! the expired ones. A topic that is merely missing is no evidence, and an offset without an id is never outdated.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,9 +24,16 @@ pub(super) fn outdated_in<'a>(
     name: &str,
 ) -> impl Fn(&CommittedOffset) -> bool + use<'a> {
     let current = topics.by_name(name).map(|topic| topic.id);
+    // The search among the deleted topics is slow, and the partitions of a topic nearly always have the same id.
+    let last = Cell::new((TopicId::ZERO, false));
     move |committed| {
         let id = committed.topic_id;
-        id != TopicId::ZERO && current.map_or_else(|| topics.was_deleted(id), |it| it != id)
+        if id != last.get().0 {
+            let is_outdated = id != TopicId::ZERO
+                && current.map_or_else(|| topics.was_deleted(id), |it| it != id);
+            last.set((id, is_outdated));
+        }
+        last.get().1
     }
 }
 
