@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use ottla_broker::clock::{Clock, SystemClock};
 use ottla_broker::security::tls::TrialCertificates;
+use ottla_protocol::declared::ottla_usage::OttlaUsageRequest;
 use ottla_tests::client::Client;
 use ottla_tests::{TestBroker, records};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::sasl;
@@ -80,5 +82,29 @@ async fn idle_connections_make_room_when_a_listener_is_full() {
     clients.push(authenticated(&broker).await);
     for client in &mut clients {
         sasl::ask(client).await;
+    }
+}
+
+#[tokio::test]
+async fn a_proxy_header_of_either_version_is_named_with_and_without_tls() {
+    let broker = broker(&[]).await;
+    let mut admin = authenticated(&broker).await;
+    let headers: [&[u8]; 2] = [
+        b"PROXY TCP4 10.0.0.1 10.0.0.2 50000 9092\r\n",
+        b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x0a\0\0\x01\x0a\0\0\x02\xc3\x50\x23\x84",
+    ];
+    for header in headers {
+        for (listener, address) in ["SASL_PLAINTEXT", "SSL"].iter().zip(broker.addresses()) {
+            let mut stream = TcpStream::connect(address).await.expect("a connection");
+            stream.write_all(header).await.expect("room for a header");
+            // The broker notes the refusal before it closes or resets the connection.
+            drop(stream.read_to_end(&mut Vec::new()).await);
+            let rows = admin.call(1, &OttlaUsageRequest::default()).await.rows;
+            let reason = format!("PROXY protocol header to listener {listener},");
+            assert!(
+                rows.iter().any(|it| it.reason.contains(&reason)),
+                "{rows:?}"
+            );
+        }
     }
 }

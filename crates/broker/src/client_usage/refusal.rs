@@ -26,7 +26,7 @@ pub(crate) enum Cause {
         /// An ACL denies it. Otherwise none allows it.
         is_explicit: bool,
     },
-    /// The broker has closed the connection, with this `reason` in `ottla_clients_refused_total`.
+    /// The broker has closed the connection, with this `reason` in `ottla_clients_refused_total`, or for a `proxy_header`.
     Connection(&'static str),
     /// The state of the cluster or of the producer, such as too few replicas. The client may succeed when it tries again.
     Passing,
@@ -147,6 +147,14 @@ impl<'a> Refusal<'a> {
             private_reason: format!("{error}{library}"),
             ..Self::new(Cause::Connection(label), "", format!("{what}{library}"))
         }
+    }
+
+    /// A connection to this listener has begun with a header of the PROXY protocol, of either version.
+    pub(crate) fn of_proxy_header(listener: &str) -> Self {
+        let reason = format!(
+            "it sends a PROXY protocol header to listener {listener}, which brokers do not accept"
+        );
+        Self::new(Cause::Connection("proxy_header"), "", reason)
     }
 
     /// The topic, or an empty name.

@@ -37,6 +37,9 @@ impl Lasting {
         let topic = named_resource(ResourceType::Topic, &self.subject);
         let text = match self.cause {
             Cause::Connection("authentication") => format!("the logins of {clients} keep failing"),
+            Cause::Connection("proxy_header") => {
+                format!("the connections of {clients} keep being closed for a PROXY header")
+            }
             Cause::Connection(_) => format!("the connections of {clients} keep being closed"),
             Cause::Denied {
                 operation,
@@ -141,6 +144,10 @@ impl Lasting {
             Cause::Connection("unsupported_version") => "Use a newer version of the client.",
             Cause::Connection("foreign_protocol") => {
                 "Check the port, and security.protocol in the client's configuration."
+            }
+            Cause::Connection("proxy_header") => {
+                "That address is a load balancer or a proxy, and no client gets through it. Turn the PROXY protocol off \
+                 there, such as send-proxy in HAProxy or proxy_protocol in nginx."
             }
             Cause::Connection("tls_handshake") => {
                 "Check that the client trusts the broker's certificate, and has one itself if the broker asks for it."

@@ -18,6 +18,7 @@ use crate::network::NetworkResources;
 use crate::network::connection::Connection;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::descriptors::{self, SpareDescriptor};
+use crate::network::foreign_protocol::ForeignProtocol;
 use crate::network::transport::Transport;
 use crate::network::transport::handshake::{self, HandshakeError};
 use crate::request::repeats_by_peer::RepeatsByPeer;
@@ -312,12 +313,17 @@ impl Client {
     fn refuse(
         &self,
         label: &'static str,
-        reason: &dyn std::error::Error,
+        reason: &(dyn std::error::Error + 'static),
         metrics: &ListenerMetrics,
     ) {
         metrics.refused_clients.count(label, None);
         let client = client_usage::Client::new("", "", self.peer.ip());
-        let refusal = Refusal::of_connection(label, None, reason);
+        let refusal = match reason.downcast_ref() {
+            Some(HandshakeError::Foreign(ForeignProtocol::Proxy)) => {
+                Refusal::of_proxy_header(&self.listener)
+            }
+            _ => Refusal::of_connection(label, None, reason),
+        };
         self.broker.usage.refused_client(client, &refusal);
         let (peer, listener) = (self.peer, &self.listener);
         if let Some(suppressed) = HANDSHAKES.of(peer.ip()).pass(self.broker.now()) {

@@ -5,6 +5,7 @@ use super::authentication::claimed_user;
 use crate::client_usage::Client;
 use crate::client_usage::refusal::{Cause, Refusal};
 use crate::network::connection_handle::Eviction;
+use crate::network::foreign_protocol::ForeignProtocol;
 use crate::network::frame_reader::FrameError;
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::response::RequestError;
@@ -102,6 +103,9 @@ impl Connection {
             Closed::Refused(RequestError::UnacknowledgedFailure(_)) => return,
             Closed::Frame(FrameError::Length { length: 1.., .. }) if name.is_some() => {
                 Refusal::new(Cause::TooLarge, "", closed.to_string())
+            }
+            Closed::Frame(FrameError::Foreign(ForeignProtocol::Proxy)) => {
+                Refusal::of_proxy_header(&self.context.listener)
             }
             _ => {
                 let software = self.context.software.get().map(String::as_str);
