@@ -28,6 +28,7 @@ use crate::security::tls::SslContexts;
 use crate::server::{DataDirError, RunningBroker, StartError};
 use crate::shutdown::{Shutdown, Signals};
 use crate::supervisor;
+use crate::telemetry::disk::advice_after_failed_write;
 use crate::telemetry::http::{HttpContext, HttpServer};
 use crate::telemetry::{BrokerState, Telemetry, log};
 
@@ -415,7 +416,7 @@ fn announce(
 
 /// Logs why the broker stopped or did not start, and returns `exit`.
 fn fail_logged(exit: Exit, reason: &str) -> Exit {
-    for line in reason.lines() {
+    for line in reason.lines().chain(advice_after_failed_write(reason)) {
         tracing::error!("{line}");
     }
     exit

@@ -180,7 +180,7 @@ impl Dir {
     fn log_failure(&self, error: &std::io::Error) {
         if !self.failure_logged.swap(true, Ordering::Relaxed) {
             let dir = display(&self.path);
-            ottla_runtime::error!(%dir, %error, "data directory has failed: its partitions are offline until the disk is repaired and the machine restarted");
+            ottla_runtime::error!(%dir, %error, "data directory has failed: its partitions are offline until the disk is repaired and mounted again, and the broker restarted");
         }
     }
 

@@ -1,9 +1,10 @@
-//! Free space on the file systems of the data directories.
+//! Free space on the file systems of the data directories, and what to do after one has failed.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
+use rustix::io::Errno;
 
 use super::Collect;
 use super::events::words::size;
@@ -14,6 +15,16 @@ use crate::config::BrokerConfig;
 
 /// A disk with less free space than this share is almost full.
 const LOW: f64 = 0.1;
+
+/// What to do if the message `error` may be what a failed write has left behind. Until it is mounted again, ext4 refuses to
+/// read what it could not write, or refuses all writes.
+#[doc(hidden)]
+pub fn advice_after_failed_write(error: &str) -> Option<&'static str> {
+    let advice = "After a failed write, the disk must be mounted again, and a restart of the broker is not enough. Stop the \
+        broker, check the disk, unmount it and mount it again, or restart the machine.";
+    let is_named = |code: Errno| error.contains(&io::Error::from(code).to_string());
+    (is_named(Errno::IO) || is_named(Errno::ROFS)).then_some(advice)
+}
 
 /// Queries the file systems at each scrape.
 #[derive(Debug)]

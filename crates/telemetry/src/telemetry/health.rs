@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::disk::advice_after_failed_write;
 use super::problem::{Kind, Problem, Problems, Subject};
 use crate::lock::lock;
 
@@ -116,7 +117,16 @@ impl Health {
                 if let Err(reason) = verdict
                     && let Some((kind, text)) = meaning(name, is_for_readiness)
                 {
-                    found.add(Problem::new(kind, Subject::Node, text).with_detail(reason));
+                    let mut problem = Problem::new(kind, Subject::Node, text);
+                    if kind == Kind::PartitionsOffline
+                        && let Some(advice) = advice_after_failed_write(&reason)
+                    {
+                        problem.advice = format!(
+                            "{advice} If the error stays, the disk has a bad sector. The broker copies such a log \
+                             if two other replicas are in sync. Otherwise run `ottla log verify`."
+                        );
+                    }
+                    found.add(problem.with_detail(reason));
                 }
             }
         }
