@@ -10,6 +10,7 @@ mod client_telemetry;
 mod client_usage;
 mod commands;
 mod compaction;
+mod comparisons;
 mod connections;
 mod controller_listener;
 mod damaged_logs;

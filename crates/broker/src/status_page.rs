@@ -44,6 +44,7 @@ use visitor::Visitor;
 mod action_links;
 mod clients;
 mod cluster;
+mod comparisons;
 pub(crate) mod console;
 mod curve;
 mod event_exchange;

@@ -1,6 +1,7 @@
 //! What is wrong with a cluster. `ottla cluster status`, the status page and the metric each find out a [`ClusterState`] in
 //! their own way. [`assess`] merges the problems that the brokers list, and adds what is wrong between them. `causes` sorts
-//! that by cause, and `impact` says what it means for clients. No I/O.
+//! that by cause, and `impact` says what it means for clients. `listeners`, `racks` and `deletion_settings` compare the
+//! brokers. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,14 @@ use ottla_tiering::record::TOPIC as TIER_MAP;
 pub use self::causes::{Cause, explain};
 pub use self::controllers::{Controllers, MAX_LAG_MS, Voter};
 #[doc(hidden)]
+pub use self::deletion_settings::DeletionSettings;
+#[doc(hidden)]
 pub use self::expired_records::ExpiredRecords;
 pub use self::impact::Impact;
+#[doc(hidden)]
+pub use self::listeners::compare_listeners;
+#[doc(hidden)]
+pub use self::racks::Racks;
 pub use self::state::{
     BrokerState, ClusterState, DefaultReplicas, KeptTails, PartitionState, Standing, TopicState,
     offline_directory, replica_counts,
@@ -20,9 +27,12 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 
 mod causes;
 mod controllers;
+mod deletion_settings;
 mod expired_records;
 mod impact;
+mod listeners;
 pub mod older_nodes;
+mod racks;
 mod state;
 
 /// Number of partitions or topics that a finding names.
@@ -125,8 +135,11 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
         of_standing(broker, counts.get(&broker.id).copied().unwrap_or_default())
     });
     let mut findings: Vec<_> = absences.collect();
-    findings.extend(reported(&cluster.brokers));
-    findings.extend(of_shared_addresses(&cluster.brokers));
+    let shared = shared_addresses(&cluster.brokers);
+    // The brokers also report an address that is seen to be shared from here.
+    let is_seen = |it: &Problem| it.kind == Kind::AddressShared && shared.contains_key(&*it.detail);
+    findings.extend(reported(&cluster.brokers, |it| !is_seen(it)));
+    findings.extend(shared.iter().map(|(at, ids)| of_shared_address(at, ids)));
     of_controllers(&cluster.controllers, &mut findings);
     of_partitions(&cluster.topics, &mut findings);
     findings.extend(of_tier_map(cluster));
@@ -187,10 +200,10 @@ fn of_standing(broker: &BrokerState, [replicas, leaders]: [usize; 2]) -> Option<
 }
 
 /// The problems that the brokers list. Those with the same kind, subject and text are one finding.
-fn reported(brokers: &[BrokerState]) -> Vec<Finding> {
+fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Vec<Finding> {
     let mut equal = BTreeMap::<_, Vec<(i32, &Problem)>>::new();
     for broker in brokers {
-        for problem in &broker.problems {
+        for problem in broker.problems.iter().filter(|it| is_wanted(it)) {
             let key = (
                 problem.kind,
                 &problem.subject,
@@ -222,9 +235,13 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
     }
     let is_predicate = matches!(problem.kind, Kind::RecordsRemoved | Kind::RecordsSetAside)
         && problem.subject == Subject::Node;
-    // Which broker coordinates a group is of no interest.
+    let is_comparison = matches!(
+        problem.kind,
+        Kind::AddressShared | Kind::ListenerDiffers | Kind::SettingsDiffer | Kind::SingleRack
+    );
+    // It is of no interest which broker coordinates a group, or has compared the brokers.
     let reporters = match brokers.len() {
-        _ if matches!(problem.subject, Subject::Group(_)) => String::new(),
+        _ if is_comparison || matches!(problem.subject, Subject::Group(_)) => String::new(),
         1 if is_predicate => format!("broker {} ", brokers[0]),
         1 => format!("broker {}: ", brokers[0]),
         _ => format!("brokers {}: ", listed(&brokers)),
@@ -254,8 +271,8 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
     }
 }
 
-/// Brokers that were started with a copy of another one's `advertised.listeners`.
-fn of_shared_addresses(brokers: &[BrokerState]) -> impl Iterator<Item = Finding> {
+/// The ids of the brokers that were started with a copy of another one's `advertised.listeners`, by address.
+fn shared_addresses(brokers: &[BrokerState]) -> BTreeMap<&str, Vec<String>> {
     let mut by_address = BTreeMap::<&str, Vec<String>>::new();
     for broker in brokers.iter().filter(|it| it.standing != Standing::Down) {
         if let Some(address) = &broker.address {
@@ -265,14 +282,16 @@ fn of_shared_addresses(brokers: &[BrokerState]) -> impl Iterator<Item = Finding>
                 .push(broker.id.to_string());
         }
     }
-    let shared = by_address.into_iter().filter(|(_, ids)| ids.len() > 1);
-    shared.map(|(address, ids)| {
-        let text = format!(
-            "brokers {} advertise the same address {address}; give each its own advertised.listeners",
-            ids.join(", ")
-        );
-        Finding::new(Kind::AddressShared, Subject::Cluster, text)
-    })
+    by_address.retain(|_, ids| ids.len() > 1);
+    by_address
+}
+
+fn of_shared_address(address: &str, ids: &[String]) -> Finding {
+    let text = format!(
+        "brokers {} advertise the same address {address}; give each its own advertised.listeners",
+        ids.join(", ")
+    );
+    Finding::new(Kind::AddressShared, Subject::Cluster, text)
 }
 
 fn of_controllers(controllers: &Controllers, findings: &mut Vec<Finding>) {
@@ -376,6 +395,12 @@ fn of_default_replicas(cluster: &ClusterState) -> Option<Finding> {
 pub fn listed(numbers: &[i32]) -> String {
     let named: Vec<_> = numbers.iter().take(NAMED).map(i32::to_string).collect();
     with_rest(named.join(","), numbers.len())
+}
+
+/// As in `broker 1` and `brokers 1,2`.
+fn named_brokers(ids: &[i32]) -> String {
+    let noun = if ids.len() == 1 { "broker" } else { "brokers" };
+    format!("{noun} {}", listed(ids))
 }
 
 /// The first [`NAMED`] of `all` things, and how many more there are.

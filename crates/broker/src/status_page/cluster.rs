@@ -136,20 +136,21 @@ impl Cluster<'_> {
             .then(|| Controllers::Inactive(Some(reason())))
     }
 
+    /// The ids of the other brokers that run.
+    pub(super) fn running_others(&self) -> impl Iterator<Item = i32> {
+        let brokers = self.image.cluster.brokers();
+        let running = brokers.filter(|it| !it.record().fenced);
+        running
+            .map(|it| it.id().0)
+            .filter(|id| *id != self.own_id())
+    }
+
     /// Send version 1 of OttlaHealth to the other brokers that run.
     fn ask_others(
         &self,
         request: &OttlaProblemsRequest,
     ) -> Vec<(i32, Pending<OttlaProblemsResponse>)> {
-        let running = self
-            .image
-            .cluster
-            .brokers()
-            .filter(|it| !it.record().fenced);
-        let others = running
-            .map(|it| it.id().0)
-            .filter(|id| *id != self.own_id());
-        others
+        self.running_others()
             .map(|id| (id, self.peers.ask(id, request.clone(), 1)))
             .collect()
     }

@@ -61,6 +61,7 @@ impl Overview {
     pub(super) fn of(cluster: &Cluster<'_>, address: Option<SocketAddr>) -> Self {
         let (asked, usage) = (cluster.ask_events(), Usage::ask(cluster, None));
         let lists = cluster.ask_problems();
+        let settings = cluster.ask_settings();
         let (mut reports, controllers) = cluster.ask_with_controllers(&OttlaStatusRequest {
             node: true,
             topics: true,
@@ -74,6 +75,7 @@ impl Overview {
             Err(why) => (state.unchecked).push(format!("the active controller: {}", why.reason())),
         }
         let older = verdict::add_reports(&mut state, &reports, lists());
+        state.compare_settings(&settings());
         let mut brokers = add_brokers(cluster, &reports, &mut state);
         if cluster.is_single_node() {
             brokers.clear();

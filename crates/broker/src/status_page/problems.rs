@@ -1,5 +1,6 @@
 //! The problems that are found from the history of the last minutes: those of groups, refused clients and hanging
-//! transactions. The other parts of the node add their own to the list (`telemetry/problem.rs`).
+//! transactions. Those of listeners and racks are added here too. The other parts of the node add their own to the list
+//! (`telemetry/problem.rs`).
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -39,6 +40,7 @@ impl Collect for Pages {
             found.extend(samples.held.problems(timeout_ms));
         }
         let cluster = self.cluster(&broker, false);
+        found.extend(cluster.compare_registrations());
         for lasting in broker.usage.lasting(&|name| broker.has_topic(name)) {
             // An older page would show the principal to everybody.
             let names_principal = found.purpose != Purpose::OlderReader;

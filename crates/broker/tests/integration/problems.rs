@@ -95,8 +95,19 @@ async fn every_kind_is_on_the_page_in_the_command_and_in_the_metric() {
         *planted.0.lock().unwrap() = Some(problem);
 
         let (page, metrics) = node.pages().await;
-        let line =
-            format!("data-kind=\"{name}\">Broker 1: planted &lt;text&gt;.</strong> Pull it.");
+        // Comparisons of the brokers do not begin with the broker that has made them.
+        let comparisons = [
+            Kind::AddressShared,
+            Kind::ListenerDiffers,
+            Kind::SettingsDiffer,
+            Kind::SingleRack,
+        ];
+        let (on_page, printed) = if comparisons.contains(kind) {
+            ("Planted", "planted <text>")
+        } else {
+            ("Broker 1: planted", "broker 1: planted <text>")
+        };
+        let line = format!("data-kind=\"{name}\">{on_page} &lt;text&gt;.</strong> Pull it.");
         assert!(page.contains(&line), "{name}: {page}");
         assert!(
             severity == Severity::Note || !page.contains("Everything works"),
@@ -118,17 +129,14 @@ async fn every_kind_is_on_the_page_in_the_command_and_in_the_metric() {
             "{name}: {text}"
         );
         let label = severity.name().replace("unknown", "note");
-        let lines = format!("{label}: broker 1: planted <text>\n  next: Pull it.\n");
+        let lines = format!("{label}: {printed}\n  next: Pull it.\n");
         assert!(text.contains(&lines), "{name}: {text}");
 
         let status = node.ottla("cluster status --json").await.1;
         let status: Value = serde_json::from_str(&status).unwrap();
         assert_eq!(status["healthy"], code == 0);
         let released = status[format!("{label}s")].as_array().unwrap();
-        assert!(
-            released.contains(&"broker 1: planted <text>".into()),
-            "{status}"
-        );
+        assert!(released.contains(&printed.into()), "{status}");
         for list in ["findings", "causes"] {
             let mut all = status[list].as_array().unwrap().iter();
             let found = all.find(|it| it["subject"]["name"] == "PLANTED").unwrap();
@@ -230,4 +238,24 @@ async fn a_wrong_advertised_address_is_not_taken_for_a_lost_quorum() {
         "{text}"
     );
     node.broker.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_error_of_the_disk_asks_to_mount_it_again() {
+    use rustix::io::Errno;
+
+    for (code, is_of_disk) in [
+        (Errno::IO, true),
+        (Errno::ROFS, true),
+        (Errno::MFILE, false),
+    ] {
+        let node = Node::start(&[]).await;
+        let reason = format!("1 offline, such as t-0 ({})", std::io::Error::from(code));
+        let health = &node.broker.telemetry().health;
+        health.add_warning("partitions", move || Err(reason.clone()));
+        for view in [node.ottla("cluster status").await.1, node.pages().await.0] {
+            assert_eq!(view.contains("mounted again"), is_of_disk, "{view}");
+        }
+        node.broker.stop().await.unwrap();
+    }
 }

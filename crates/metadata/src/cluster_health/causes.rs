@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{About, ClusterState, Finding, Harm, Standing, assess, listed};
+use super::{About, ClusterState, Finding, Harm, Standing, assess, listed, named_brokers};
 use crate::telemetry::events::words::{counted, first_of};
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
@@ -186,14 +186,11 @@ fn of_partitions(findings: &mut Vec<Finding>) -> Option<Cause> {
             brokers.extend(lacking.iter().copied());
         }
     }
-    let noun = if brokers.len() == 1 {
-        "broker"
+    let text = if brokers.is_empty() {
+        "partitions have no leader".to_owned()
     } else {
-        "brokers"
-    };
-    let text = match listed(&Vec::from_iter(brokers)) {
-        ids if ids.is_empty() => "partitions have no leader".to_owned(),
-        ids => format!("replicas on {noun} {ids} are behind or offline"),
+        let brokers = named_brokers(&Vec::from_iter(brokers));
+        format!("replicas on {brokers} are behind or offline")
     };
     let advice = "After a restart they catch up by themselves. Otherwise look at the disks, the load and the network there.";
     let mut head = Finding::new(consequences.first()?.problem.kind, Subject::Cluster, text);

@@ -1,8 +1,12 @@
 //! Whether clients can read and write: the first line of `ottla cluster status` and of the status page.
 
+use std::collections::BTreeSet;
+
+use super::state::broken_listener;
 use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::telemetry::events::words::{counted, first_of};
+use crate::telemetry::problem::named;
 
 /// Number of topics that the line names.
 const NAMED: usize = 3;
@@ -53,6 +57,8 @@ impl ClusterState {
             .iter()
             .filter(|it| matches!(it.standing, Standing::Misdirected(_)));
         let misdirected: Vec<_> = misdirected.map(|it| format!("broker {}", it.id)).collect();
+        let problems = self.brokers.iter().flat_map(|it| &it.problems);
+        let listeners = BTreeSet::from_iter(problems.filter_map(broken_listener).map(named));
         let (is_affected, text) = if !misdirected.is_empty() {
             losses.insert(0, format!("cannot reach {}", first_of(&misdirected, NAMED)));
             (
@@ -64,6 +70,10 @@ impl ClusterState {
         } else if !has_controller {
             let text = "clients can read and write for now, but no topic can be created and no leader replaced";
             (true, text.to_owned())
+        } else if !listeners.is_empty() {
+            let names = first_of(&Vec::from_iter(listeners), NAMED);
+            let text = format!("clients of listener {names} cannot reach all brokers");
+            (true, text)
         } else if !troubled.is_empty() {
             let whose = first_of(&troubled, NAMED);
             (

@@ -49,7 +49,19 @@ impl BrokerState {
 
     /// Whether it says that something is wrong which its clients may notice.
     pub(super) fn is_troubled(&self) -> bool {
-        self.problems.iter().any(|it| it.is_urgent)
+        let mut own = self
+            .problems
+            .iter()
+            .filter(|it| broken_listener(it).is_none());
+        own.any(|it| it.is_urgent)
+    }
+}
+
+/// The listener through which clients do not reach all brokers, if that is the problem. Any broker may report it.
+pub(super) fn broken_listener(problem: &Problem) -> Option<&str> {
+    match (problem.kind, &problem.subject) {
+        (Kind::AddressShared | Kind::ListenerDiffers, Subject::Listener(name)) => Some(name),
+        _ => None,
     }
 }
 

@@ -21,11 +21,12 @@ use crate::cli::table::Table;
 use crate::client::{Client, ClientError, Move, check};
 pub(in crate::cli) use crate::cluster_health::MAX_LAG_MS;
 use crate::cluster_health::{
-    BrokerState, ClusterState, Controllers, DefaultReplicas, PartitionState, Standing, TopicState,
-    replica_counts,
+    BrokerState, ClusterState, Controllers, DefaultReplicas, DeletionSettings, PartitionState,
+    Standing, TopicState, replica_counts,
 };
 use crate::computation::in_order::InOrder;
 use crate::config::topic::REMOTE_STORAGE_ENABLE;
+use crate::telemetry::problem::Kind;
 use brokers::{Report, is_not_allowed};
 
 mod brokers;
@@ -236,10 +237,10 @@ impl Status {
             brokers.insert(id, (format!("{host}:{port}").into(), json!(rack)));
         };
         let any = client.any().await?;
-        if any
+        let lists_fenced = any
             .version::<DescribeClusterRequest>(2)
-            .is_ok_and(|version| version == 2)
-        {
+            .is_ok_and(|version| version == 2);
+        if lists_fenced {
             let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
             for one in any.call(&request, 2).await?.brokers {
                 add(one.broker_id.0, &one.host, one.port, one.rack.as_deref());
@@ -259,10 +260,19 @@ impl Status {
                 .retain(|of, _| of == id || !brokers.contains_key(of));
             self.versions.append(&mut report.versions);
         }
+        let mut problems = reports.values().flat_map(|it| &it.problems);
+        let do_listeners_differ = problems.any(|it| it.kind == Kind::ListenerDiffers);
         let mut absent = BTreeMap::new();
         for (id, (address, rack)) in brokers {
+            // The lists leave out a broker without our listener, although it may run.
+            let standing = if lists_fenced && do_listeners_differ && address.is_null() {
+                let reason = "it has not registered the listener that this command uses";
+                Standing::Unreachable(reason.to_owned())
+            } else {
+                Standing::Down
+            };
             let report = reports.remove(&id).unwrap_or_else(|| Report {
-                standing: Standing::Down,
+                standing,
                 ..Report::default()
             });
             absent.extend(report.absent);
@@ -292,16 +302,19 @@ impl Status {
         }
         self.cluster.explain_absences(absent);
         if self.cluster.brokers.len() > 1
-            && let Err(error) = self.add_default_replicas(client).await
+            && let Err(error) = self.add_settings(client).await
         {
-            let what = format!("the default number of replicas: {error}");
+            let what = format!(
+                "the default number of replicas, and the other settings of the brokers: {error}"
+            );
             self.cluster.unchecked.push(what);
         }
         Ok(())
     }
 
     /// Each broker knows only its own configs.
-    async fn add_default_replicas(&mut self, client: &Client) -> Result<(), ClientError> {
+    async fn add_settings(&mut self, client: &Client) -> Result<(), ClientError> {
+        let mut settings = Vec::new();
         for broker in &self.cluster.brokers {
             if broker.standing.is_reached() {
                 let connection = client.broker(BrokerId(broker.id)).await?;
@@ -309,8 +322,11 @@ impl Status {
                 let value = |key| configs::value(&configs, key)?.parse().ok();
                 let values = DefaultReplicas::KEYS.map(|key| value(key).unwrap_or(0));
                 self.cluster.default_replicas.add(values);
+                let described = |key: &str| configs::value(&configs, key).map(str::to_owned);
+                settings.push((broker.id, DeletionSettings::of(described)));
             }
         }
+        self.cluster.compare_settings(&settings);
         Ok(())
     }
 

@@ -62,6 +62,10 @@ kinds! {
     TierMetadataAtRisk "tier_metadata_at_risk" Problem true "the metadata of the remote tier has too few replicas" "";
     FewReplicas "few_replicas" Warning false "topics have fewer replicas than the default" "";
     Moving "moving" Note false "partitions are moving" "";
+    ListenerDiffers "listener_differs" Warning true "listeners differ between the brokers" "";
+    SettingsDiffer "settings_differ" Warning false "brokers differ in what they delete" "";
+    SingleRack "single_rack" Warning false "partitions have all their replicas in one rack"
+        "If that rack fails, they are offline. `ottla cluster rebalance` shows the moves that spread them, and makes them with --execute.";
     ThrottlesLeft "throttles_left" Note false "throttles of finished moves are left" "";
 
     // The state of a node.
@@ -75,7 +79,7 @@ kinds! {
 
     // Disks and logs.
     DirectoryOffline "directory_offline" Problem true "data directories are offline"
-        "So are its replicas. Repair the disk, then restart the broker.";
+        "So are its replicas. Stop the broker, and repair the disk. After a failed write, the disk must be mounted again: unmount it and mount it, or restart the machine. Then start the broker.";
     DirectoryMissing "directory_missing" Problem true "data directories are missing" "";
     DirectoryReplaced "directory_replaced" Note false "new data directories have replaced missing ones" "";
     DiskFull "disk_full" Problem true "disks are full"

@@ -1,0 +1,69 @@
+//! Gets what `cluster_health` compares between the brokers. Listeners and racks are in the metadata, so each broker lists
+//! their problems among its own. For their settings, the brokers have to be asked.
+
+use ottla_protocol::messages::DescribeConfigsRequest;
+use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
+
+use super::cluster::Cluster;
+use crate::client::configs;
+use crate::cluster_health::{DeletionSettings, Racks, compare_listeners};
+use crate::config::{self, dynamic};
+use crate::security::{Operation, Resource};
+use crate::telemetry::problem::Problem;
+
+impl Cluster<'_> {
+    /// What is wrong with listeners and racks. A node whose metadata may be out of date says nothing.
+    pub(super) fn compare_registrations(&self) -> Vec<Problem> {
+        if self.is_single_node() || self.is_cut_off() {
+            return Vec::new();
+        }
+        let registered = self.image.cluster.brokers().map(|it| it.record());
+        let running = Vec::from_iter(registered.filter(|it| !it.fenced));
+        let listeners = self.reader.broker.config().open_listeners();
+        let bound = Vec::from_iter(listeners.map(|it| it.endpoint.clone()));
+        let mut problems = compare_listeners(&running, &bound);
+
+        let mut racks = Racks::default();
+        for broker in self.image.cluster.brokers() {
+            if let Some(rack) = &broker.record().rack {
+                racks.add(broker.id().0, rack, broker.has_uncordoned_dirs());
+            }
+        }
+        if racks.are_several() {
+            problems.extend(racks.problem(&self.topics()));
+        }
+        problems
+    }
+
+    /// Ask the running brokers for their settings. The function waits for them, and leaves out those that do not tell.
+    pub(super) fn ask_settings(&self) -> impl FnOnce() -> Vec<(i32, DeletionSettings)> {
+        let may_see = self.allows(Operation::DescribeConfigs, Resource::Cluster);
+        let others = self.running_others().filter(|_| may_see);
+        let asked = Vec::from_iter(others.map(|id| (id, self.peers.ask(id, request(id), 4))));
+        move || {
+            let mut all = vec![(self.own_id(), self.own_settings())];
+            for (id, pending) in asked {
+                let results = pending.wait().map(|it| it.results).unwrap_or_default();
+                if let Some(result) = results.first() {
+                    let value = |key: &str| configs::value(&result.configs, key).map(str::to_owned);
+                    all.push((id, DeletionSettings::of(value)));
+                }
+            }
+            all
+        }
+    }
+
+    fn own_settings(&self) -> DeletionSettings {
+        let layers = self.reader.broker.metadata().layers(&self.image, &());
+        DeletionSettings::of(|key| dynamic::describe_broker(config::key(key)?, &layers).value)
+    }
+}
+
+fn request(broker: i32) -> DescribeConfigsRequest {
+    let keys = DeletionSettings::keys().map(configs::text);
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(configs::BROKER)
+        .with_resource_name(configs::text(&broker.to_string()))
+        .with_configuration_keys(Some(keys.collect()));
+    DescribeConfigsRequest::default().with_resources(vec![resource])
+}
