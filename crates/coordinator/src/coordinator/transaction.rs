@@ -19,6 +19,7 @@ mod add_partitions;
 mod end_txn;
 mod fencing;
 mod init_producer_id;
+mod last_epoch;
 mod memory;
 pub mod metadata;
 mod timeout;
@@ -268,7 +269,7 @@ impl TransactionShard {
         })
     }
 
-    /// Apply the part of a stored change that is not in the log.
+    /// Apply the part of a stored change that a [`TransactionRecord`] does not have.
     fn apply_change(&mut self, change: &Change) {
         if let Some(metadata) = self.transactions.get_mut(&change.transactional_id) {
             metadata.last_producer_epoch = change.last_producer_epoch;

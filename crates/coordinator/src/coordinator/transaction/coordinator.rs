@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
 
+use super::last_epoch::LastEpochShard;
 use super::markers::MarkerWriter;
 use super::memory::TransactionLimits;
 use super::message::{Description, Producer, Task, TransactionRequest, TransactionResponse};
@@ -77,7 +78,7 @@ pub struct TransactionCoordinator {
     dependencies: Dependencies,
     limits: TransactionLimits,
     runtime: tokio::runtime::Handle,
-    shards: CurrentRuntime<TransactionShard>,
+    shards: CurrentRuntime<LastEpochShard>,
     this: Weak<Self>,
 }
 
@@ -134,7 +135,7 @@ impl TransactionCoordinator {
         self.shards.active()?.failure()
     }
 
-    fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<TransactionShard> {
+    fn new_runtime(&self, topic: &Topic) -> CoordinatorRuntime<LastEpochShard> {
         let Dependencies {
             config,
             max_content,
@@ -158,7 +159,8 @@ impl TransactionCoordinator {
         };
         let (config, limits) = (Arc::clone(config), self.limits.clone());
         let new_shard = move || {
-            TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _).limited_by(&limits)
+            let shard = TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
+            LastEpochShard(shard.limited_by(&limits))
         };
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();

@@ -142,7 +142,7 @@ pub enum AfterAppend {
     Expired,
 }
 
-/// A stored change of a transactional id, with the part of it that is not in the log.
+/// A stored change of a transactional id, with the part of it that a `TransactionRecord` does not have.
 #[derive(Debug)]
 pub struct Change {
     /// Transactional id.

@@ -2,10 +2,12 @@
 //! `TransactionLogKey` and `TransactionLogValue`); 4.3.1 produces the same bytes.
 
 use crate::coordinator::record::CoordinatorRecord;
+use crate::coordinator::transaction::last_epoch::LastEpochRecord;
 use crate::coordinator::transaction::metadata::TransactionMetadata;
 use crate::coordinator::transaction::records::{
     TransactionLogKey, TransactionLogValue, TransactionPartitions, TransactionRecord,
 };
+use ottla_protocol::ids::ProducerEpoch;
 use ottla_protocol::schema::DecodeError;
 
 const KEY: &str = "0000000574782dc3a9";
@@ -163,4 +165,31 @@ fn invalid_records_are_rejected() {
     let tombstone = TransactionRecord::decode(&key, None).unwrap();
     assert_eq!(tombstone.value, None);
     assert_eq!(tombstone.encode().unwrap().value, None);
+}
+
+#[test]
+fn the_last_epoch_is_a_tagged_field_that_earlier_readers_skip() {
+    for (version, value, _) in table() {
+        let record = TransactionRecord {
+            key: TransactionLogKey::default(),
+            value: Some(value),
+            version,
+        };
+        let plain = record.encode().unwrap();
+        let encode = |epoch| {
+            let stored = LastEpochRecord {
+                record: record.clone(),
+                last_epoch: ProducerEpoch(epoch),
+            };
+            stored.encode().unwrap()
+        };
+        assert_eq!(encode(-1).value, plain.value);
+        let with_epoch = encode(7).value;
+        let read = LastEpochRecord::decode(&plain.key, with_epoch.as_deref()).unwrap();
+        assert_eq!(read.last_epoch.0, if version == 0 { -1 } else { 7 });
+        assert_eq!(
+            TransactionRecord::decode(&plain.key, with_epoch.as_deref()),
+            TransactionRecord::decode(&plain.key, plain.value.as_deref())
+        );
+    }
 }

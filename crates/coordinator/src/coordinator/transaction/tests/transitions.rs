@@ -92,7 +92,7 @@ fn end(
 }
 
 fn metadata(world: &World) -> TransactionMetadata {
-    world.shard.get("id").unwrap().clone()
+    world.shard.0.get("id").unwrap().clone()
 }
 
 /// A producer with this epoch, reached by initializing it repeatedly.
@@ -438,9 +438,9 @@ fn unused_transactional_ids_expire() {
     let mut world = World::new(2, 1);
     let producer = begin(&mut world);
     world.sleep(7 * 86_400_000 - 3_600_000);
-    assert!(world.shard.get("id").is_some());
+    assert!(world.shard.0.get("id").is_some());
     world.sleep(2 * 3_600_000);
-    assert!(world.shard.get("id").is_none());
+    assert!(world.shard.0.get("id").is_none());
     assert_eq!(
         add(&mut world, &producer, V2),
         Err(Error::InvalidProducerIdMapping)
@@ -455,9 +455,9 @@ fn ids_expire_whose_tombstones_do_not_fit_into_one_batch() {
     for number in 0..40 {
         world.store(&format!("{number:32000}"), &unused);
     }
-    assert_eq!(world.shard.transactions().count(), 41);
+    assert_eq!(world.shard.0.transactions().count(), 41);
     world.sleep(7 * 86_400_000 + 3_600_000);
-    assert_eq!(world.shard.transactions().count(), 0);
+    assert_eq!(world.shard.0.transactions().count(), 0);
 }
 
 /// The producer has its next epoch, or even a new producer id, before the markers are written.
@@ -501,5 +501,24 @@ fn initialization_with_an_exhausted_epoch_can_be_retried_again_and_again() {
     let rotated = initialize(&mut world, Some(last)).unwrap().unwrap();
     for _ in 0..3 {
         assert_eq!(initialize(&mut world, Some(last)), Some(Ok(rotated)));
+    }
+}
+
+/// KAFKA-20357
+#[test]
+fn the_next_coordinator_recognizes_a_retried_initialization() {
+    for epoch in [5, i16::MAX - 1] {
+        let (mut world, last) = producer_at_epoch(2, epoch);
+        let expected = Some((last.id, last.epoch));
+        let bumped = initialize(&mut world, expected).unwrap().unwrap();
+        world.restart();
+        assert_eq!(initialize(&mut world, expected), Some(Ok(bumped)));
+        // A successor ends that.
+        initialize(&mut world, None).unwrap().unwrap();
+        world.restart();
+        assert_eq!(
+            initialize(&mut world, expected),
+            Some(Err(Error::ProducerFenced))
+        );
     }
 }

@@ -20,12 +20,12 @@ use crate::coordinator::record::{CoordinatorRecord, EncodedRecord};
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, Shard,
 };
+use crate::coordinator::transaction::last_epoch::{LastEpochRecord, LastEpochShard};
 use crate::coordinator::transaction::markers::Marker;
 use crate::coordinator::transaction::message::{
     Markers, Producer, Task, TransactionRequest, TransactionResponse,
 };
 use crate::coordinator::transaction::metadata::TransactionMetadata;
-use crate::coordinator::transaction::records::TransactionRecord;
 use crate::coordinator::transaction::state::Partitions;
 use crate::coordinator::transaction::{TransactionConfig, TransactionShard};
 use crate::partition::disk_space::DiskSpace;
@@ -42,7 +42,7 @@ pub(super) const TOPIC: &str = "t";
 
 /// A transaction shard and its environment.
 pub(super) struct World {
-    pub(super) shard: TransactionShard,
+    pub(super) shard: LastEpochShard,
     pub(super) now: Now,
     pub(super) log: Vec<EncodedRecord>,
     /// Tasks requested by the shard, for the test to execute.
@@ -50,21 +50,24 @@ pub(super) struct World {
     pub(super) partitions: Vec<Arc<Partition>>,
     /// If set, appends of the shard fail with this error.
     pub(super) append_failure: Option<AppendFailure>,
-    reloaded: TransactionShard,
-    level: i16,
+    reloaded: LastEpochShard,
+    pub(super) level: i16,
     /// By ticket, each with the length of the log that has to be committed before it is sent.
     pub(super) responses: BTreeMap<u64, (TransactionResponse, usize)>,
     next_ticket: u64,
     next_producer_id: i64,
 }
 
-fn shard(level: i16) -> TransactionShard {
+fn shard(level: i16) -> LastEpochShard {
     let config = TransactionConfig {
         max_timeout_ms: 900_000,
         id_expiration_ms: 7 * 86_400_000,
         expiration_check_interval_ms: 3_600_000,
     };
-    TransactionShard::new(Arc::new(config), Arc::new(move || level))
+    LastEpochShard(TransactionShard::new(
+        Arc::new(config),
+        Arc::new(move || level),
+    ))
 }
 
 impl World {
@@ -163,7 +166,11 @@ impl World {
 
     /// Append metadata to the log, as a previous coordinator may have left it.
     pub(super) fn store(&mut self, id: &str, metadata: &TransactionMetadata) {
-        self.append(&[metadata.to_record(id, 1)]).unwrap();
+        let record = LastEpochRecord {
+            record: metadata.to_record(id, 1),
+            last_epoch: metadata.last_producer_epoch,
+        };
+        self.append(&[record]).unwrap();
     }
 
     /// Write one marker of a transaction.
@@ -210,7 +217,7 @@ impl World {
         self.check_reload();
     }
 
-    fn append(&mut self, records: &[TransactionRecord]) -> Result<(), AppendFailure> {
+    fn append(&mut self, records: &[LastEpochRecord]) -> Result<(), AppendFailure> {
         assert!(!records.is_empty());
         if let Some(failure) = self.append_failure {
             return Err(failure);
@@ -231,13 +238,13 @@ impl World {
     }
 
     fn check_reload(&self) {
-        let all = |shard: &TransactionShard| -> BTreeMap<_, _> {
-            let transactions = shard.transactions();
+        let all = |shard: &LastEpochShard| -> BTreeMap<_, _> {
+            let transactions = shard.0.transactions();
             let transactions = transactions.map(|(id, metadata)| {
-                // These fields are not in the log.
                 let mut metadata = metadata.clone();
-                metadata.last_producer_epoch = ProducerEpoch::NONE;
                 if self.level == 0 {
+                    // These fields are not in the log.
+                    metadata.last_producer_epoch = ProducerEpoch::NONE;
                     metadata.previous_producer_id = ProducerId::NONE;
                 }
                 (Arc::clone(id), metadata)
@@ -314,9 +321,9 @@ pub(super) fn indexes(partitions: &Partitions) -> Vec<usize> {
 /// Response to InitProducerId and EndTxn: producer id and epoch.
 pub(super) type ProducerResult = Result<(ProducerId, ProducerEpoch), ResponseError>;
 
-fn replay(shard: &mut TransactionShard, at: usize, record: &EncodedRecord) {
+fn replay(shard: &mut LastEpochShard, at: usize, record: &EncodedRecord) {
     let origin = RecordOrigin::at(Offset(i64::try_from(at).unwrap()));
-    let record = TransactionRecord::decode(&record.key, record.value.as_deref()).unwrap();
+    let record = LastEpochRecord::decode(&record.key, record.value.as_deref()).unwrap();
     shard.replay(origin, record);
 }
 

@@ -346,7 +346,7 @@ impl Simulation {
         assert!(
             is_retriable || self.has_excuse(call, error),
             "{error} for {call:?}, with {:?}",
-            self.world.shard.get(&call.producer.transactional_id)
+            self.world.shard.0.get(&call.producer.transactional_id)
         );
         is_retriable
     }
@@ -358,9 +358,9 @@ impl Simulation {
             return true;
         }
         match (&call.request, error) {
-            // The log does not say which epoch a producer had before, so a new coordinator cannot recognize a retry.
+            // At level 0 the log lacks the last epoch of a producer, so a new coordinator cannot recognize a retry.
             (Request::Initialize(Some(_)), Error::ProducerFenced) => {
-                client.coordinator_epoch != self.coordinator.epoch
+                self.world.level == 0 && client.coordinator_epoch != self.coordinator.epoch
             }
             // A new leader has seen the second batch of a producer that it does not know, but not the first.
             (Request::Write(..), Error::OutOfOrderSequenceNumber) => {
