@@ -9,8 +9,15 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use ottla_protocol::messages::create_topics_request::CreatableTopic;
 use ottla_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use ottla_protocol::messages::{AlterReplicaLogDirsRequest, DescribeConfigsRequest};
+use ottla_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ottla_protocol::messages::{
+    AlterReplicaLogDirsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest,
+};
 use ottla_tests::TestBroker;
 use ottla_tests::client::{Client, topic_name};
 use ottla_tests::records;
@@ -57,16 +64,27 @@ impl Site {
     }
 
     async fn begin_move(&self, client: &mut Client, to: usize) {
+        assert_eq!(self.choose(client, "t", vec![0], to).await, 0);
+    }
+
+    /// Returns the error code of the first partition.
+    async fn choose(
+        &self,
+        client: &mut Client,
+        topic: &str,
+        partitions: Vec<i32>,
+        to: usize,
+    ) -> i16 {
         let topic = AlterReplicaLogDirTopic::default()
-            .with_name(topic_name("t"))
-            .with_partitions(vec![0]);
+            .with_name(topic_name(topic))
+            .with_partitions(partitions);
         let path = self.dirs[to].display().to_string();
         let dir = AlterReplicaLogDir::default()
             .with_path(StrBytes::from_string(path))
             .with_topics(vec![topic]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
         let response = client.call(2, &request).await;
-        assert_eq!(response.results[0].partitions[0].error_code, 0);
+        response.results[0].partitions[0].error_code
     }
 
     /// Waits until the metadata name the directory that has the log.
@@ -158,4 +176,53 @@ async fn a_move_keeps_to_the_limit_until_that_is_raised() {
     assert_eq!(site.place(), from);
     client.alter_brokers(&[(RATE, "100000000")]).await;
     site.moved(1 - from).await;
+}
+
+#[tokio::test]
+async fn a_replica_is_created_in_the_directory_that_was_chosen_before() {
+    let site = Site::new().await;
+    let mut client = site.broker.client().await;
+    let to = site.place();
+    assert_eq!(
+        site.choose(&mut client, "later", vec![0, 1, 2], to).await,
+        3
+    );
+    client.create_topic("later", 3, &[]).await;
+    assert!((0..3).all(|index| site.dirs[to].join(format!("later-{index}")).is_dir()));
+}
+
+/// Sets `cordoned.log.dirs`, and returns the error code.
+async fn cordon(client: &mut Client, dirs: &str) -> i16 {
+    let config = AlterableConfig::default()
+        .with_name(StrBytes::from_static_str("cordoned.log.dirs"))
+        .with_value(Some(StrBytes::from_string(dirs.to_owned())));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(4)
+        .with_resource_name(StrBytes::from_static_str("1"))
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    client.call(1, &request).await.responses[0].error_code
+}
+
+#[tokio::test]
+async fn a_single_node_creates_no_partitions_while_all_its_directories_are_cordoned() {
+    let site = Site::new().await;
+    let mut client = site.broker.client().await;
+    let [one, two] = site.dirs.each_ref().map(|dir| dir.display().to_string());
+    let topic = CreatableTopic::default()
+        .with_name(topic_name("new"))
+        .with_num_partitions(2)
+        .with_replication_factor(1);
+    let create = CreateTopicsRequest::default().with_topics(vec![topic]);
+    assert_eq!(
+        cordon(&mut client, &format!("{one},{two}-mistyped")).await,
+        42
+    );
+    for all in ["*".to_owned(), format!("{one}, {two}")] {
+        assert_eq!(cordon(&mut client, &all).await, 0);
+        assert_eq!(client.call(5, &create).await.topics[0].error_code, 38);
+    }
+    assert_eq!(cordon(&mut client, &one).await, 0);
+    client.create_topic("new", 2, &[]).await;
+    assert!((0..2).all(|index| site.dirs[1].join(format!("new-{index}")).is_dir()));
 }

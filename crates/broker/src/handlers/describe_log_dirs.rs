@@ -23,6 +23,7 @@ use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::computation::in_order::InOrder;
 use crate::computation::spawn;
+use crate::metadata::record::MetadataVersion;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 use crate::telemetry::disk::Space;
@@ -52,8 +53,11 @@ impl Handler for DescribeLogDirs {
             return refused(ResponseError::ClusterAuthorizationFailed);
         }
         let partitions = Arc::clone(broker.partitions());
+        // At a lower level the controllers ignore cordons.
+        let has_cordons =
+            broker.metadata().image().features.metadata_version() >= MetadataVersion::IBP_4_3_IV0;
         // Blocks, because it reads the free space from the file system.
-        let work = spawn::blocking(move || respond(partitions.logs(), request));
+        let work = spawn::blocking(move || respond(partitions.logs(), request, has_cordons));
         work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot describe the log directories");
             refused(ResponseError::UnknownServerError)
@@ -61,7 +65,11 @@ impl Handler for DescribeLogDirs {
     }
 }
 
-fn respond(logs: &LogManager, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+fn respond(
+    logs: &LogManager,
+    request: DescribeLogDirsRequest,
+    has_cordons: bool,
+) -> DescribeLogDirsResponse {
     let wanted = request.topics.map(RequestedPartitions::of);
     let is_wanted = |partition: &TopicPartition| {
         let wanted = wanted.as_ref();
@@ -86,7 +94,7 @@ fn respond(logs: &LogManager, request: DescribeLogDirsRequest) -> DescribeLogDir
     let results = logs.dirs().enumerate().map(|(index, dir)| {
         let found = by_dir.remove(&index).unwrap_or_default();
         DescribeLogDirsResult {
-            is_cordoned: logs.is_cordoned(index),
+            is_cordoned: has_cordons && logs.is_cordoned(index),
             ..describe(dir.path(), found)
         }
     });

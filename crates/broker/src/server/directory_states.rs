@@ -5,32 +5,25 @@ use std::sync::Arc;
 
 use crate::broker::Broker;
 use crate::cluster::{DirectoryStates, ReadDirectories};
-use crate::config::dynamic::{cordoned_log_dirs, is_cordoned};
 
 /// Reads the states of `broker`'s directories.
 pub(super) fn of(broker: &Broker) -> ReadDirectories {
-    let (config, cache) = (
-        Arc::clone(&broker.config),
-        Arc::clone(&broker.metadata.cache),
-    );
     // Weak, because the heartbeats end after the partitions.
     let partitions = Arc::downgrade(&broker.parts().partitions);
     Arc::new(move || {
         let Some(partitions) = partitions.upgrade() else {
             return DirectoryStates::default();
         };
-        let image = cache.load();
-        let cordoned = cordoned_log_dirs(&image.configs.layers(&config, &()));
         let mut states = DirectoryStates::default();
         let logs = partitions.logs();
-        for (dir, failure) in logs.dirs().zip(logs.dir_failures()) {
+        for (index, (dir, failure)) in logs.dirs().zip(logs.dir_failures()).enumerate() {
             let Some(id) = dir.meta().and_then(|meta| meta.directory_id) else {
                 continue;
             };
             if failure.error().is_some() {
                 states.offline.push(id);
             }
-            if is_cordoned(&cordoned, dir.path()) {
+            if logs.is_cordoned(index) {
                 states.cordoned.push(id);
             }
         }

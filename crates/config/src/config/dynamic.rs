@@ -171,6 +171,22 @@ pub fn is_cordoned(cordoned: &[String], dir: &Path) -> bool {
     (cordoned.iter()).any(|one| one == "*" || absolute(Path::new(one)) == absolute(dir))
 }
 
+/// What is wrong with a value of `cordoned.log.dirs` for a broker with this configuration. A mistyped entry would leave
+/// its directory in use.
+#[doc(hidden)]
+pub fn cordon_fault(cordoned: &[String], fixed: &BrokerConfig) -> Option<String> {
+    if cordoned.len() > 1 && cordoned.iter().any(|entry| entry == "*") {
+        return Some("cordoned.log.dirs must have either * or directories, not both".to_owned());
+    }
+    let dirs = fixed.log_dirs();
+    let is_known =
+        |entry: &&String| (dirs.iter()).any(|dir| is_cordoned(std::slice::from_ref(*entry), dir));
+    let unknown = cordoned.iter().find(|entry| !is_known(entry))?;
+    Some(format!(
+        "cordoned.log.dirs has {unknown}, which is not one of the directories in log.dirs"
+    ))
+}
+
 /// The effective value of a broker key that is a number and has a default.
 #[doc(hidden)]
 pub fn broker_number(name: &str, layers: &Layers<'_>) -> i64 {

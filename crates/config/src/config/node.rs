@@ -22,8 +22,8 @@ config_keys! {
         num_partitions: i32, "num.partitions" = 1, ReadOnly, AtLeast(1), Applied;
         /// Default replication factor for new topics.
         default_replication_factor: i32, "default.replication.factor" = 1, ReadOnly, Any, Applied;
-        /// Data directories that get no new partitions as long as another directory is available. `*` means all
-        /// directories of this broker.
+        /// Data directories that get no new partitions, each of which must be in `log.dirs`. `*` means all directories
+        /// of this broker, which then gets no new replicas.
         cordoned_log_dirs: Vec<String>, "cordoned.log.dirs" = "", PerBroker, Any, Applied;
     }
     without_field {

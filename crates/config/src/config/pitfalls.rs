@@ -49,6 +49,19 @@ pub(super) fn of_settings(config: &BrokerConfig) -> Vec<Finding> {
             ),
         );
     }
+    if config.is_broker()
+        && let Some(fault) = super::dynamic::cordon_fault(&config.node.cordoned_log_dirs, config)
+    {
+        warn("cordoned.log.dirs", fault);
+    }
+    let protocols = &config.groups.group_coordinator_rebalance_protocols;
+    if !protocols.iter().any(|name| name == "classic") {
+        warn(
+            "group.coordinator.rebalance.protocols",
+            "the classic protocol is served although it is not listed: it cannot be turned off"
+                .to_owned(),
+        );
+    }
     let has_super_users = config
         .get("super.users")
         .is_some_and(|text| !text.is_empty());

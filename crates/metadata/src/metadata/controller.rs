@@ -12,6 +12,7 @@ mod alter_partition_reassignments;
 mod alter_user_scram_credentials;
 mod assign_replicas_to_dirs;
 mod broker_heartbeat;
+mod cordons;
 mod create_partitions;
 mod create_topics;
 mod delegation_tokens;

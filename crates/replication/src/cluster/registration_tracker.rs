@@ -2,6 +2,9 @@
 //!
 //! Before `metadata.version` 3.7-IV2 registrations have no directory ids. Later levels need them for the assignment of
 //! partitions to directories.
+//!
+//! The registration also has the cordoned directories. The controller hears of a change at once, because it would
+//! otherwise place replicas there until the next heartbeat.
 
 use std::sync::Arc;
 
@@ -13,7 +16,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::record::MetadataVersion;
 
-/// Watches `metadata.version`, and registers the broker again when a new level requires it.
+/// Watches `metadata.version` and the broker's cordons, and keeps its registration up to date.
 pub(super) struct RegistrationTracker {
     pub(super) node_id: BrokerId,
     pub(super) lifecycle: LifecycleManager,
@@ -28,7 +31,16 @@ impl MetadataPublisher for RegistrationTracker {
             );
             self.lifecycle.register_again();
         }
+        if cordons(image, self.node_id) != cordons(delta.previous(), self.node_id) {
+            self.lifecycle.report_directories();
+        }
     }
+}
+
+/// All that decides at run time which cordons the controller records for the broker.
+fn cordons(image: &MetadataImage, node_id: BrokerId) -> (Option<&String>, MetadataVersion) {
+    let cordoned = image.configs.broker(node_id).get("cordoned.log.dirs");
+    (cordoned, image.features.metadata_version())
 }
 
 fn lacks_directories(image: &MetadataImage, node_id: BrokerId) -> bool {

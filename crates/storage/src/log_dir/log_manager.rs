@@ -38,6 +38,7 @@ mod load;
 mod load_order;
 pub(crate) mod losses;
 mod parallel;
+mod preferred_dirs;
 mod recovery_sync;
 mod removal;
 mod segment_list;
@@ -235,6 +236,7 @@ pub struct LogManager {
     garbage: Mutex<Vec<RenamedFiles>>,
     trash: Trash,
     future_logs: FutureLogs,
+    preferred_dirs: preferred_dirs::PreferredDirs,
     /// Names of the topics whose logs are opened as tiered.
     tiered: Mutex<HashSet<String>>,
     /// See [`Self::set_replicated`].
@@ -448,13 +450,14 @@ impl LogManager {
         exists
     }
 
-    /// The data directory for a log and how to open it there: where it was found, or else the directory with the fewest
-    /// logs, which is only cordoned if all are. `None` if that directory has failed.
+    /// The data directory for a log and how to open it there: where it was found, or else the preferred directory or
+    /// the one with the fewest logs, which is only cordoned if all are. `None` if that directory has failed.
     fn choose_dir(
         &self,
         partition: &TopicPartition,
         found: Option<Found>,
     ) -> Option<(usize, Opening)> {
+        let preferred = self.preferred_dirs.take(partition);
         let online = |dir: &usize| self.dirs[*dir].failure.error().is_none();
         if let Some(Found { dir, opening }) = found {
             return online(&dir).then_some((dir, opening));
@@ -463,7 +466,8 @@ impl LogManager {
         let is_for_others = |dir| kept_dirs.contains(&dir) && !kept_for.contains(partition);
         let emptiest = (0..self.dirs.len()).filter(online).min_by_key(|dir| {
             let logs = self.dirs[*dir].logs.load(Ordering::Relaxed);
-            (self.is_cordoned(*dir), is_for_others(*dir), logs)
+            let is_second = preferred != Some(*dir);
+            (self.is_cordoned(*dir), is_for_others(*dir), is_second, logs)
         });
         emptiest.map(|dir| (dir, Opening::UNKNOWN))
     }

@@ -22,6 +22,8 @@ use crate::security::tls::check_store_change;
 use crate::telemetry::events::{self, Action, NewEvent};
 use crate::telemetry::log::loggers::{self, LoggerError};
 
+const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+
 /// The type and name of a resource.
 pub(in crate::handlers) type ResourceKey = (i8, StrBytes);
 
@@ -163,10 +165,44 @@ impl<'a> Preprocess<'a> {
                 .iter()
                 .map(|(name, value)| (*name, value.as_deref()))
                 .collect();
-            self.check_protection(own, current, &changes)
+            let checked = self
+                .check_protection(own, current, &changes)
+                .map_err(invalid);
+            checked
+                .and_then(|()| self.check_cordon(current, &changes))
                 .err()
-                .map(invalid)
         })
+    }
+
+    /// Refuse a cordon that may name a directory which the broker does not have. A controller does not know the
+    /// directories of brokers, so there a list of them can only be shortened.
+    fn check_cordon(
+        &self,
+        current: &BTreeMap<String, String>,
+        changes: &[(&str, Option<&str>)],
+    ) -> Result<(), ApiError> {
+        let Some((_, Some(text))) = changes.iter().find(|(name, _)| *name == CORDONED_LOG_DIRS)
+        else {
+            return Ok(());
+        };
+        let entries = |text: &str| -> Vec<String> {
+            let entries = text.split(',').map(str::trim);
+            entries
+                .filter(|entry| !entry.is_empty())
+                .map(str::to_owned)
+                .collect()
+        };
+        let wanted = entries(text);
+        if self.broker.controller_server().is_none() {
+            let fault = config::dynamic::cordon_fault(&wanted, &self.broker.config);
+            return fault.map_or(Ok(()), |fault| Err(invalid(fault)));
+        }
+        let before = entries(current.get(CORDONED_LOG_DIRS).map_or("", String::as_str));
+        if wanted == ["*"] || wanted.iter().all(|entry| before.contains(entry)) {
+            return Ok(());
+        }
+        let message = format!("Only the broker itself can add a directory to {CORDONED_LOG_DIRS}.");
+        Err(ApiError::new(ResponseError::InvalidConfig, message))
     }
 
     /// Refuse `changes` of the configs of `node` that ask for a protection which would not take effect.
@@ -317,6 +353,12 @@ mod tests {
         let per_broker = ("listener.name.a.ssl.keystore.location", 0, "/a");
         let cordoned = ("cordoned.log.dirs", 0, "");
         assert_eq!(answer(&broker, (4, "1"), cordoned), None);
+        for (dirs, expected) in [("*", None), ("/mistyped", Some(42)), ("*,/a", Some(42))] {
+            for operation in [0, 2] {
+                let change = (cordoned.0, operation, dirs);
+                assert_eq!(answer(&broker, (4, "1"), change), expected, "{change:?}");
+            }
+        }
         for unapplied in [
             per_broker,
             ("ssl.client.auth", 0, "required"),

@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
     incremental_alter_configs_response,
 };
 
+use super::cordons::CORDONED_LOG_DIRS;
 use super::create_topics::check_text_len;
 use super::update_features::MIN_INSYNC_REPLICAS;
 use super::{ApiError, Controller, Decision, MAX_TEXT_LEN, check_record_count};
@@ -410,6 +411,11 @@ impl Controller<'_> {
                     dynamic::validate_broker_value(name, value, is_default)
                 })
                 .map_err(invalid_request)?;
+            }
+            if matches!(changes.get(CORDONED_LOG_DIRS), Some(Some(_))) && !self.knows_cordons() {
+                return Err(invalid_config(format!(
+                    "{CORDONED_LOG_DIRS} needs a metadata.version of at least 4.3-IV0"
+                )));
             }
             return self
                 .check_min_insync(is_default, changes)

@@ -10,8 +10,7 @@ use super::Controller;
 use super::partition_change::BrokerEvent;
 use crate::metadata::image::{BrokerRegistration, PartitionRegistration};
 use crate::metadata::record::{
-    BrokerRegistrationChangeRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord,
-    is_directory_id,
+    BrokerRegistrationChangeRecord, MetadataRecord, PartitionChangeRecord, is_directory_id,
 };
 
 impl Controller<'_> {
@@ -96,8 +95,7 @@ impl Controller<'_> {
         broker: &BrokerRegistration,
         cordoned: Option<&[Uuid]>,
     ) -> Option<MetadataRecord> {
-        let is_supported = self.image.features.metadata_version() >= MetadataVersion::IBP_4_3_IV0;
-        let cordoned = cordoned.filter(|_| is_supported)?;
+        let cordoned = cordoned.filter(|_| self.knows_cordons())?;
         // Only the registered directories count, which bounds the record.
         let cordoned: HashSet<_> = cordoned.iter().collect();
         let registered = broker.record().log_dirs.iter();

@@ -26,7 +26,7 @@ impl Controller<'_> {
     /// The brokers that may get new replicas: not those that are shutting down, or whose directories are all cordoned.
     fn usable_brokers(&self) -> Vec<UsableBroker<'_>> {
         let usable = self.image.cluster.brokers().filter(|broker| {
-            (broker.is_active() || broker.record().fenced) && broker.has_uncordoned_dirs()
+            (broker.is_active() || broker.record().fenced) && self.takes_replicas(broker)
         });
         let described = usable.map(|broker| UsableBroker {
             id: broker.id(),
@@ -114,7 +114,7 @@ impl Controller<'_> {
                     "The manual partition assignment includes broker {broker}, but no such broker is registered."
                 )));
             };
-            if !registered.has_uncordoned_dirs() {
+            if !self.takes_replicas(registered) {
                 return Err(invalid(format!(
                     "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
                 )));

@@ -25,7 +25,8 @@ pub type AssignReplica<'a> = dyn Fn(ReplicaDirectory) -> io::Result<()> + 'a;
 
 impl PartitionManager {
     /// Begin to move the log of a partition to the data directory `dir`. A move to another directory ends, and if the log is
-    /// in `dir`, it stays there (`ReplicaManager.alterReplicaLogDirs`).
+    /// in `dir`, it stays there (`ReplicaManager.alterReplicaLogDirs`). A log that does not exist yet will be created
+    /// in `dir`, although the result is an error.
     ///
     /// # Errors
     /// LOG_DIR_NOT_FOUND if `dir` is not one of `log.dirs`, KAFKA_STORAGE_ERROR if it or the log has failed,
@@ -47,6 +48,7 @@ impl PartitionManager {
         if self.logs.is_cordoned(to) {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
+        self.logs.prefer_dir(id, to);
         let topic = self.topic(&id.topic);
         let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
         let partition = topic.replica(id.partition).map_err(|error| match error {

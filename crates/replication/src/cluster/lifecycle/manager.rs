@@ -44,6 +44,7 @@ pub type ReadDirectories = Arc<dyn Fn() -> DirectoryStates + Send + Sync>;
 enum Command {
     Ready(ReadDirectories),
     RegisterAgain,
+    ReportDirectories,
     StepAside(bool),
     ShutDown,
 }
@@ -108,6 +109,11 @@ impl LifecycleManager {
         let _ = self.commands.send(Command::RegisterAgain);
     }
 
+    /// Send the states of the directories now, and not only with the next regular heartbeat.
+    pub(in crate::cluster) fn report_directories(&self) {
+        let _ = self.commands.send(Command::ReportDirectories);
+    }
+
     /// Ask to be fenced, or to be unfenced again.
     pub(in crate::cluster) fn step_aside(&self, steps_aside: bool) {
         let _ = self.commands.send(Command::StepAside(steps_aside));
@@ -162,6 +168,7 @@ impl Session {
                 self.lifecycle.set_ready(now);
             }
             Command::RegisterAgain => self.lifecycle.register_again(now),
+            Command::ReportDirectories => self.lifecycle.send_at_once(now),
             Command::StepAside(steps_aside) => self.lifecycle.step_aside(steps_aside, now),
             Command::ShutDown => {
                 self.lifecycle.begin_shutdown(now);

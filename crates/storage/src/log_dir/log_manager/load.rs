@@ -168,6 +168,7 @@ impl LogManager {
             requested: Mutex::default(),
             duplicates: Mutex::new(found.duplicates),
             creating: Mutex::default(),
+            preferred_dirs: Default::default(),
             logs: RwLock::default(),
             threads: threads.max(1),
             pending_deletes: Mutex::new(found.pending_deletes),
