@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
 mod damaged_replicas;
+mod debugging_offsets;
 mod events;
 mod healing;
 mod resizing;

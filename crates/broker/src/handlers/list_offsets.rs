@@ -8,6 +8,8 @@
 //! For a consumer, the earliest offset is that of the first batch that has not expired. See [`skips_expired`] for who gets
 //! the log start offset instead.
 //!
+//! The replica id -2 is for debugging: a follower answers too, and the end offset is that of the replica's log.
+//!
 //! *Versions*: v0 returns the base offsets of segments, see `v0.rs`; v2 adds the isolation level (KIP-98); v4 leader
 //! epochs (KIP-320); v7 the largest timestamp (KIP-734); v8, v9 and v11 tiered storage (KIP-405, KIP-1005,
 //! KIP-1023).
@@ -48,6 +50,8 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// The replica id of an ordinary client.
 const CONSUMER_REPLICA_ID: i32 = -1;
+/// The replica id of a client that asks any replica about its own log.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// First version that supports OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
@@ -86,6 +90,7 @@ pub(super) struct ListOffsets;
 struct View<'a> {
     /// `None` for a follower, which sees the end of the log.
     isolation: Option<Isolation>,
+    is_debugging: bool,
     asker: Asker<'a>,
 }
 
@@ -119,6 +124,7 @@ impl Handler for ListOffsets {
         let is_consumer = request.replica_id.0 < 0;
         let view = View {
             isolation: is_consumer.then(|| Isolation::from_wire(request.isolation_level)),
+            is_debugging: request.replica_id.0 == DEBUGGING_REPLICA_ID,
             asker: asker(context, request.replica_id.0),
         };
         let mut topics = Vec::with_capacity(request.topics.len());
@@ -175,12 +181,12 @@ async fn answer(
     view: View<'_>,
     query: &ListOffsetsPartition,
 ) -> ListOffsetsPartitionResponse {
+    let epoch = LeaderEpoch(query.current_leader_epoch);
+    let index = PartitionIndex(query.partition_index);
     let partition = match topic {
         _ if !is_known_to(version, query.timestamp) => Err(ResponseError::UnsupportedVersion),
-        Some(topic) => topic.partition_in(
-            LeaderEpoch(query.current_leader_epoch),
-            PartitionIndex(query.partition_index),
-        ),
+        Some(topic) if view.is_debugging => topic.replica_in(epoch, index),
+        Some(topic) => topic.partition_in(epoch, index),
         None => Err(ResponseError::UnknownTopicOrPartition),
     };
     let found = match partition {
@@ -241,6 +247,11 @@ async fn find(
         false => visible.offsets.log_start,
     };
     match query.timestamp {
+        // Its searches still end where a consumer's do: our commands use this id to find expired records.
+        LATEST if view.is_debugging => {
+            let log_end = partition.reader().log_end_offset();
+            Ok(Some((Timestamp::NONE, log_end, partition.leader_epoch())))
+        }
         // After this error, clients look for the leader again.
         LATEST if may_be_deposed(broker, partition) => Err(ResponseError::LeaderNotAvailable),
         LATEST if is_behind => Err(ResponseError::OffsetNotAvailable),

@@ -2,9 +2,9 @@
 //!
 //! *Behaviour*: the records leave like those of a Fetch, as ranges of segment files between the pieces of the response.
 //! The client gets whole batches, and a list of the records in them that it has acquired. The partitions are those of its
-//! share session; the response lists only those with records, errors or acknowledgements. A request that finds nothing
-//! waits for an append, a released record, or `max_wait_ms`. A client that exceeds its quota still receives the records,
-//! because they are locked for it, but is muted afterwards.
+//! share session; the response lists those that are new in it, and those with records, errors or acknowledgements. A
+//! request that finds nothing waits for an append, a released record, or `max_wait_ms`. A client that exceeds its quota
+//! still receives the records, because they are locked for it, but is muted afterwards.
 //!
 //! *Versions*: v2 acquire mode (KIP-1206) and renewed locks (KIP-1222).
 
@@ -116,7 +116,9 @@ async fn fetch(
     let (group, id) = (request.group_id.as_deref(), request.member_id.as_deref());
     let member = share_request::member(broker, context, group, id)?;
     check_renewal(request)?;
+    let mut added = added_partitions(broker, &member, request);
     let partitions = session(broker, context, &member, request).await?;
+    added.retain(|partition| partitions.binary_search(partition).is_ok());
     let shares = broker.share_partitions();
     let settings = shares.settings(&member.group);
     let acknowledger = Acknowledger {
@@ -151,7 +153,14 @@ async fn fetch(
         }
     }
     let leaders = CurrentLeaders::new(broker.metadata(), context.connection);
-    Ok(respond(&settings, &topics, leaders, acknowledged, fetched))
+    Ok(respond(
+        &settings,
+        &topics,
+        leaders,
+        added,
+        acknowledged,
+        fetched,
+    ))
 }
 
 /// A request that renews locks must not fetch.
@@ -175,6 +184,31 @@ fn check_renewal(request: &ShareFetchRequest) -> Result<(), Refusal> {
     }
 }
 
+/// The partitions that the request names.
+fn named_partitions(request: &ShareFetchRequest) -> Vec<SessionPartition> {
+    let named = request.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|partition| (topic.topic_id, partition.partition_index))
+    });
+    named.collect()
+}
+
+/// The partitions from which the request fetches for the first time in its session.
+fn added_partitions(
+    broker: &Broker,
+    member: &Member,
+    request: &ShareFetchRequest,
+) -> Vec<SessionPartition> {
+    if request.is_renew_ack {
+        return Vec::new();
+    }
+    let named = named_partitions(request);
+    if request.share_session_epoch == INITIAL_EPOCH {
+        return named;
+    }
+    broker.share_partitions().sessions().lacking(member, named)
+}
+
 /// Open or continue the member's session. Returns the partitions to fetch from; none if the session ends.
 async fn session(
     broker: &Broker,
@@ -184,11 +218,7 @@ async fn session(
 ) -> Result<Arc<Vec<SessionPartition>>, Refusal> {
     let shares = broker.share_partitions();
     let sessions = shares.sessions();
-    let wanted = request.topics.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|partition| (topic.topic_id, partition.partition_index))
-    });
-    let wanted: Vec<SessionPartition> = wanted.collect();
+    let wanted = named_partitions(request);
     match request.share_session_epoch {
         FINAL_EPOCH if sessions.exists(member) => Ok(Arc::default()),
         FINAL_EPOCH => Err(refusal(ResponseError::ShareSessionNotFound)),
@@ -308,11 +338,14 @@ fn respond(
     settings: &ShareGroupSettings,
     topics: &Topics,
     mut leaders: CurrentLeaders<'_>,
+    added: Vec<SessionPartition>,
     acknowledged: Vec<Acknowledged>,
     fetched: Vec<(SessionPartition, Fetched)>,
 ) -> Answer {
-    let mut partitions: BTreeMap<SessionPartition, (PartitionData, u32, Vec<FileRange>)> =
-        BTreeMap::new();
+    let mut partitions: BTreeMap<SessionPartition, (PartitionData, u32, Vec<FileRange>)> = added
+        .into_iter()
+        .map(|partition| (partition, Default::default()))
+        .collect();
     for (partition, result) in acknowledged {
         let (data, ..) = partitions.entry(partition).or_default();
         if let Err((error, message)) = result {

@@ -205,6 +205,18 @@ impl ShareSessions {
         session.fetches - 1
     }
 
+    /// Those of `partitions` that the member's session does not have.
+    pub fn lacking(
+        &self,
+        member: &Member,
+        mut partitions: Vec<SessionPartition>,
+    ) -> Vec<SessionPartition> {
+        if let Some(session) = lock(&self.sessions).by_member.get(member) {
+            partitions.retain(|partition| session.partitions.binary_search(partition).is_err());
+        }
+        partitions
+    }
+
     /// Whether a member has a session.
     pub fn exists(&self, member: &Member) -> bool {
         lock(&self.sessions).by_member.contains_key(member)

@@ -6,13 +6,13 @@
 //! segment whose file was not modified after it. Offsets beyond the high watermark are not returned.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{Offset, Timestamp};
+use ottla_protocol::ids::{LeaderEpoch, Offset, Timestamp};
 use ottla_protocol::list_offsets_v0::{
     ListOffsetsRequestV0, ListOffsetsResponseV0, PartitionResponse, Query, TopicResponse,
 };
 use ottla_storage::error::ReadError;
 
-use super::{API, CONSUMER_REPLICA_ID, EARLIEST, LATEST};
+use super::{API, CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, EARLIEST, LATEST};
 use crate::broker::Broker;
 use crate::computation::spawn;
 use crate::error_code;
@@ -35,6 +35,7 @@ pub(super) async fn respond(
 ) -> Result<Reply, RequestError> {
     let now = broker.now();
     let asker = super::asker(context, CONSUMER_REPLICA_ID);
+    let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA_ID;
     let mut budget = ResponseBudget::default();
     let mut topics = Vec::with_capacity(request.topics.len());
     for queries in request.topics {
@@ -44,7 +45,7 @@ pub(super) async fn respond(
         let mut partitions = Vec::with_capacity(queries.partitions.len());
         for query in queries.partitions {
             let found = match may_describe {
-                true => find(broker, topic.as_deref(), &query, now, &asker).await,
+                true => find(broker, topic.as_deref(), &query, now, &asker, is_debugging).await,
                 false => Err(ResponseError::TopicAuthorizationFailed),
             };
             let found = found.and_then(|offsets| {
@@ -79,13 +80,18 @@ async fn find(
     query: &Query,
     now: Timestamp,
     asker: &Asker<'_>,
+    is_debugging: bool,
 ) -> Result<Vec<Offset>, ResponseError> {
     let at = query.timestamp;
     if at.0 < EARLIEST {
         return Err(ResponseError::UnsupportedVersion);
     }
     let topic = topic.ok_or(ResponseError::UnknownTopicOrPartition)?;
-    let partition = topic.partition(query.partition)?;
+    let partition = if is_debugging {
+        topic.replica_in(LeaderEpoch::NONE, query.partition)?
+    } else {
+        topic.partition(query.partition)?
+    };
     let starts = match at.0 {
         LATEST | EARLIEST => partition.reader().segment_starts(None),
         _ => segment_starts_at(partition, at).await,
@@ -107,6 +113,9 @@ async fn find(
         offsets.insert(0, end);
     }
     offsets.truncate(usize::try_from(query.max_num_offsets).unwrap_or(0));
+    if is_debugging {
+        return Ok(offsets);
+    }
     let visible = partition.visible(broker.clock().as_ref()).await;
     let visible = visible.map_err(|error| error_code::of_read(&error))?;
     Ok(up_to(visible.offsets.high_watermark, offsets))
