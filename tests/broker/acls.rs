@@ -1,13 +1,17 @@
 //! ACLs are in force at once, survive a restart, and bind everybody but super users.
 
+use std::time::Duration;
+
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_acls_request::AclCreation;
 use ottla_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use ottla_protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse,
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeAclsResponse, FindCoordinatorRequest,
 };
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
+use tokio::time::Instant;
 
 const AUTHORIZER: (&str, &str) = (
     "authorizer.class.name",
@@ -71,4 +75,69 @@ async fn without_acls_only_super_users_have_access() {
     let broker = TestBroker::start_with(&[AUTHORIZER, root]).await;
     let mut client = broker.client().await;
     assert_eq!(describe(&mut client).await.error_code, 0);
+}
+
+/// Sends heartbeats until the member is assigned this number of topics.
+async fn is_assigned(
+    client: &mut Client,
+    heartbeat: &mut ConsumerGroupHeartbeatRequest,
+    topics: usize,
+) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let answer = client.call(1, &*heartbeat).await;
+        if answer.error_code == 0 {
+            heartbeat.member_epoch = answer.member_epoch;
+        }
+        if answer
+            .assignment
+            .is_some_and(|it| it.topic_partitions.len() == topics)
+        {
+            return;
+        }
+        assert!(
+            Instant::now() < deadline,
+            "no assignment of {topics} topics"
+        );
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_pattern_of_a_consumer_follows_the_acls_of_topics() {
+    let broker = TestBroker::start_with(&[
+        AUTHORIZER,
+        ("allow.everyone.if.no.acl.found", "true"),
+        ("offsets.topic.num.partitions", "1"),
+        ("group.consumer.assignment.interval.ms", "0"),
+    ])
+    .await;
+    let mut client = broker.client().await;
+    let text = StrBytes::from_static_str;
+    let allow = |principal| {
+        let mut request = describe_cluster();
+        let acl = &mut request.creations[0];
+        acl.resource_type = 2;
+        acl.resource_name = text("sales-closed");
+        acl.principal = text(principal);
+        request
+    };
+    client.create_topic("sales-open", 1, &[]).await;
+    client.create_topic("sales-closed", 1, &[]).await;
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]);
+    assert_eq!(client.call(4, &find).await.coordinators[0].error_code, 0);
+    let mut heartbeat = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(text("m"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_regex(Some(text("sales-.*")))
+        .with_topic_partitions(Some(Vec::new()));
+    is_assigned(&mut client, &mut heartbeat, 2).await;
+    for (principal, topics) in [("User:owner", 1), ("User:ANONYMOUS", 2)] {
+        assert_eq!(
+            client.call(3, &allow(principal)).await.results[0].error_code,
+            0
+        );
+        is_assigned(&mut client, &mut heartbeat, topics).await;
+    }
 }

@@ -1,8 +1,10 @@
 //! Classic groups: members join, leave and time out, static members return, and committed offsets survive a kill. Also
-//! the topic regular expressions of consumer groups.
+//! the topic regular expressions of consumer groups, protocols that are turned off, and the sessions of share groups.
 
 use std::time::Duration;
 
+use ottla_protocol::declared::share_fetch::{FetchPartition, FetchTopic, ShareFetchRequest};
+use ottla_protocol::declared::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::{
     ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, MetadataRequest,
@@ -194,4 +196,59 @@ async fn the_regular_expression_of_a_consumer_group_matches_internal_topics() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     assert_eq!(assigned.partitions, [0]);
+}
+
+#[tokio::test]
+async fn only_the_listed_group_protocols_are_served() {
+    for (protocols, consumer, streams) in [
+        ("classic,streams", false, true),
+        ("classic,consumer", true, false),
+    ] {
+        let broker =
+            TestBroker::start_with(&[("group.coordinator.rebalance.protocols", protocols)]).await;
+        let mut client = broker.client().await;
+        let answer = client
+            .call(1, &ConsumerGroupHeartbeatRequest::default())
+            .await;
+        assert_eq!(answer.error_code != 35, consumer, "{protocols}");
+        let answer = client
+            .call(0, &StreamsGroupHeartbeatRequest::default())
+            .await;
+        assert_eq!(answer.error_code != 35, streams, "{protocols}");
+    }
+}
+
+#[tokio::test]
+async fn a_share_fetch_lists_an_empty_partition_when_it_is_new_in_the_session() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    client.create_topic("t", 2, &[]).await;
+    let topic_id = broker
+        .metadata()
+        .topics
+        .by_name("t")
+        .expect("the topic")
+        .id();
+    for (epoch, named, expected) in [(0, 0..1, vec![0]), (1, 0..2, vec![1]), (2, 0..2, vec![])] {
+        let partitions = named.map(|partition_index| FetchPartition {
+            partition_index,
+            ..Default::default()
+        });
+        // With no room for records, the group needs no state.
+        let request = ShareFetchRequest {
+            group_id: Some("g".to_owned()),
+            member_id: Some("m".to_owned()),
+            share_session_epoch: epoch,
+            max_records: 0,
+            topics: vec![FetchTopic {
+                topic_id,
+                partitions: partitions.collect(),
+            }],
+            ..Default::default()
+        };
+        let answer = client.call(1, &request).await;
+        let listed = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let listed: Vec<_> = listed.map(|it| it.partition_index).collect();
+        assert_eq!((answer.error_code, listed), (0, expected), "epoch {epoch}");
+    }
 }

@@ -29,6 +29,7 @@
 //! | What do consumer, share and streams groups have in common? | `coordinator/group/modern_group.rs` |
 //! | Why does a heartbeat cost the same in a group of any size? | `ModernGroup::set_member` updates counts, a draft shares the maps of its group (`coordinator/group/shared_map.rs`), and `topics_cache.rs` beside it keeps what depends on topics |
 //! | Where does the lag of a group come from? | `coordinator/group/lag.rs`; `lag/leaders.rs` beside it asks other brokers, and `lag/remote_lags.rs` keeps their answers |
+//! | Which topics does a regular expression match? | `coordinator/group/consumer/subscription.rs`; the handler sends the client's permissions along as a `TopicAccess` |
 //! | Which offset commits are accepted? | `coordinator/group/offset_commit.rs` |
 
 #[doc(hidden)]

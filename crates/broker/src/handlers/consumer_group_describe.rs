@@ -2,7 +2,7 @@
 //! (KIP-848).
 //!
 //! *Behaviour*: a classic group gets GROUP_ID_NOT_FOUND; admin clients then send DescribeGroups. All groups get
-//! UNSUPPORTED_VERSION if the cluster's `group.version` is 0.
+//! UNSUPPORTED_VERSION if the broker does not serve the consumer protocol.
 //!
 //! *Versions*: v1 shows which members use the classic protocol (KIP-1099).
 

@@ -20,6 +20,7 @@ use super::{Errors, Handler, ThrottleTime, denied};
 use crate::broker::Broker;
 use crate::config::client_metrics::CLIENT_METRICS_KEYS;
 use crate::config::dynamic::{self, ConfigEntry, ConfigSource, DYNAMIC_ONLY_KEYS, Layers};
+use crate::config::dynamic_group::INTERNAL_KEYS;
 use crate::config::{self, GROUP_KEYS, KEYS, Key, TOPIC_KEYS};
 use crate::metadata::controller::error_text;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -33,6 +34,7 @@ use crate::security::Operation;
 use crate::telemetry::log::loggers;
 
 mod kept_tails;
+mod listener_configs;
 mod trash;
 
 /// The source of a log level (`ConfigSource`).
@@ -176,8 +178,10 @@ impl Query<'_> {
         if name.is_empty() {
             return invalid("Group name must not be empty".to_owned());
         }
-        let layers = (self.metadata).layers(self.image, self.image.configs.group(name));
-        let wanted = GROUP_KEYS.iter().filter(|key| self.wants(key.name));
+        let own = self.image.configs.group(name);
+        let layers = self.metadata.layers(self.image, own);
+        let is_shown = |name: &str| !INTERNAL_KEYS.contains(&name) || own.contains_key(name);
+        let wanted = (GROUP_KEYS.iter()).filter(|key| self.wants(key.name) && is_shown(key.name));
         Ok(wanted
             .map(|key| self.shown(key, dynamic::describe_group(key, &layers), false))
             .collect())
@@ -224,6 +228,7 @@ impl Query<'_> {
                     key.is_read_only(),
                 )
             })
+            .chain(self.listener_configs(|_| true))
             .collect())
     }
 
@@ -262,6 +267,7 @@ impl Query<'_> {
         let wanted = defaults
             .keys()
             .filter(|name| self.wants(name) && layers.dynamic(name).next().is_some())
+            .filter(|name| !listener_configs::is_of_listener(name))
             .filter_map(|name| config::key(name));
         wanted
             .map(|key| {
@@ -271,6 +277,7 @@ impl Query<'_> {
                     .retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);
                 self.entry(key, entry, key.is_read_only())
             })
+            .chain(self.listener_configs(|source| source == ConfigSource::DynamicDefaultBroker))
             .collect()
     }
 

@@ -8,9 +8,11 @@ use ottla_protocol::ResponseError;
 use crate::broker::Broker;
 use crate::computation::in_order::InOrder;
 use crate::coordinator::group::message::{GroupRequest, GroupResponse, Origin};
+use crate::coordinator::group::topic_access::TopicAccess;
 use crate::faults;
 use crate::metadata::controller::restore::was_restored;
 use crate::request::RequestContext;
+use crate::security::{Operation, Resource, Subject};
 
 /// How long a new member waits for its coordinator to start, and how often it looks.
 const START_WAIT: Duration = Duration::from_millis(500);
@@ -27,15 +29,24 @@ pub(super) fn origin(context: &RequestContext<'_>, version: i16) -> Origin {
     }
 }
 
-/// Whether the cluster has finalized a `group.version` with the consumer protocol (`GroupVersion.GV_1`). Older Kafka
-/// versions create clusters without it, and could not read the records of such groups.
-pub(super) fn serves_consumer_protocol(broker: &Broker) -> bool {
-    broker.metadata().image().features.level("group.version") >= 1
+/// Whether `group.coordinator.rebalance.protocols` has the protocol.
+fn is_enabled(broker: &Broker, protocol: &str) -> bool {
+    let enabled = &broker.config.groups.group_coordinator_rebalance_protocols;
+    enabled.iter().any(|name| name == protocol)
 }
 
-/// Whether the cluster has finalized a `streams.version` with the streams group protocol (`StreamsVersion.SV_1`).
+/// Whether the consumer protocol is enabled, and the cluster has finalized a `group.version` with it
+/// (`GroupVersion.GV_1`). Older Kafka versions create clusters without it, and could not read the records of such
+/// groups.
+pub(super) fn serves_consumer_protocol(broker: &Broker) -> bool {
+    is_enabled(broker, "consumer") && broker.metadata().image().features.level("group.version") >= 1
+}
+
+/// Whether the streams protocol is enabled, and the cluster has finalized a `streams.version` with it
+/// (`StreamsVersion.SV_1`).
 pub(super) fn serves_streams_protocol(broker: &Broker) -> bool {
-    broker.metadata().image().features.level("streams.version") >= 1
+    is_enabled(broker, "streams")
+        && broker.metadata().image().features.level("streams.version") >= 1
 }
 
 /// Whether the cluster has finalized a `share.version` with share groups (`ShareVersion.SV_1`).
@@ -50,6 +61,33 @@ pub(super) async fn ask<T>(
     request: GroupRequest,
     take: impl FnOnce(GroupResponse) -> Option<T>,
 ) -> Result<T, ResponseError> {
+    ask_with_access(broker, group, None, request, take).await
+}
+
+/// The permissions of the client on topics; `None` without an authorizer.
+pub(super) fn topic_access(broker: &Broker, context: &RequestContext<'_>) -> Option<TopicAccess> {
+    if !broker.has_authorizer() {
+        return None;
+    }
+    let known_offset = broker.metadata().image().provenance.last_contained_offset;
+    let authorizer = Arc::clone(&broker.authorizer);
+    let principal = context.connection.principal.clone();
+    let host = context.connection.peer_addr.ip();
+    Some(TopicAccess::new(known_offset, move |topic| {
+        let principal = &principal;
+        let subject = Subject { principal, host };
+        authorizer.authorize(subject, Operation::Describe, Resource::Topic(topic))
+    }))
+}
+
+/// As [`ask`], for a request through which the client may find topics that it has not named.
+pub(super) async fn ask_with_access<T>(
+    broker: &Broker,
+    group: &str,
+    access: Option<TopicAccess>,
+    request: GroupRequest,
+    take: impl FnOnce(GroupResponse) -> Option<T>,
+) -> Result<T, ResponseError> {
     let member_epoch = match &request {
         GroupRequest::ConsumerGroupHeartbeat(_, request) => Some(request.member_epoch),
         GroupRequest::ShareGroupHeartbeat(_, request) => Some(request.member_epoch),
@@ -59,9 +97,10 @@ pub(super) async fn ask<T>(
     if member_epoch == Some(0) || matches!(request, GroupRequest::JoinGroup(..)) {
         Box::pin(await_coordinator(broker, group)).await;
     }
-    let mut response = match faults::are_on() {
-        true => Box::pin(faults::ask_group(broker, group, request)).await?,
-        false => broker.groups().ask(group, request).await?,
+    let mut response = match access {
+        Some(access) => Box::pin(broker.groups().ask_with_access(group, access, request)).await?,
+        None if faults::are_on() => Box::pin(faults::ask_group(broker, group, request)).await?,
+        None => broker.groups().ask(group, request).await?,
     };
     if member_epoch > Some(0) {
         rejoin_lost_group(broker, &mut response);

@@ -112,7 +112,10 @@ async fn describe_group(
             let by_topic: Vec<(TopicId, Vec<i32>)> = partitions.await?.into_iter().grouped();
             let topics = by_topic.into_iter().filter_map(|(id, partitions)| {
                 let topic = image.topics.get(id)?;
-                may_describe(topic.name()).then(|| (id, topic.name().to_string(), partitions))
+                let resource = Resource::Topic(topic.name());
+                broker
+                    .authorize_quietly(context, Operation::Describe, resource)
+                    .then(|| (id, topic.name().to_string(), partitions))
             });
             wanted.extend(topics);
         }

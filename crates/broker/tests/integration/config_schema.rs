@@ -9,9 +9,12 @@ use std::process::Command;
 
 use ottla_broker::config::{KEYS, Key, TOPIC_KEYS};
 
-/// Keys that are not in Kafka's tables: keys of its authorizer, and internal ones.
-const NOT_IN_KAFKAS_TABLE: [&str; 5] = [
+/// Keys that are not in Kafka's tables: keys of its authorizer, and its internal keys.
+const NOT_IN_KAFKAS_TABLE: [&str; 8] = [
     "allow.everyone.if.no.acl.found",
+    "group.streams.acceptable.recovery.lag",
+    "group.streams.min.task.offset.interval.ms",
+    "group.streams.task.offset.interval.ms",
     "log.initial.task.delay.ms",
     "super.users",
     "unstable.api.versions.enable",

@@ -2,12 +2,13 @@
 //!
 //! A group without its own value uses the broker's `group.consumer.*`, `group.share.*` or `group.streams.*`.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::LazyLock;
 
 use super::BrokerConfig;
 use super::dynamic::Layers;
 use super::key::{Key, config_keys};
+use super::value::Value;
 
 config_keys! {
     /// The effective configuration of one group.
@@ -56,7 +57,21 @@ config_keys! {
         /// Whether a share group reads records of open and aborted transactions.
         share_isolation_level: String, "share.isolation.level" = "read_uncommitted", ClusterWide, OneOf(&["read_committed", "read_uncommitted"]), Applied;
     }
+    without_field {
+        /// Interval in which members of a streams group report the offsets of their tasks, in ms.
+        Int "streams.task.offset.interval.ms" = 60000, ClusterWide, AtLeast(1), Applied, from [same("group.streams.task.offset.interval.ms")];
+        /// Lag up to which members of a streams group count a task as caught up. The broker tells it to them.
+        Long "streams.acceptable.recovery.lag" = 10000, ClusterWide, AtLeast(0), Applied, from [same("group.streams.acceptable.recovery.lag")];
+    }
 }
+
+/// The keys that Apache Kafka calls internal. They are described only for a group that sets them.
+#[doc(hidden)]
+pub const INTERNAL_KEYS: [&str; 2] = [TASK_OFFSET_INTERVAL, ACCEPTABLE_RECOVERY_LAG];
+#[doc(hidden)]
+pub const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
+#[doc(hidden)]
+pub const ACCEPTABLE_RECOVERY_LAG: &str = "streams.acceptable.recovery.lag";
 
 /// All keys, ordered by name.
 pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
@@ -67,71 +82,76 @@ pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
 
 /// Limits for group configs, in the order in which Kafka validates them: the group config, and the broker configs with
 /// its minimum and maximum.
-const LIMITS: [(&str, Option<&str>, &str); 13] = [
+const LIMITS: [(&str, Option<&str>, Option<&str>); 14] = [
     (
         "consumer.heartbeat.interval.ms",
         Some("group.consumer.min.heartbeat.interval.ms"),
-        "group.consumer.max.heartbeat.interval.ms",
+        Some("group.consumer.max.heartbeat.interval.ms"),
     ),
     (
         "consumer.session.timeout.ms",
         Some("group.consumer.min.session.timeout.ms"),
-        "group.consumer.max.session.timeout.ms",
+        Some("group.consumer.max.session.timeout.ms"),
     ),
     (
         "consumer.assignment.interval.ms",
         Some("group.consumer.min.assignment.interval.ms"),
-        "group.consumer.max.assignment.interval.ms",
+        Some("group.consumer.max.assignment.interval.ms"),
     ),
     (
         "share.heartbeat.interval.ms",
         Some("group.share.min.heartbeat.interval.ms"),
-        "group.share.max.heartbeat.interval.ms",
+        Some("group.share.max.heartbeat.interval.ms"),
     ),
     (
         "share.session.timeout.ms",
         Some("group.share.min.session.timeout.ms"),
-        "group.share.max.session.timeout.ms",
+        Some("group.share.max.session.timeout.ms"),
     ),
     (
         "share.record.lock.duration.ms",
         Some("group.share.min.record.lock.duration.ms"),
-        "group.share.max.record.lock.duration.ms",
+        Some("group.share.max.record.lock.duration.ms"),
     ),
     (
         "share.delivery.count.limit",
         Some("group.share.min.delivery.count.limit"),
-        "group.share.max.delivery.count.limit",
+        Some("group.share.max.delivery.count.limit"),
     ),
     (
         "share.partition.max.record.locks",
         Some("group.share.min.partition.max.record.locks"),
-        "group.share.max.partition.max.record.locks",
+        Some("group.share.max.partition.max.record.locks"),
     ),
     (
         "share.assignment.interval.ms",
         Some("group.share.min.assignment.interval.ms"),
-        "group.share.max.assignment.interval.ms",
+        Some("group.share.max.assignment.interval.ms"),
     ),
     (
         "streams.heartbeat.interval.ms",
         Some("group.streams.min.heartbeat.interval.ms"),
-        "group.streams.max.heartbeat.interval.ms",
+        Some("group.streams.max.heartbeat.interval.ms"),
     ),
     (
         "streams.session.timeout.ms",
         Some("group.streams.min.session.timeout.ms"),
-        "group.streams.max.session.timeout.ms",
+        Some("group.streams.max.session.timeout.ms"),
     ),
     (
         "streams.num.standby.replicas",
         None,
-        "group.streams.max.standby.replicas",
+        Some("group.streams.max.standby.replicas"),
     ),
     (
         "streams.assignment.interval.ms",
         Some("group.streams.min.assignment.interval.ms"),
-        "group.streams.max.assignment.interval.ms",
+        Some("group.streams.max.assignment.interval.ms"),
+    ),
+    (
+        TASK_OFFSET_INTERVAL,
+        Some("group.streams.min.task.offset.interval.ms"),
+        None,
     ),
 ];
 
@@ -140,16 +160,34 @@ const LIMITS: [(&str, Option<&str>, &str); 13] = [
 pub fn effective(overrides: &BTreeMap<String, String>, fixed: &BrokerConfig) -> DynamicGroupConfig {
     let mut config = DynamicGroupConfig::default();
     for key in KEYS {
-        let text = super::dynamic::effective_text(key, &layers(overrides, fixed));
-        let text = match overrides.contains_key(key.name) {
-            true => text.map(|text| within_limits(key.name, text, fixed)),
-            false => text,
-        };
-        if let Some(value) = text.and_then(|text| key.parse(&text).ok()) {
+        if let Some(value) = effective_value(key, overrides, fixed) {
             config.assign(key.name, Some(&value));
         }
     }
     config
+}
+
+/// As [`effective`], for a number that [`DynamicGroupConfig`] has no field for.
+#[doc(hidden)]
+pub fn effective_number(
+    name: &str,
+    overrides: &BTreeMap<String, String>,
+    fixed: &BrokerConfig,
+) -> Option<i64> {
+    let key = KEYS.iter().find(|key| key.name == name)?;
+    effective_value(key, overrides, fixed)?.as_i64()
+}
+
+fn effective_value(
+    key: &Key,
+    overrides: &BTreeMap<String, String>,
+    fixed: &BrokerConfig,
+) -> Option<Value> {
+    let mut text = super::dynamic::effective_text(key, &layers(overrides, fixed))?;
+    if overrides.contains_key(key.name) {
+        text = within_limits(key.name, text, fixed);
+    }
+    key.parse(&text).ok()
 }
 
 /// Validates all configs of a group (`GroupConfigManager.validate`): names, types and the broker's limits. The error
@@ -162,6 +200,7 @@ pub fn validate_group(
     if let Some(name) = overrides.keys().find(|name| !is_known(name)) {
         return Err(format!("Unknown group config name: {name}"));
     }
+    check_streams_lists(overrides)?;
     let mut numbers = HashMap::new();
     for key in KEYS {
         let Some(text) = overrides.get(key.name) else {
@@ -193,24 +232,47 @@ fn within_limits(name: &str, text: String, fixed: &BrokerConfig) -> String {
     };
     let of_broker = |name: &str| fixed.get(name).and_then(|text| text.parse::<i64>().ok());
     let least = min.and_then(of_broker).unwrap_or(i64::MIN);
-    let most = of_broker(max).unwrap_or(i64::MAX);
+    let most = max.and_then(of_broker).unwrap_or(i64::MAX);
     number.min(most).max(least).to_string()
+}
+
+/// Validates the tags and the assignor of a streams group, with Kafka's messages.
+fn check_streams_lists(overrides: &BTreeMap<String, String>) -> Result<(), String> {
+    if let Some(tags) = overrides.get("streams.rack.aware.assignment.tags") {
+        let mut seen = HashSet::new();
+        if !tags.split(',').all(|tag| seen.insert(tag.trim())) {
+            let message = "streams.rack.aware.assignment.tags must not contain duplicate tag keys.";
+            return Err(message.to_owned());
+        }
+    }
+    match overrides
+        .get("streams.assignor.name")
+        .map(|name| name.trim())
+    {
+        None | Some("sticky") => Ok(()),
+        Some(name) => Err(format!(
+            "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors are: [sticky]."
+        )),
+    }
 }
 
 /// Validates the numbers that are set for a group.
 fn check_limits(numbers: &HashMap<&str, i64>, fixed: &BrokerConfig) -> Result<(), String> {
     let of_broker = |name: &str| fixed.get(name).and_then(|text| text.parse::<i64>().ok());
     for (name, min, max) in LIMITS {
-        let (Some(number), Some(most)) = (numbers.get(name).copied(), of_broker(max)) else {
+        let Some(number) = numbers.get(name).copied() else {
             continue;
         };
-        match min.and_then(of_broker) {
-            Some(least) if !(least..=most).contains(&number) => {
+        match (min.and_then(of_broker), max.and_then(of_broker)) {
+            (Some(least), None) if number < least => {
+                return Err(format!("{name} must be greater than or equal to {least}"));
+            }
+            (Some(least), Some(most)) if !(least..=most).contains(&number) => {
                 return Err(format!(
                     "{name} must be in the range {least} to {most} inclusive."
                 ));
             }
-            None if number > most => {
+            (None, Some(most)) if number > most => {
                 return Err(format!("{name} must be less than or equal to {most}"));
             }
             _ => {}
@@ -249,6 +311,32 @@ mod tests {
             validate_group(&BTreeMap::new(), &BrokerConfig::default()),
             Ok(())
         );
+    }
+
+    #[test]
+    fn a_streams_group_needs_distinct_tags_and_a_known_assignor() {
+        for (name, value, is_valid) in [
+            ("streams.rack.aware.assignment.tags", "zone, rack", true),
+            ("streams.rack.aware.assignment.tags", "", true),
+            ("streams.rack.aware.assignment.tags", "zone, zone", false),
+            ("streams.assignor.name", "sticky", true),
+            ("streams.assignor.name", "other", false),
+        ] {
+            let checked = validate_group(&set(&[(name, value)]), &BrokerConfig::default());
+            assert_eq!(checked.is_ok(), is_valid, "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn the_interval_of_task_offsets_has_only_a_minimum() {
+        let broker = BrokerConfig::default();
+        let own = |value| set(&[(TASK_OFFSET_INTERVAL, value)]);
+        assert!(validate_group(&own("14999"), &broker).is_err());
+        assert_eq!(validate_group(&own("900000"), &broker), Ok(()));
+        let interval = |own| effective_number(TASK_OFFSET_INTERVAL, &own, &broker);
+        assert_eq!(interval(set(&[])), Some(60_000));
+        assert_eq!(interval(own("900000")), Some(900_000));
+        assert_eq!(interval(own("1")), Some(15_000));
     }
 
     #[test]

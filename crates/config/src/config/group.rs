@@ -13,8 +13,9 @@ config_keys! {
         group_max_session_timeout_ms: i32, "group.max.session.timeout.ms" = 1800000, ReadOnly, Any, Applied;
         /// Maximum number of members in a classic group.
         group_max_size: i32, "group.max.size" = 2147483647, ReadOnly, AtLeast(1), Applied;
-        /// Supported group protocols.
-        group_coordinator_rebalance_protocols: Vec<String>, "group.coordinator.rebalance.protocols" = "classic,consumer,streams", ReadOnly, EachOf(&["consumer", "classic", "share", "streams"]), NoEffect;
+        /// Group protocols that the broker serves. `classic` cannot be turned off, and share groups depend only on the
+        /// feature `share.version`.
+        group_coordinator_rebalance_protocols: Vec<String>, "group.coordinator.rebalance.protocols" = "classic,consumer,streams", ReadOnly, EachOf(&["consumer", "classic", "share", "streams"]), Applied;
         /// How long the group coordinator batches writes before it appends them, in ms.
         group_coordinator_append_linger_ms: i32, "group.coordinator.append.linger.ms" = "-1", ReadOnly, AtLeast(-1), NoEffect;
         /// Default session timeout of consumer group members (KIP-848), in ms.
@@ -101,6 +102,12 @@ config_keys! {
         Int "group.streams.max.assignment.interval.ms" = 15000, ReadOnly, AtLeast(0), Applied;
         /// How long an empty streams group waits for more members before its first rebalance, in ms.
         Int "group.streams.initial.rebalance.delay.ms" = 3000, ReadOnly, AtLeast(0), Applied;
+        /// Default interval in which members of a streams group report the offsets of their tasks, in ms.
+        Int "group.streams.task.offset.interval.ms" = 60000, ReadOnly, AtLeast(1), Applied;
+        /// Minimum interval of those reports that a streams group can be configured with, in ms.
+        Int "group.streams.min.task.offset.interval.ms" = 15000, ReadOnly, AtLeast(1), Applied;
+        /// Default lag up to which members of a streams group count a task as caught up. The broker tells it to them.
+        Long "group.streams.acceptable.recovery.lag" = 10000, ReadOnly, AtLeast(0), Applied;
         /// Task assignors for streams groups.
         List "group.streams.assignors" = "sticky", ReadOnly, EachOf(&["sticky"]), NoEffect;
         /// Client tags that all members of a streams group should have. The broker reports members that lack them. The

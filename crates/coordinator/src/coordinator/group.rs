@@ -18,6 +18,7 @@ pub mod offsets;
 pub mod records;
 pub mod sample;
 pub mod share;
+pub mod topic_access;
 pub mod topics;
 pub mod transactional_offsets;
 
@@ -115,6 +116,8 @@ impl GroupShard {
                 memory: GroupMemory::new(&GroupLimits::new(i64::MAX, i64::MAX)),
                 assignors: Assignor::ALL.into(),
                 rebalances: Rebalances::default(),
+                sender_access: None,
+                due_regexes: HashMap::new(),
             },
             groups: HashMap::new(),
             offsets: Offsets::default(),
@@ -438,6 +441,7 @@ impl Shard for GroupShard {
         });
         self.modern_causes.begin(None);
         computation::run(self.is_long(&request), || self.dispatch(request, reply_to));
+        self.shard.sender_access = None;
     }
 
     fn handle_timeout(&mut self, now: Now) {

@@ -62,7 +62,14 @@ const LOADING: u8 = 0;
 const ACTIVE: u8 = 1;
 const FAILED: u8 = 2;
 
-type Call<S> = (<S as Shard>::Request, oneshot::Sender<Answer<S>>);
+/// Tells a shard what it has to know beside a request, just before it handles that request.
+pub(crate) type Preparation<S> = Box<dyn FnOnce(&mut S) + Send>;
+
+type Call<S> = (
+    <S as Shard>::Request,
+    Option<Preparation<S>>,
+    oneshot::Sender<Answer<S>>,
+);
 
 /// The response of a shard, or the error if its records were not committed in time.
 pub type Answer<S> = Result<<S as Shard>::Response, ResponseError>;
@@ -292,6 +299,16 @@ impl<S: Shard> CoordinatorRuntime<S> {
         shard: usize,
         request: S::Request,
     ) -> Result<S::Response, ResponseError> {
+        self.ask_after(shard, None, request).await
+    }
+
+    /// As [`Self::ask`]. The shard does nothing else between the preparation and the request.
+    pub(crate) async fn ask_after(
+        &self,
+        shard: usize,
+        preparation: Option<Preparation<S>>,
+        request: S::Request,
+    ) -> Result<S::Response, ResponseError> {
         let shard = (self.running_shard(shard)).ok_or(ResponseError::NotCoordinator)?;
         match shard.status.stage() {
             LOADING => return Err(ResponseError::CoordinatorLoadInProgress),
@@ -299,7 +316,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
             _ => {}
         }
         let (reply, response) = oneshot::channel();
-        let sent = shard.mailbox.send((request, reply)).await;
+        let sent = shard.mailbox.send((request, preparation, reply)).await;
         sent.map_err(|_| ResponseError::NotCoordinator)?;
         response.await.unwrap_or(Err(ResponseError::NotCoordinator))
     }
@@ -310,7 +327,7 @@ impl<S: Shard> CoordinatorRuntime<S> {
     pub fn tell(&self, shard: usize, request: S::Request) -> Option<oneshot::Receiver<Answer<S>>> {
         let shard = self.running_shard(shard)?;
         let (reply, response) = oneshot::channel();
-        let sent = shard.mailbox.try_send((request, reply));
+        let sent = shard.mailbox.try_send((request, None, reply));
         // An inactive shard may never empty its mailbox, so nothing waits for it.
         if let Err(TrySendError::Full(call)) = sent
             && shard.status.stage() == ACTIVE

@@ -247,3 +247,49 @@ async fn invalid_resources_get_an_error() {
         assert!(result.configs.is_empty());
     }
 }
+
+#[tokio::test]
+async fn configs_of_listeners_are_described_with_the_values_that_they_override() {
+    const LIMIT: &str = "listener.name.plaintext.max.connections";
+    const SECRET: &str = "listener.name.plaintext.ssl.key.password";
+    let metadata = service(&[
+        (LIMIT, "500"),
+        ("max.connections", "900"),
+        (SECRET, "s3cret"),
+    ]);
+    let config = AlterableConfig::default()
+        .with_name(text(LIMIT))
+        .with_value(Some(text("600")));
+    let all = AlterConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![all]);
+    let altered = metadata.controller.incremental_alter_configs(request).await;
+    assert_eq!(altered.unwrap().responses[0].error_code, 0);
+    let broker = broker(metadata);
+
+    let result = only(&broker, &ask(BROKER, "1", None)).await;
+    assert_eq!(find(&result, LIMIT).value, Some(text("600")));
+    let synonyms = find(&result, LIMIT).synonyms.iter();
+    let synonyms: Vec<_> = synonyms.map(|it| (it.name.as_str(), it.source)).collect();
+    assert_eq!(
+        synonyms,
+        [
+            (LIMIT, 3),
+            (LIMIT, 4),
+            ("max.connections", 4),
+            ("max.connections", 5)
+        ]
+    );
+    assert!(find(&result, SECRET).is_sensitive);
+    assert!(!format!("{result:?}").contains("s3cret"));
+
+    let defaults = only(&broker, &ask(BROKER, "", None)).await;
+    assert_eq!(find(&defaults, LIMIT).synonyms.len(), 1);
+    assert!(
+        defaults
+            .configs
+            .iter()
+            .all(|it| it.name.as_str() != "max.connections")
+    );
+}

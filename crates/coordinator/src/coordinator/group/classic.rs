@@ -18,6 +18,7 @@ mod state;
 mod static_membership;
 mod sync;
 mod topic_names;
+mod topic_watch;
 mod upgrade;
 
 pub(super) use group::ClassicGroup;

@@ -22,6 +22,7 @@ use super::deleted_offsets;
 use super::memory::GroupLimits;
 use super::message::{GroupRequest, GroupResponse};
 use super::records::GroupRecord;
+use super::topic_access::TopicAccess;
 use super::topics::Topics;
 use crate::clock::Clock;
 use crate::computation::spawn;
@@ -29,7 +30,9 @@ use crate::config::{
     BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
 };
 use crate::coordinator::group::{self, GroupShard, partition_for};
-use crate::coordinator::runtime::{Answer, CoordinatorRuntime, CurrentRuntime, ShardContext};
+use crate::coordinator::runtime::{
+    Answer, CoordinatorRuntime, CurrentRuntime, Preparation, ShardContext,
+};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::metadata_publisher::MetadataPublisher;
@@ -39,6 +42,9 @@ use crate::partition::topic::Topic;
 use crate::shutdown::Shutdown;
 use crate::telemetry::Page;
 use crate::telemetry::events::EventLog;
+
+/// The resource type of topics in ACLs.
+const TOPIC_RESOURCE: i8 = 2;
 
 /// The group coordinator of this broker.
 pub struct GroupCoordinator {
@@ -137,6 +143,21 @@ impl GroupCoordinator {
     ) -> Result<GroupResponse, ResponseError> {
         let shard = self.shard_of(group).ok_or(ResponseError::NotCoordinator)?;
         self.ask_shard(shard, request).await
+    }
+
+    /// As [`Self::ask`], for the ConsumerGroupHeartbeat of a client that may not see all topics.
+    #[doc(hidden)]
+    pub async fn ask_with_access(
+        &self,
+        group: &str,
+        access: TopicAccess,
+        request: GroupRequest,
+    ) -> Result<GroupResponse, ResponseError> {
+        let shards = self.shards.active().ok_or(ResponseError::NotCoordinator)?;
+        let shard = partition_for(group, shards.shard_count());
+        let preparation: Preparation<GroupShard> =
+            Box::new(|groups| groups.shard.sender_access = Some(access));
+        shards.ask_after(shard, Some(preparation), request).await
     }
 
     /// Whether this broker may be about to coordinate `group`, but cannot answer for it yet.
@@ -372,7 +393,7 @@ impl MetadataPublisher for GroupCoordinator {
 /// Topics and group configs from the latest metadata image.
 struct ImageView {
     image: ArcSwap<MetadataImage>,
-    /// Offset of the last image that added topics (`lastMetadataImageWithNewTopics`).
+    /// Offset of the last image that added topics (`lastMetadataImageWithNewTopics`), or changed their ACLs.
     last_image_with_new_topics: AtomicI64,
     /// See [`Topics::changes`].
     topic_changes: AtomicU64,
@@ -402,7 +423,9 @@ impl ImageView {
 
     fn update(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         self.image.store(Arc::clone(image));
-        if delta.changed_topics().any(|topic| topic.before.is_none()) {
+        let acls = |image: &MetadataImage| image.acls.version(TOPIC_RESOURCE);
+        let has_new_topics = delta.changed_topics().any(|topic| topic.before.is_none());
+        if has_new_topics || acls(delta.previous()) != acls(image) {
             let offset = image.provenance.last_contained_offset.0;
             self.last_image_with_new_topics
                 .store(offset, Ordering::Release);
@@ -440,6 +463,13 @@ impl DynamicConfigs for ImageView {
 
     fn streams(&self, group: &str) -> StreamsSettings {
         let config = self.group(group);
+        let image = self.image.load();
+        let own = image.configs.group(group);
+        let number = |name| dynamic_group::effective_number(name, own, &self.config);
+        let defaults = StreamsSettings::default();
+        let interval_ms =
+            number(dynamic_group::TASK_OFFSET_INTERVAL).and_then(|ms| ms.try_into().ok());
+        let lag = number(dynamic_group::ACCEPTABLE_RECOVERY_LAG);
         StreamsSettings {
             session_timeout_ms: config.streams_session_timeout_ms,
             heartbeat_interval_ms: config.streams_heartbeat_interval_ms,
@@ -447,7 +477,8 @@ impl DynamicConfigs for ImageView {
             assignment_interval_ms: config.streams_assignment_interval_ms,
             num_standby_replicas: config.streams_num_standby_replicas,
             rack_aware_assignment_tags: config.streams_rack_aware_assignment_tags.clone(),
-            ..StreamsSettings::default()
+            task_offset_interval_ms: interval_ms.unwrap_or(defaults.task_offset_interval_ms),
+            acceptable_recovery_lag: lag.unwrap_or(defaults.acceptable_recovery_lag),
         }
     }
 
@@ -559,6 +590,23 @@ mod tests {
         let name = "t".to_owned();
         assert!(!is_deleted_after(TopicRecord { name, topic_id }.into()));
         assert!(is_deleted_after(RemoveTopicRecord { topic_id }.into()));
+    }
+
+    #[test]
+    fn a_streams_group_has_its_own_settings_for_task_offsets() {
+        let broker = BrokerConfig::with_overrides([("group.streams.acceptable.recovery.lag", "7")]);
+        let mut image = MetadataImage::default();
+        let config = ConfigRecord {
+            resource_type: 32,
+            resource_name: "app".to_owned(),
+            name: "streams.task.offset.interval.ms".to_owned(),
+            value: Some("45000".to_owned()),
+        };
+        image.replay(&config.into()).unwrap();
+        let view = ImageView::new(&image, &broker.unwrap());
+        assert_eq!(view.streams("app").task_offset_interval_ms, 45_000);
+        assert_eq!(view.streams("other").task_offset_interval_ms, 60_000);
+        assert_eq!(view.streams("app").acceptable_recovery_lag, 7);
     }
 
     #[test]

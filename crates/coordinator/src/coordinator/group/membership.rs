@@ -215,6 +215,8 @@ impl GroupShard {
                 group.handle_loaded(shard);
                 if downgrade.rebalance {
                     group.rebalance_because(shard, DOWNGRADED);
+                } else {
+                    group.watch_topics(shard);
                 }
             }
         }
@@ -306,8 +308,9 @@ impl GroupShard {
     /// Resolve the regular expressions that the members of a consumer group subscribe to. If the records cannot be
     /// stored, the next heartbeat schedules this again.
     pub(super) fn resolve_expressions(&mut self, id: &str) {
+        let due = self.shard.due_regexes.remove(id).unwrap_or_default();
         if let Some(Group::Consumer(group)) = self.groups.get(id) {
-            let records = group.resolve_regexes(&mut self.shard);
+            let records = group.resolve_regexes(&mut self.shard, due);
             self.shard.append(records, AfterAppend::Nothing);
         }
     }

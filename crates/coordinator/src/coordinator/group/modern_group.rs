@@ -205,6 +205,14 @@ impl<T: GroupType> ModernGroup<T> {
         self.members.contains_key(id)
     }
 
+    /// Whether a member that joins would exceed `max_size`. The new instance of a static member takes the place of the
+    /// old one (KAFKA-20601).
+    pub(super) fn is_full_for(&self, id: &str, instance_id: Option<&str>, max_size: usize) -> bool {
+        let is_known = self.members.contains_key(id)
+            || instance_id.is_some_and(|id| self.static_members.contains_key(id));
+        !is_known && self.members.len() >= max_size
+    }
+
     /// The member, if it exists and no other one has its instance id.
     pub(super) fn known_member(
         &self,

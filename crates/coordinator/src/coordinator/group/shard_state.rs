@@ -1,6 +1,6 @@
 //! State shared by all parts of a group shard: time, settings, timers and pending effects.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use super::rebalances::Rebalances;
 use super::records::GroupRecord;
 use super::sample::Counts;
 use super::timer::TimerKey;
+use super::topic_access::TopicAccess;
 use super::topics::Topics;
 use crate::coordinator::shard::{Effect, Now, ReplyTo, TimerTable};
 
@@ -23,6 +24,9 @@ pub type GroupEffect = Effect<GroupRecord, AfterAppend, GroupResponse>;
 
 /// Generates new member ids.
 pub type NewId = Box<dyn FnMut() -> Uuid + Send>;
+
+/// Regular expressions to resolve, each with the permissions of a member that subscribes to it, if ACLs are in force.
+pub(super) type DueRegexes = BTreeMap<Arc<str>, Option<TopicAccess>>;
 
 /// State shared by all parts of a group shard.
 pub(super) struct ShardState {
@@ -39,6 +43,10 @@ pub(super) struct ShardState {
     /// `group.consumer.assignors`; the first is the default.
     pub(super) assignors: Vec<Assignor>,
     pub(super) rebalances: Rebalances,
+    /// The permissions of the client whose ConsumerGroupHeartbeat is being handled, if ACLs are in force.
+    pub(super) sender_access: Option<TopicAccess>,
+    /// By group. A timer that is due at once takes them.
+    pub(super) due_regexes: HashMap<Arc<str>, DueRegexes>,
 }
 
 impl ShardState {

@@ -16,6 +16,7 @@ mod migration_simulation;
 mod mixed_client;
 mod offsets;
 mod outdated_offsets;
+mod patterns;
 mod rebalances;
 mod requests;
 mod share;

@@ -31,7 +31,8 @@ pub trait Topics: Debug + Send + Sync {
     }
     /// The names of all topics, including internal ones.
     fn names(&self) -> Vec<Arc<str>>;
-    /// Increases whenever topics are created, but only after [`Self::names`] includes them.
+    /// Increases whenever topics are created, but only after [`Self::names`] includes them, and when ACLs of topics
+    /// change.
     fn version(&self) -> i64;
     /// Increases whenever a topic is created, is deleted or gets more partitions, but only after the other methods show
     /// that. With `None`, each heartbeat looks up all topics of its group.

@@ -109,7 +109,12 @@ impl<S: Shard> ShardTask<S> {
             tokio::select! {
                 () = committed(next_commit.as_ref()), if next_commit.is_some() => self.send_committed(),
                 call = calls.recv() => match call {
-                    Some((request, reply)) => self.handle(request, reply),
+                    Some((request, preparation, reply)) => {
+                        if let Some(prepare) = preparation {
+                            prepare(&mut self.shard);
+                        }
+                        self.handle(request, reply);
+                    }
                     None => return,
                 },
                 Some(result) = self.tasks.join_next(), if !self.tasks.is_empty() => {

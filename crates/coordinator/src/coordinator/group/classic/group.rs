@@ -12,6 +12,7 @@ use super::member::{Member, Protocol};
 use super::members::Members;
 use super::state::State;
 use super::topic_names::TopicNames;
+use super::topic_watch::TopicWatch;
 use crate::coordinator::group::consumer_protocol;
 use crate::coordinator::group::offset_expiration::OffsetExpiration;
 use crate::coordinator::group::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord};
@@ -43,6 +44,8 @@ pub(in crate::coordinator::group) struct ClassicGroup {
     pub(super) pending_syncs: BTreeSet<Arc<str>>,
     /// The topics that the members subscribe to; `None` if unknown.
     pub(super) subscribed_topics: Option<TopicNames>,
+    /// Set by a downgrade without a rebalance.
+    pub(super) topic_watch: Option<TopicWatch>,
 }
 
 impl ClassicGroup {
@@ -62,6 +65,7 @@ impl ClassicGroup {
             pending_bytes: 0,
             pending_syncs: BTreeSet::new(),
             subscribed_topics: None,
+            topic_watch: None,
         }
     }
 

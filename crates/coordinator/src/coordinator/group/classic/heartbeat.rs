@@ -22,6 +22,7 @@ impl ClassicGroup {
         if let Some(member) = self.members.get(id) {
             self.reschedule_heartbeat(member, shard);
         }
+        self.rebalance_if_topics_changed(shard);
         match self.state {
             State::Empty => Err(ResponseError::UnknownMemberId),
             State::PreparingRebalance { .. } => Err(ResponseError::RebalanceInProgress),

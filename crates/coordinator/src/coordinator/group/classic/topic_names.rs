@@ -26,6 +26,11 @@ impl TopicNames {
         })
     }
 
+    /// The names, in order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        (self.ranges.iter()).map(|(start, end)| &self.text[*start as usize..*end as usize])
+    }
+
     /// Whether the set has the name.
     pub(super) fn contains(&self, name: &str) -> bool {
         let compare =

@@ -19,6 +19,7 @@ use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
 use crate::coordinator::group::assignor::Assignment;
+use crate::coordinator::group::config::MigrationPolicy;
 use crate::coordinator::group::consumer_protocol::{
     PROTOCOL_TYPE, Subscription, encode_assignment, subscription_version,
 };
@@ -46,7 +47,7 @@ pub(in crate::coordinator::group) struct ClassicJoin {
 }
 
 impl ConsumerGroup {
-    /// Handle JoinGroup. An error comes with the member id for the response.
+    /// Handle JoinGroup. An error comes with the member id for the response, which only MEMBER_ID_REQUIRED has.
     pub(in crate::coordinator::group) fn classic_join(
         &self,
         shard: &mut ShardState,
@@ -58,15 +59,18 @@ impl ConsumerGroup {
             true => (shard.new_id)().to_string().into(),
             false => Arc::from(&*request.member_id),
         };
-        let reject = |error| (error, Arc::from(&*request.member_id));
-        let is_full = self.members.len() >= shard.config.consumer_max_size;
-        if is_full && !self.members.contains_key(&id) {
+        let reject = |error| (error, Arc::from(""));
+        if shard.config.migration_policy == MigrationPolicy::Disabled {
+            return Err(reject(ResponseError::InconsistentGroupProtocol));
+        }
+        let instance_id = request.group_instance_id.as_deref();
+        if self.is_full_for(&id, instance_id, shard.config.consumer_max_size) {
             return Err(reject(ResponseError::GroupMaxSizeReached));
         }
         if !self.supports(request) {
             return Err(reject(ResponseError::InconsistentGroupProtocol));
         }
-        let is_dynamic = request.group_instance_id.is_none();
+        let is_dynamic = instance_id.is_none();
         if is_unknown && is_dynamic && origin.version >= MEMBER_ID_REQUIRED_FROM {
             return Err((ResponseError::MemberIdRequired, id));
         }
@@ -194,10 +198,13 @@ impl ConsumerGroup {
     }
 
     /// Whether the target assignment is out of date, and a join can update it. Members of the consumer protocol would do so
-    /// with their heartbeats, but may have stopped.
+    /// with their heartbeats, but the group may have none. No classic member is a leader that would notice changes of
+    /// the topics (KAFKA-21458).
     fn needs_join_to_assign(&self, shard: &ShardState) -> bool {
         let interval_ms = shard.dynamic.consumer(&self.id).assignment_interval_ms;
-        self.needs_assignment() && self.may_assign(shard, interval_ms)
+        let is_stale = self.needs_assignment()
+            || self.metadata_hash != self.compute_metadata_hash(&*shard.topics);
+        is_stale && self.may_assign(shard, interval_ms)
     }
 
     /// Whether another member still owns a partition that this member is to receive.

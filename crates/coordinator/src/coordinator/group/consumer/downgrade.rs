@@ -73,11 +73,8 @@ impl ConsumerGroup {
         let classic = member.classic.as_ref()?;
         let subscription = find_protocol(&classic.supported_protocols, protocol)?;
         let version = subscription_version(&subscription.metadata.0)?;
-        let mut owned = member.assigned.clone();
-        for (topic, indexes) in &member.pending_revocation {
-            owned.entry(*topic).or_default().extend(indexes);
-        }
-        let assignment = consumer_protocol::encode_assignment(version, &by_name(&owned, topics));
+        let owned = by_name(&member.owned(), topics);
+        let assignment = consumer_protocol::encode_assignment(version, &owned);
         Some(MemberMetadata {
             member_id: member.id.to_string(),
             group_instance_id: member.instance_id.as_deref().map(str::to_owned),

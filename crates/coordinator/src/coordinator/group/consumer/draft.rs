@@ -18,7 +18,7 @@ use crate::coordinator::group::modern_group::LEAVE_STATIC;
 use crate::coordinator::group::records::{
     ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions,
 };
-use crate::coordinator::group::shard_state::ShardState;
+use crate::coordinator::group::shard_state::{DueRegexes, ShardState};
 use crate::expression::MAX_MATCH_TIME;
 
 /// A draft of a consumer group.
@@ -85,7 +85,8 @@ impl Draft {
     }
 
     /// Store the member's metadata if it changed, and bump the group epoch if subscriptions, subscribed topics or the
-    /// preferred assignor changed. A new regular expression counts once it is resolved.
+    /// preferred assignor changed. A new regular expression counts once it is resolved, but the topics of the old one
+    /// are released at once: the new one may match nothing.
     ///
     /// # Errors
     /// The broker has no memory for the member.
@@ -97,8 +98,11 @@ impl Draft {
     ) -> Result<(), HeartbeatError> {
         let exists = self.group.members.contains_key(&member.id);
         let regex = updated.regex.as_deref().unwrap_or_default();
-        let has_regex_changed = regex != member.regex.as_deref().unwrap_or_default()
-            && (regex.is_empty() || self.group.specific.regexes.contains_key(regex));
+        let old_regex = member.regex.as_deref().unwrap_or_default();
+        let has_regex_changed = regex != old_regex
+            && (regex.is_empty()
+                || self.group.specific.regexes.contains_key(regex)
+                || self.group.matched_by(old_regex).next().is_some());
         let mut bump = updated.topics != member.topics || has_regex_changed;
         let assignor = self.group.assignor(shard);
         if !exists || updated != member {
@@ -149,22 +153,22 @@ impl Draft {
         Ok(())
     }
 
-    /// Resolve the members' regular expressions that are new or out of date, and bump the group epoch if the topics
-    /// of one of them or of the group changed. If that takes long, the rest follows after the next heartbeat.
-    pub(super) fn resolve_regexes(&mut self, shard: &mut ShardState) {
+    /// Resolve those of the `due` regular expressions that members still subscribe to, and bump the group epoch if the
+    /// topics of one of them or of the group changed. If that takes long, the rest follows after the next heartbeat.
+    pub(super) fn resolve_regexes(&mut self, shard: &mut ShardState, due: DueRegexes) {
         // Read the version first: topics that are created in between are then picked up the next time.
         let (version, names) = (shard.topics.version(), shard.topics.names());
         let version_of =
             |regex: &Arc<str>| self.group.specific.regexes.get(regex).map(|of| of.version);
-        let mut stale: Vec<Arc<str>> = self.group.subscribed_regexes().cloned().collect();
-        stale.retain(|regex| version_of(regex) != Some(version));
-        stale.sort_by_key(version_of);
+        let mut stale = Vec::from_iter(due);
+        stale.retain(|(regex, _)| self.group.specific.counts.regexes.get(regex) > 0);
+        stale.sort_by_key(|(regex, _)| version_of(regex));
         let (mut has_changed, mut wanted) = (false, self.group.footprint());
         let deadline = SystemClock.monotonic() + MAX_MATCH_TIME;
-        for regex in stale {
+        for (regex, access) in stale {
             let resolved = self.group.specific.regexes.get(&regex);
             let before = resolved.map_or(&[][..], |resolved| &resolved.topics[..]);
-            let after = resolve(
+            let mut after = resolve(
                 &self.group.id,
                 &regex,
                 &names,
@@ -172,6 +176,11 @@ impl Draft {
                 version,
                 shard.now.wall,
             );
+            if let Some(access) = access {
+                after.topics.retain(|topic| access.may_describe(topic));
+                // The coordinator learns of new ACLs before the authorizer does. Until then the result is out of date.
+                after.version = version.min(access.known_offset.0);
+            }
             let copies = resolved.map_or(2 * footprint::bytes(regex.len()), |_| 0);
             wanted.members += (copies + texts(&after.topics)).saturating_sub(texts(before));
             if shard.memory.admit(&self.group.id, wanted).is_err() {

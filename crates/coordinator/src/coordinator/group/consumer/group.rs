@@ -207,7 +207,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The keys of all timers that the group may have set.
+    /// The keys of all timers that the group may have set for its members.
     pub(in crate::coordinator::group) fn timer_keys(&self) -> Vec<TimerKey> {
         let keys = self.members.keys().flat_map(|member| {
             let ids = || (self.id.clone(), member.clone());
@@ -219,8 +219,7 @@ impl ConsumerGroup {
             ];
             all.map(|key| key(ids().0, ids().1))
         });
-        keys.chain([TimerKey::ConsumerExpressions(self.id.clone())])
-            .collect()
+        keys.collect()
     }
 
     /// State name as returned by the APIs.

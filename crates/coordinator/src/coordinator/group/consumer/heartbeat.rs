@@ -95,8 +95,8 @@ impl ConsumerGroup {
             false => Arc::from(&*request.member_id),
         };
         let is_joining = request.member_epoch == 0;
-        let is_full = self.members.len() >= shard.config.consumer_max_size;
-        if is_joining && is_full && !self.members.contains_key(&id) {
+        let instance_id = request.instance_id.as_deref();
+        if is_joining && self.is_full_for(&id, instance_id, shard.config.consumer_max_size) {
             let message = "The consumer group has reached its maximum capacity.";
             return reject(ResponseError::GroupMaxSizeReached, message);
         }
@@ -144,7 +144,7 @@ impl ConsumerGroup {
         self.check_regex(shard, &member, &updated)?;
         draft.update_member(shard, &member, &updated)?;
         draft.update_target(shard, is_joining && !self.members.contains_key(&id))?;
-        draft.group.schedule_regex_resolution(shard);
+        draft.group.schedule_regex_resolution(shard, &updated);
         let is_behind = request.member_epoch > 0 && request.member_epoch < member.epoch;
         let (before, epoch_before) = (member.assigned, member.epoch);
         let member = match is_behind {
@@ -185,7 +185,7 @@ impl ConsumerGroup {
         if !is_unchanged {
             return None;
         }
-        self.schedule_regex_resolution(shard);
+        self.schedule_regex_resolution(shard, member);
         self.set_timers(shard, member);
         let is_full = is_full_request(request) && owned.is_some();
         Some(self.response(shard, member, is_full.then_some(&member.assigned)))

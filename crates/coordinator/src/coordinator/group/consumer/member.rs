@@ -164,6 +164,15 @@ impl Member {
         }
     }
 
+    /// The partitions that the member may be reading: those that it is assigned, and those that it has yet to revoke.
+    pub(super) fn owned(&self) -> Assignment {
+        let mut owned = self.assigned.clone();
+        for (topic, indexes) in &self.pending_revocation {
+            owned.entry(*topic).or_default().extend(indexes);
+        }
+        owned
+    }
+
     /// The member as returned by ConsumerGroupDescribe.
     pub(super) fn describe(
         &self,
@@ -181,7 +190,7 @@ impl Member {
             .with_client_host(text(&self.client_host))
             .with_subscribed_topic_names(names.collect())
             .with_subscribed_topic_regex(Some(text(self.regex.as_deref().unwrap_or_default())))
-            .with_assignment(describe_assignment(&self.assigned, topics))
+            .with_assignment(describe_assignment(&self.owned(), topics))
             .with_target_assignment(describe_assignment(target.unwrap_or(&empty), topics))
             .with_member_type(if self.classic.is_some() { 0 } else { 1 })
     }

@@ -3,16 +3,24 @@
 //! As in Kafka, heartbeats never wait for regular expressions to be resolved. New expressions, and all of them after
 //! topics were created or deleted, are resolved in the background, and members receive the result with their next
 //! heartbeats. Topics subscribed by name take effect immediately.
+//!
+//! With ACLs, an expression matches the topics that the member whose heartbeat has it resolved may describe. A group
+//! stores one result for each expression, so members with the same expression need the same permissions, as in Kafka.
+//! Kafka also uses the permissions of members that do not subscribe to the expression.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::draft::Draft;
 use super::group::ConsumerGroup;
-use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::shard_state::ShardState;
+use super::member::Member;
+use crate::coordinator::group::records::{ConsumerGroupRegularExpressionValue, GroupRecord};
+use crate::coordinator::group::shard_state::{DueRegexes, ShardState};
 use crate::coordinator::group::timer::TimerKey;
 use crate::coordinator::group::topics::{Topics, metadata_hash};
+
+/// With ACLs, expressions are resolved again after this time, because the members may be other users by then.
+const REFRESH_INTERVAL_MS: i64 = 600_000;
 
 impl ConsumerGroup {
     /// The names of the topics that a regular expression was found to match.
@@ -34,30 +42,39 @@ impl ConsumerGroup {
         counts.topics.names().chain(by_regex).collect()
     }
 
-    /// Schedule the resolution of regular expressions that are new or out of date.
-    pub(super) fn schedule_regex_resolution(&self, shard: &mut ShardState) {
+    /// After a heartbeat of `sender`, schedule the resolution of regular expressions that are new or out of date.
+    pub(super) fn schedule_regex_resolution(&self, shard: &mut ShardState, sender: &Member) {
         let version = shard.topics.version();
-        let is_stale = |regex: &Arc<str>| {
-            let resolved = self.specific.regexes.get(regex);
-            resolved.is_none_or(|resolved| resolved.version != version)
+        let access = &shard.sender_access;
+        let is_stale = |resolved: &ConsumerGroupRegularExpressionValue| {
+            let age_ms = shard.now.wall.0.saturating_sub(resolved.timestamp);
+            resolved.version != version || (access.is_some() && age_ms > REFRESH_INTERVAL_MS)
         };
-        if self.subscribed_regexes().any(is_stale) {
+        let due = self.subscribed_regexes().filter(|regex| {
+            (access.is_none() || sender.regex.as_ref() == Some(*regex))
+                && self.specific.regexes.get(*regex).is_none_or(is_stale)
+        });
+        let due: Vec<_> = due.map(|regex| (regex.clone(), access.clone())).collect();
+        if !due.is_empty() {
+            let of_group = shard.due_regexes.entry(self.id.clone()).or_default();
+            of_group.extend(due);
             shard.set_timer(TimerKey::ConsumerExpressions(self.id.clone()), 0);
         }
     }
 
-    /// Resolve the members' regular expressions, and return the records of what changed.
+    /// Resolve regular expressions of the members, and return the records of what changed.
     pub(in crate::coordinator::group) fn resolve_regexes(
         &self,
         shard: &mut ShardState,
+        due: DueRegexes,
     ) -> Vec<GroupRecord> {
         let mut draft = Draft::new(self);
-        draft.resolve_regexes(shard);
+        draft.resolve_regexes(shard, due);
         draft.records
     }
 
     /// The regular expressions that members subscribe to.
-    pub(super) fn subscribed_regexes(&self) -> impl Iterator<Item = &Arc<str>> {
+    fn subscribed_regexes(&self) -> impl Iterator<Item = &Arc<str>> {
         let regexes = self.specific.counts.regexes.keys();
         regexes.filter(|regex| !regex.is_empty())
     }

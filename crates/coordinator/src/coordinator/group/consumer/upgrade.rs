@@ -21,6 +21,8 @@ use crate::coordinator::group::records::{
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::Topics;
 
+type Partitions = BTreeSet<(TopicId, i32)>;
+
 impl ConsumerGroup {
     /// The upgraded group with the records that create it. Every member gets the generation as its epoch, and keeps the
     /// partitions that the leader assigned to it.
@@ -36,13 +38,21 @@ impl ConsumerGroup {
         for (record, protocols) in classic.member_records() {
             members.push(member(id, record, protocols, epoch, &*shard.topics)?);
         }
-        withhold_owned_partitions(&mut members);
+        let assigned: Partitions = (members.iter())
+            .flat_map(|member| &member.assigned)
+            .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
+            .collect();
+        withhold_owned_partitions(&mut members, &assigned);
         for member in &members {
             let key = draft.group.member_key(&member.id);
             let value = member.metadata_record();
             draft.push(GroupRecord::ConsumerGroupMemberMetadata(key, Some(value)));
         }
         let hash = draft.group.compute_metadata_hash(&*shard.topics);
+        // A topic may have grown since the leader's assignment, or a member may have left. Without the hash, the group
+        // gets a new assignment even if the upgrade only replaces a static member.
+        let is_complete = draft.group.is_covered_by(&assigned, &*shard.topics);
+        let hash = if is_complete { hash } else { 0 };
         draft.push(draft.group.epoch_record(epoch, hash));
         for member in &members {
             let key = draft.group.member_key(&member.id);
@@ -59,6 +69,14 @@ impl ConsumerGroup {
             draft.push(draft.group.current_record(member));
         }
         Ok((draft.group, draft.records))
+    }
+
+    /// Whether `assigned` has all partitions of the subscribed topics.
+    fn is_covered_by(&self, assigned: &Partitions, topics: &dyn Topics) -> bool {
+        let names = self.subscribed_names().into_iter();
+        names
+            .filter_map(|name| topics.by_name(name))
+            .all(|topic| (0..topic.partitions).all(|index| assigned.contains(&(topic.id, index))))
     }
 }
 
@@ -150,11 +168,7 @@ fn by_id(named: Vec<TopicIndexes>, topics: &dyn Topics) -> Assignment {
 /// as owned, and that no member was assigned, are therefore held back until it has revoked them.
 /// `ConsumerGroup.fromClassicGroup` only considers the assignments; the simulation with cooperative consumers shows
 /// that partitions then get two owners.
-fn withhold_owned_partitions(members: &mut [Member]) {
-    let assigned: BTreeSet<(TopicId, i32)> = (members.iter())
-        .flat_map(|member| &member.assigned)
-        .flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
-        .collect();
+fn withhold_owned_partitions(members: &mut [Member], assigned: &Partitions) {
     for member in members {
         member.pending_revocation.retain(|topic, indexes| {
             indexes.retain(|index| !assigned.contains(&(*topic, *index)));

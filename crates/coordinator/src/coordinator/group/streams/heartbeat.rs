@@ -280,16 +280,12 @@ impl StreamsGroup {
     ) -> Result<(), HeartbeatError> {
         let max = shard.config.streams_max_size;
         let instance_id = request.instance_id.as_deref();
-        let is_known = self.members.contains_key(&*request.member_id)
-            || instance_id.is_some_and(|id| self.static_members.contains_key(id));
-        match is_known || self.members.len() < max {
-            true => Ok(()),
-            false => {
-                let message =
-                    format!("The streams group has reached its maximum capacity of {max} members.");
-                reject(ResponseError::GroupMaxSizeReached, message)
-            }
+        if self.is_full_for(&request.member_id, instance_id, max) {
+            let message =
+                format!("The streams group has reached its maximum capacity of {max} members.");
+            return reject(ResponseError::GroupMaxSizeReached, message);
         }
+        Ok(())
     }
 
     /// Whether neither the member nor the group needs an update.

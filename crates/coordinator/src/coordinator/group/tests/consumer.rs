@@ -523,3 +523,47 @@ fn administrator_removes_members_by_member_id_or_instance_id() {
     h.restart();
     assert_eq!(state(&mut h), "Empty");
 }
+
+/// KAFKA-20601
+#[test]
+fn static_member_returns_to_a_full_group_with_either_protocol() {
+    let mut h = Harness::new(GroupConfig {
+        consumer_max_size: 1,
+        ..GroupConfig::default()
+    });
+    let instance = |id, instance: &str| {
+        let mut client = Client::new(id, &["t"]);
+        client.instance = Some(instance.to_owned());
+        client
+    };
+    let mut a = instance("a", "i");
+    assert_eq!(a.heartbeat(&mut h), 0);
+    assert_eq!(a.leave(&mut h, -2), 0);
+    assert_eq!(instance("b", "other").heartbeat(&mut h), 81);
+    assert_eq!(instance("a2", "i").heartbeat(&mut h), 0);
+    for (instance, code) in [("other", 81), ("i", 0)] {
+        let ticket = h.join(join_request("").with_group_instance_id(Some(text(instance))));
+        assert_eq!(h.join_response(ticket).error_code, code, "{instance}");
+    }
+}
+
+#[test]
+fn a_partition_is_described_as_its_owners_until_it_is_revoked() {
+    let mut h = harness();
+    let mut a = Client::new("a", &["t"]);
+    a.heartbeat(&mut h);
+    Client::new("b", &["t"]).heartbeat(&mut h);
+    let described = |h: &mut Harness| {
+        let group = &h
+            .shard
+            .describe_consumers(&["g".into()], Default::default())
+            .groups[0];
+        group.members[0].assignment.topic_partitions[0]
+            .partitions
+            .len()
+    };
+    a.heartbeat(&mut h);
+    assert_eq!((a.partition_count(), described(&mut h)), (3, 6));
+    a.heartbeat(&mut h);
+    assert_eq!(described(&mut h), 3);
+}

@@ -203,12 +203,18 @@ fn migration_policy_is_enforced() {
             "{policy:?}"
         );
         assert_eq!(is_classic(&h), !allows_upgrade);
-        // An empty group can be migrated under any policy, and classic members may join it.
+        // An empty group can be migrated under any policy. Classic members may join it, unless migration is disabled.
         h.leave(&[(&classic[0].id, None)]);
         classic[0] = ClassicClient::new(true);
         let mut consumers = vec![a];
         if !allows_upgrade {
             consumers[0].epoch = 0;
+        }
+        if policy == MigrationPolicy::Disabled {
+            run(&mut h, &mut [], &mut consumers);
+            let ticket = h.join(classic[0].join_request());
+            assert_eq!(h.join_response(ticket).error_code, 23);
+            continue;
         }
         run(&mut h, &mut classic, &mut consumers);
         assert!(!is_classic(&h), "{policy:?}");
@@ -371,4 +377,63 @@ fn classic_member_keeps_its_own_session_timeout_after_a_restart() {
         [&*classic[0].id, "a"].map(|id| is_member(&h, id)),
         [false, true]
     );
+}
+
+fn static_classic() -> ClassicClient {
+    let mut client = ClassicClient::new(true);
+    client.instance = Some("i".to_owned());
+    client
+}
+
+fn static_consumer() -> Client {
+    let mut client = Client::new("a", &["t"]);
+    client.instance = Some("i".to_owned());
+    client
+}
+
+/// The number of partitions of a classic member that is alone, a while after its topic has got two more.
+fn owned_after_growth(h: &mut Harness, client: &mut ClassicClient) -> usize {
+    h.topics.set("t", PARTITIONS + 2);
+    for _ in 0..40 {
+        h.sleep(500);
+        client.step(h, PARTITIONS + 2);
+    }
+    client.owned.len()
+}
+
+/// KAFKA-21458
+#[test]
+fn classic_members_of_a_consumer_group_get_new_partitions() {
+    let mut h = with_policy(MigrationPolicy::Upgrade);
+    let mut classic = [ClassicClient::new(true)];
+    let mut consumers = [Client::new("a", &["t"])];
+    run(&mut h, &mut classic, &mut consumers);
+    assert_eq!(consumers[0].leave(&mut h, -1), 0);
+    run(&mut h, &mut classic, &mut []);
+    assert!(!is_classic(&h));
+    assert_eq!(owned_after_growth(&mut h, &mut classic[0]), 8);
+}
+
+#[test]
+fn a_group_that_was_downgraded_without_a_rebalance_gets_new_partitions() {
+    let mut h = with_policy(MigrationPolicy::Bidirectional);
+    run(&mut h, &mut [], &mut [static_consumer()]);
+    let mut classic = [static_classic()];
+    run(&mut h, &mut classic, &mut []);
+    assert!(is_classic(&h));
+    let generation = classic[0].generation;
+    h.topics.set("unrelated", 1);
+    run(&mut h, &mut classic, &mut []);
+    assert_eq!(classic[0].generation, generation);
+    assert_eq!(owned_after_growth(&mut h, &mut classic[0]), 8);
+}
+
+#[test]
+fn an_upgrade_assigns_partitions_that_the_leader_had_not_noticed() {
+    let mut h = with_policy(MigrationPolicy::Bidirectional);
+    run(&mut h, &mut [static_classic()], &mut []);
+    h.topics.set("t", PARTITIONS + 2);
+    let mut a = static_consumer();
+    heartbeat_until_stable(&mut h, &mut [&mut a]);
+    assert_eq!(a.partition_count(), 8);
 }
