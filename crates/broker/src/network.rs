@@ -23,6 +23,7 @@ pub mod frame_reader;
 pub mod handshakes;
 mod linger;
 pub mod listener;
+mod node_link;
 mod receive_rate;
 pub mod request_memory;
 pub(crate) mod samples;

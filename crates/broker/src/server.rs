@@ -45,6 +45,7 @@ mod ignored_configs;
 mod limit_samples;
 mod listeners;
 mod metadata_source;
+mod node_links;
 mod restore;
 mod samples;
 mod scram_users;
@@ -229,6 +230,7 @@ impl RunningBroker {
             ..
         } = recovered;
         let membership = source.membership();
+        let to_controllers = source.client_config();
         let network =
             listeners::network_resources(opening.config, opening.telemetry, signing_keys)?;
         let metadata =
@@ -245,6 +247,7 @@ impl RunningBroker {
         startup::start_monitoring(
             &broker,
             other_brokers.clone(),
+            to_controllers,
             &network,
             &certificates,
             &addresses,

@@ -23,8 +23,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::broker::Broker;
-use crate::client::Brokers;
 use crate::client::schema_decoder::SchemaSource;
+use crate::client::{Brokers, ClientConfig};
 use crate::housekeeping::scheduler;
 use crate::lock::lock;
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -117,6 +117,7 @@ impl Pages {
     pub(crate) fn start(
         broker: &Arc<Broker>,
         others: Option<Arc<Brokers>>,
+        to_controllers: Option<ClientConfig>,
         network: &Arc<NetworkResources>,
         address: Option<SocketAddr>,
         own_schemas: Option<Arc<dyn SchemaSource>>,
@@ -128,7 +129,7 @@ impl Pages {
             address,
             schemas: records::other_registry(broker.config()).or(own_schemas),
             peers: Peers::new(Handle::current(), others.clone()),
-            exchange: EventExchange::new(Handle::current(), others.clone()),
+            exchange: EventExchange::new(Handle::current(), others.clone(), to_controllers),
             history: History::new(broker.clock().monotonic()),
             lags: Mutex::default(),
             records: AtomicU64::new(0),

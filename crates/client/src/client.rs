@@ -24,6 +24,7 @@ mod inter_node;
 pub mod json_escapes;
 mod last_records;
 pub mod membership;
+mod node_links;
 mod notices;
 mod offsets;
 #[doc(hidden)]

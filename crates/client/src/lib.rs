@@ -19,4 +19,4 @@ use ottla_metadata::metadata;
 use ottla_runtime::{clock, computation};
 use ottla_security::security;
 use ottla_storage::lock;
-use ottla_telemetry::version;
+use ottla_telemetry::{telemetry, version};

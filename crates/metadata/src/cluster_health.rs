@@ -23,6 +23,7 @@ pub use self::state::{
     offline_directory, replica_counts,
 };
 pub use crate::telemetry::problem::Severity;
+use crate::telemetry::problem::node_refusals::Refused;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 mod causes;
@@ -33,6 +34,7 @@ mod impact;
 mod listeners;
 pub mod older_nodes;
 mod racks;
+mod refusals;
 mod state;
 
 /// Number of partitions or topics that a finding names.
@@ -55,6 +57,10 @@ enum About {
     Absence(i32),
     /// The brokers of the finding have a fault that can keep their replicas out of sync.
     Fault,
+    /// These nodes refuse a login or a certificate of each other.
+    Refusal(BTreeSet<i32>),
+    /// This broker is down or out of reach, and a refusal involves it.
+    Excluded(i32),
     /// This voter is behind.
     Voter(i32),
     /// No controller is active.
@@ -140,6 +146,7 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     let is_seen = |it: &Problem| it.kind == Kind::AddressShared && shared.contains_key(&*it.detail);
     findings.extend(reported(&cluster.brokers, |it| !is_seen(it)));
     findings.extend(shared.iter().map(|(at, ids)| of_shared_address(at, ids)));
+    refusals::explain_absences(&mut findings);
     of_controllers(&cluster.controllers, &mut findings);
     of_partitions(&cluster.topics, &mut findings);
     findings.extend(of_tier_map(cluster));
@@ -219,7 +226,12 @@ fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Ve
 
 /// The finding for equal problems, of which there is at least one. Details that differ become its evidence.
 fn merged(all: &[(i32, &Problem)]) -> Finding {
+    if let Some(refused) = Refused::of(all[0].1) {
+        return refusals::merged(all, refused);
+    }
     let mut problem = all[0].1.clone();
+    // The brokers pass on the problems of nodes that are only controllers.
+    let is_passed_on = matches!(problem.subject, Subject::Broker(_));
     let mut brokers = Vec::from_iter(all.iter().map(|(id, _)| *id));
     brokers.dedup();
     for (_, other) in &all[1..] {
@@ -231,7 +243,8 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
         let details = all
             .iter()
             .map(|(id, it)| format!("broker {id}: {}", it.detail));
-        problem.evidence.extend(details);
+        let mut seen = BTreeSet::new();
+        (problem.evidence).extend(details.filter(|line| seen.insert(line.clone())));
     }
     let is_predicate = matches!(problem.kind, Kind::RecordsRemoved | Kind::RecordsSetAside)
         && problem.subject == Subject::Node;
@@ -241,7 +254,9 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
     );
     // It is of no interest which broker coordinates a group, or has compared the brokers.
     let reporters = match brokers.len() {
-        _ if is_comparison || matches!(problem.subject, Subject::Group(_)) => String::new(),
+        _ if is_comparison || is_passed_on || matches!(problem.subject, Subject::Group(_)) => {
+            String::new()
+        }
         1 if is_predicate => format!("broker {} ", brokers[0]),
         1 => format!("broker {}: ", brokers[0]),
         _ => format!("brokers {}: ", listed(&brokers)),
@@ -249,6 +264,7 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
     problem.text = reporters + &problem.line();
     (problem.detail, problem.principal) = (String::new(), None);
     let about = match problem.kind {
+        _ if is_passed_on => About::Other,
         Kind::CutOff => About::CutOff,
         Kind::RegistryFailing => About::Registry,
         Kind::NotReady

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use self::problem::node_refusals::NodeRefusals;
 use self::problem::{Problem, Problems, Purpose, RecentProblems};
 use crate::clock::{Clock, SystemClock};
 use crate::config::BrokerConfig;
@@ -114,6 +115,9 @@ pub struct Telemetry {
     /// Failures that stay in the list of problems for a while.
     #[doc(hidden)]
     pub recent_problems: RecentProblems,
+    /// The connections between this node and others that keep being refused.
+    #[doc(hidden)]
+    pub node_refusals: Arc<NodeRefusals>,
     /// The pages for people; set once the broker has started.
     pub status_pages: OnceLock<Arc<dyn http::StatusPages>>,
     /// Set before the pages, if the console is on.
@@ -147,6 +151,7 @@ impl Telemetry {
             health: Health::default(),
             events: Arc::new(events::EventLog::new(config.node_id(), Arc::clone(&clock))),
             recent_problems: RecentProblems::default(),
+            node_refusals: Arc::default(),
             status_pages: OnceLock::new(),
             console: OnceLock::new(),
             status_reporter: status_reporter::StatusReporter::default(),
@@ -217,6 +222,7 @@ impl Telemetry {
         let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
         self.health.find_problems(&mut found);
         found.extend(self.recent_problems.at(SystemClock.monotonic()));
+        found.extend(self.node_refusals.at(found.monotonic));
         let collectors = lock(&self.collectors).clone();
         for collector in collectors {
             collector.find_problems(&mut found);

@@ -19,10 +19,11 @@ use crate::network::connection::Connection;
 use crate::network::connection_handle::ConnectionHandle;
 use crate::network::descriptors::{self, SpareDescriptor};
 use crate::network::foreign_protocol::ForeignProtocol;
+use crate::network::node_link::NodeLink;
 use crate::network::transport::Transport;
 use crate::network::transport::handshake::{self, HandshakeError};
 use crate::request::repeats_by_peer::RepeatsByPeer;
-use crate::security::tls::SslContext;
+use crate::security::tls::{NodeClaim, SslContext};
 use crate::telemetry::ListenerMetrics;
 use crate::telemetry::log::Repeats;
 use crate::telemetry::problem::{Kind, Problem, Subject};
@@ -273,8 +274,10 @@ impl Client {
         let handshakes = &self.network.handshakes;
         let handshake =
             handshakes.begin_from(self.peer.ip(), &self.listener, &self.handle, &metrics);
+        let limit = self.network.limits.handshake;
+        let mut claim = None;
         let accepted = tokio::select! {
-            accepted = handshake::accept(stream, ssl, self.network.limits.handshake) => accepted,
+            accepted = handshake::accept_noting_claim(stream, ssl, limit, &mut claim) => accepted,
             () = self.broker.shutdown().requested() => return,
             reason = self.handle.evicted() => {
                 return self.refuse("connection_limit", &reason, &metrics);
@@ -285,11 +288,14 @@ impl Client {
                 drop(handshake);
                 if self.broker.config().sasl_listener(&self.listener).is_none() {
                     metrics.authenticated(true, true);
+                    if let Some(link) = self.node_link(claim) {
+                        link.succeeded();
+                    }
                 }
                 self.serve(stream).await;
             }
             Err(failed) => {
-                self.log_failure(&failed.error, &metrics);
+                self.log_failure(&failed.error, claim, &metrics);
                 tokio::select! {
                     () = failed.close() => {}
                     () = self.broker.shutdown().requested() => {}
@@ -299,24 +305,39 @@ impl Client {
         }
     }
 
-    fn log_failure(&self, error: &HandshakeError, metrics: &ListenerMetrics) {
-        if error.is_lost_connection() {
-            let (peer, listener) = (self.peer, &self.listener);
-            tracing::debug!(%peer, %listener, %error, "connection lost in the TLS handshake");
-        } else {
-            metrics.authenticated(false, true);
-            self.refuse("tls_handshake", error, metrics);
-        }
+    fn node_link(&self, claim: Option<NodeClaim>) -> Option<NodeLink<'_>> {
+        claim.filter(|it| matches!(it, NodeClaim::Node(_)))?;
+        NodeLink::new(&self.broker, &self.listener, self.peer.ip(), claim)
     }
 
-    /// Report the refusal of the client in the metrics, with `label`, and in the log.
+    fn log_failure(
+        &self,
+        error: &HandshakeError,
+        claim: Option<NodeClaim>,
+        metrics: &ListenerMetrics,
+    ) {
+        if error.is_lost_connection() {
+            let (peer, listener) = (self.peer, &self.listener);
+            return tracing::debug!(%peer, %listener, %error, "connection lost in the TLS handshake");
+        }
+        metrics.authenticated(false, true);
+        let Some((obstacle, reason)) = claim.and_then(|_| error.obstacle()) else {
+            return self.refuse("tls_handshake", error, metrics);
+        };
+        // A node that tries new certificates reports the failure itself.
+        if let Some(link) = self.node_link(claim) {
+            link.failed(obstacle, &reason);
+        }
+        self.count_refusal("tls_handshake", error, metrics);
+    }
+
+    /// Note the refusal in the row of the client, and count it.
     fn refuse(
         &self,
         label: &'static str,
         reason: &(dyn std::error::Error + 'static),
         metrics: &ListenerMetrics,
     ) {
-        metrics.refused_clients.count(label, None);
         let client = client_usage::Client::new("", "", self.peer.ip());
         let refusal = match reason.downcast_ref() {
             Some(HandshakeError::Foreign(ForeignProtocol::Proxy)) => {
@@ -325,6 +346,17 @@ impl Client {
             _ => Refusal::of_connection(label, None, reason),
         };
         self.broker.usage.refused_client(client, &refusal);
+        self.count_refusal(label, reason, metrics);
+    }
+
+    /// Report a refusal in the metrics, with `label`, and in the log.
+    fn count_refusal(
+        &self,
+        label: &'static str,
+        reason: &dyn std::error::Error,
+        metrics: &ListenerMetrics,
+    ) {
+        metrics.refused_clients.count(label, None);
         let (peer, listener) = (self.peer, &self.listener);
         if let Some(suppressed) = HANDSHAKES.of(peer.ip()).pass(self.broker.now()) {
             tracing::info!(%peer, %listener, %reason, suppressed, "connection closed by the broker");

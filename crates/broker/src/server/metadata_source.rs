@@ -11,6 +11,7 @@ use tokio::sync::mpsc::Receiver;
 use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::embedded_controller::{self, limits};
+use super::node_links::Target;
 use crate::client::{Brokers, ClientConfig};
 use crate::client_usage::ClientUsage;
 use crate::clock::Clock;
@@ -121,8 +122,8 @@ impl Opening<'_> {
         let overrides = member.image().configs.broker(self.config.node_id());
         let client = ClientConfig::for_brokers_with(self.config, overrides);
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
-        client.renew_with(certificates);
-        member.client().renew_with(certificates);
+        self.link(&client, Target::Brokers, metadata, certificates);
+        self.link(member.client(), Target::Controllers, metadata, certificates);
         let listener = self.config.inter_broker_listener();
         let listener = listener.map_err(JoinError::Config)?.name;
         let brokers = Brokers::new(client, listener, Arc::clone(metadata));
@@ -176,6 +177,14 @@ impl MetadataSource {
         match self {
             Self::Own(_) => None,
             Self::Cluster(member) => Some(member.membership()),
+        }
+    }
+
+    /// How this broker logs in at the controllers; `None` for a single node.
+    pub(super) fn client_config(&self) -> Option<ClientConfig> {
+        match self {
+            Self::Own(_) => None,
+            Self::Cluster(member) => Some(member.client().clone()),
         }
     }
 

@@ -21,8 +21,8 @@ use crate::banner::local_address;
 use crate::broker::first_batches::FirstBatches;
 use crate::broker::producer_limit::ProducerLimit;
 use crate::broker::{Broker, BrokerParts, Role};
-use crate::client::Brokers;
 use crate::client::schema_decoder::SchemaSource;
+use crate::client::{Brokers, ClientConfig};
 use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::lag::Leaders;
 use crate::coordinator::share;
@@ -304,6 +304,7 @@ pub(super) fn publish_metadata(
 pub(super) fn start_monitoring(
     broker: &Arc<Broker>,
     others: Option<Arc<Brokers>>,
+    to_controllers: Option<ClientConfig>,
     network: &Arc<NetworkResources>,
     certificates: &Arc<SslContexts>,
     addresses: &[BoundAddress],
@@ -325,6 +326,7 @@ pub(super) fn start_monitoring(
     Pages::start(
         broker,
         others,
+        to_controllers,
         network,
         local_address(bound.map(|(_, address, protocol)| (*address, *protocol))),
         schemas,

@@ -20,6 +20,7 @@ use super::formation::{self, Formation, SharedDirs};
 use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::metadata_source::Opening;
+use super::node_links::Target;
 use super::samples::{BrokerSamples, CertificateProblems, Unattached};
 use super::{StartError, listeners};
 use crate::broker::{Broker, Role};
@@ -44,6 +45,7 @@ use crate::security::Authorizer;
 use crate::security::sasl::oauthbearer::SigningKeys;
 use crate::security::tls::SslContexts;
 use crate::shutdown::Shutdown;
+use crate::telemetry::problem::Severity;
 
 /// Threads for the connections and for Raft. One can decode a large entry while the other answers heartbeats.
 const WORKERS: usize = 2;
@@ -114,7 +116,6 @@ impl RunningVoter {
             .map_err(|(name, error)| StartError::SigningKeys { name, error })?;
         let client = ClientConfig::for_controllers(config);
         let client = client.map_err(|error| JoinError::Config(error.to_string()))?;
-        client.renew_with(&certificates);
         let network = listeners::network_resources(config, opening.telemetry, signing_keys)?;
         (opening.telemetry).add(Arc::new(NetworkSamples::of_controller(&network)));
         (opening.telemetry).add(Arc::new(CertificateProblems(Arc::clone(&certificates))));
@@ -134,6 +135,7 @@ impl RunningVoter {
             clock: Arc::clone(clock),
             publishers,
         });
+        opening.link(&client, Target::Controllers, &replica.cache, &certificates);
         let cluster_id = (!dirs.is_new()).then(|| dirs.cluster_id().to_owned());
         let dirs = Arc::new(Mutex::new(Some(dirs)));
         let machine = replica.machine(Box::new(Formation {
@@ -230,12 +232,25 @@ impl RunningVoter {
             Arc::downgrade(&self.server),
         );
         let is_broker = self.handlers.config.is_broker();
+        let refusals = Arc::clone(&self.handlers.telemetry.node_refusals);
+        let clock = Arc::clone(&self.handlers.clock);
+        // The quorum takes a voter that refuses this one for silent, and would suggest a recovery.
+        let explain = move |reason: String| {
+            let all = refusals.at(clock.monotonic());
+            let own = all.iter().filter(|it| it.severity == Severity::Problem);
+            let lines = Vec::from_iter(own.map(|it| it.line()));
+            if lines.is_empty() {
+                return reason;
+            }
+            format!("no controller is active here: {}", lines.join("; "))
+        };
         let check = move |is_warning: bool| {
             let server = server.upgrade().ok_or("the voter has stopped")?;
-            match (is_broker && server.cluster_id().is_some()) == is_warning {
-                true => verdict(&server),
-                false => Ok(()),
+            if (is_broker && server.cluster_id().is_some()) != is_warning {
+                return Ok(());
             }
+            let has_leader = server.leadership().borrow().leader.is_some();
+            verdict(&server).map_err(|reason| if has_leader { reason } else { explain(reason) })
         };
         let (warning, catch_up) = (check.clone(), check.clone());
         health.add("quorum", move || check(false));

@@ -1,5 +1,6 @@
 //! Copies the events of the other nodes into this node's list: before a page shows them, and every few seconds, so that
-//! they are still known when their node has gone.
+//! they are still known when their node has gone. Nodes that are only controllers are also asked about their certificates
+//! and about the nodes that they refuse, because the page and the command reach only brokers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,20 +14,28 @@ use tokio::runtime::Handle;
 use super::peers::{Peers, Pending};
 use crate::broker::Broker;
 use crate::client::{Brokers, ClientConfig, ClientError, Connection};
-use crate::config::{BrokerConfig, Endpoint};
+use crate::config::Endpoint;
 use crate::lock::lock;
+use crate::telemetry::problem::node_refusals::Refused;
+use crate::telemetry::problem::{Kind, Problem, Subject};
 use crate::version;
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
 const ASKED: usize = 3;
 
-/// The connections to the nodes that are only controllers.
-type Controllers = Arc<Mutex<HashMap<i32, Connection>>>;
+/// The nodes that are only controllers.
+struct Controllers {
+    client: ClientConfig,
+    open: Mutex<HashMap<i32, Connection>>,
+    /// What each has answered last.
+    problems: Mutex<BTreeMap<i32, Vec<Problem>>>,
+}
 
 pub(super) struct EventExchange {
     /// Not those of the pages, so that a late answer here does not make a node count as silent there.
     peers: Peers,
-    controllers: Controllers,
+    /// `None` on a single node.
+    controllers: Option<Arc<Controllers>>,
     next_node: AtomicUsize,
 }
 
@@ -43,10 +52,19 @@ impl Asked {
 }
 
 impl EventExchange {
-    pub(super) fn new(runtime: Handle, brokers: Option<Arc<Brokers>>) -> Self {
+    pub(super) fn new(
+        runtime: Handle,
+        brokers: Option<Arc<Brokers>>,
+        to_controllers: Option<ClientConfig>,
+    ) -> Self {
+        let controllers = to_controllers.map(|client| Controllers {
+            client,
+            open: Mutex::default(),
+            problems: Mutex::default(),
+        });
         Self {
             peers: Peers::new(runtime, brokers),
-            controllers: Arc::default(),
+            controllers: controllers.map(Arc::new),
             next_node: AtomicUsize::new(0),
         }
     }
@@ -61,11 +79,18 @@ impl EventExchange {
         self.ask(broker, ASKED).keep(broker);
     }
 
+    /// The problems that this broker passes on for the nodes that are only controllers.
+    pub(super) fn problems_of_controllers(&self) -> Vec<Problem> {
+        let all = self.controllers.iter().map(|it| lock(&it.problems).clone());
+        all.flat_map(BTreeMap::into_values).flatten().collect()
+    }
+
     fn ask(&self, broker: &Broker, most: usize) -> Asked {
         let (image, config) = (broker.metadata().cache.image(), broker.config());
-        if config.is_single_node() {
+        let Some(known) = &self.controllers else {
             return Asked(Vec::new());
-        }
+        };
+        lock(&known.problems).retain(|id, _| image.cluster.has_controller(*id));
         let running = image.cluster.brokers().filter(|it| !it.record().fenced);
         let controllers = image.cluster.controllers().filter_map(|it| {
             let listener = config.controller_listener().ok()?.name;
@@ -88,9 +113,9 @@ impl EventExchange {
         let asked = nodes.into_iter().map(|(id, controller)| match controller {
             None => self.peers.ask(id, request.clone(), 0),
             Some(endpoint) => {
-                let (open, config) = (Arc::clone(&self.controllers), Arc::clone(config));
                 let versions = Arc::clone(&broker.controller_versions);
-                let answer = ask_controller(open, versions, config, id, endpoint, request.clone());
+                let answer =
+                    ask_controller(Arc::clone(known), versions, id, endpoint, request.clone());
                 self.peers.ask_controller(id, Box::pin(answer))
             }
         });
@@ -99,32 +124,58 @@ impl EventExchange {
 }
 
 async fn ask_controller(
-    open: Controllers,
+    known: Arc<Controllers>,
     versions: Arc<Mutex<BTreeMap<i32, String>>>,
-    config: Arc<BrokerConfig>,
     id: i32,
     endpoint: Endpoint,
     request: OttlaEventsRequest,
 ) -> Result<OttlaEventsResponse, ClientError> {
-    let idle = lock(&open).remove(&id);
+    let idle = lock(&known.open).remove(&id);
     let connection = match idle.filter(|it| !it.is_closed() && *it.endpoint() == endpoint) {
         Some(connection) => connection,
         None => {
             lock(&versions).remove(&id);
-            let client = ClientConfig::for_controllers(&config);
-            let client = client.map_err(|error| ClientError::Invalid(error.to_string()))?;
-            let connection = Connection::open(&endpoint, &client).await?;
+            lock(&known.problems).remove(&id);
+            let connection = Connection::open(&endpoint, &known.client).await?;
             let version = version_of(&connection).await;
             lock(&versions).extend(version.map(|version| (id, version)));
             connection
         }
     };
     let response = connection.call(&request, 0).await;
+    let problems = match response {
+        Ok(_) => problems_of(id, &connection).await,
+        Err(_) => Vec::new(),
+    };
+    lock(&known.problems).insert(id, problems);
     // Apache Kafka's controllers do not have the request, which an open connection knows without asking.
     if matches!(response, Ok(_) | Err(ClientError::Unsupported { .. })) {
-        lock(&open).insert(id, connection);
+        lock(&known.open).insert(id, connection);
     }
     response
+}
+
+/// The problems of controller `id` that a broker passes on. A controller of an older release lists none.
+async fn problems_of(id: i32, connection: &Connection) -> Vec<Problem> {
+    let request = OttlaProblemsRequest {
+        lists_problems: true,
+        ..OttlaProblemsRequest::default()
+    };
+    let answer = connection.call(&request, 1).await;
+    let listed = answer.map(|it| it.problems).unwrap_or_default();
+    let problems = listed.into_iter().map(Problem::from);
+    let passed_on = problems.filter_map(|problem| match problem.kind {
+        Kind::CertificateInvalid | Kind::CertificateExpiring | Kind::CertificateNotRenewed => {
+            Some(Problem {
+                subject: Subject::Broker(id),
+                text: format!("controller {id}: {}", problem.text),
+                is_urgent: false,
+                ..problem
+            })
+        }
+        _ => Refused::of(&problem).map(|_| problem),
+    });
+    passed_on.collect()
 }
 
 /// The version of Ottla on a controller. It cannot change while the connection lasts.

@@ -40,7 +40,7 @@ pub(super) enum Absence {
     Down,
     /// It cannot be reached, or does not answer in time.
     Silent(String),
-    /// It runs, but does not know the request or refuses it.
+    /// It runs, but does not know the request or refuses it, or a login or a certificate fails.
     Refusing(String),
 }
 
@@ -68,6 +68,7 @@ impl From<ClientError> for Absence {
             ClientError::Unsupported { .. } => {
                 Self::Refusing("it runs Apache Kafka, or an older release of Ottla".to_owned())
             }
+            error if error.obstacle().is_some() => Self::Refusing(error.for_log()),
             error => Self::Silent(error.for_log()),
         }
     }
@@ -193,7 +194,8 @@ async fn patience(brokers: Option<Arc<Brokers>>, id: i32) {
     sleep(LATE).await;
     let Some(brokers) = brokers else { return };
     let sign = brokers.call(BrokerId(id), Lane::Status, &request, 0);
-    if let Ok(Ok(_)) = timeout_at(asked + SIGN_OF_LIFE, sign).await {
+    let answer = timeout_at(asked + SIGN_OF_LIFE, sign).await;
+    if answer.is_ok_and(|it| it.err().is_none_or(|error| error.obstacle().is_some())) {
         sleep_until(asked + BUSY).await;
     }
 }

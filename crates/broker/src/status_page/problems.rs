@@ -52,7 +52,10 @@ impl Collect for Pages {
         }
         match found.purpose {
             Purpose::OlderReader => {}
-            Purpose::Report => of_groups(&cluster, found),
+            Purpose::Report => {
+                of_groups(&cluster, found);
+                found.extend(self.exchange.problems_of_controllers());
+            }
             Purpose::Metric => {
                 self.last_scrape.add_groups(&cluster, found);
                 self.last_scrape.add_cluster(&cluster, found);

@@ -103,6 +103,12 @@ impl Client {
         Ok(client)
     }
 
+    /// As [`Self::reconnect`], with the same settings.
+    #[doc(hidden)]
+    pub async fn reconnect_as_before(&self) -> Result<Self, ClientError> {
+        self.reconnect(self.config.clone()).await
+    }
+
     /// Fails if another bootstrap server belongs to another cluster. A server that does not answer at once is passed over.
     #[doc(hidden)]
     pub async fn check_bootstrap_servers(&self) -> Result<(), ClientError> {

@@ -10,6 +10,7 @@ use ottla_storage::properties;
 use thiserror::Error;
 
 use super::address::Address;
+use super::node_links::OfNode;
 use super::on_behalf::{OnBehalf, OwnNode};
 use crate::config::input::read_file;
 use crate::config::providers::{Lookup, Providers};
@@ -44,7 +45,7 @@ pub struct ClientConfig {
     pub(super) token: Option<TokenFile>,
     pub(super) warnings: Vec<String>,
     /// The connections are a node's own, to which no client quota applies.
-    pub(super) is_node: bool,
+    pub(super) node: Option<Arc<OfNode>>,
     /// The visitor of the console whose requests they carry.
     pub(super) on_behalf: Option<Arc<OnBehalf>>,
 }
@@ -64,7 +65,7 @@ impl ClientConfig {
             credentials: None,
             token: None,
             warnings: Vec::new(),
-            is_node: false,
+            node: None,
             on_behalf: None,
         }
     }
@@ -73,7 +74,7 @@ impl ClientConfig {
     #[doc(hidden)]
     pub fn on_behalf_of(self, principal: &Principal, address: IpAddr, own_node: OwnNode) -> Self {
         Self {
-            is_node: false,
+            node: None,
             on_behalf: Some(Arc::new(OnBehalf::new(principal, address, own_node))),
             ..self
         }
@@ -91,6 +92,10 @@ impl ClientConfig {
                 .filter(|_| !name.ends_with("_OPTS") && !name.ends_with("_OPTIONS"))
         };
         let config = Self::parse(&bytes, None, &env, &read_file).map_err(|error| failed(&error))?;
+        // A mirror reads the whole file again when it needs to, and goes back to this one if that is worse.
+        if let Some(tls) = &config.tls {
+            tls.stop_renewing_itself();
+        }
         match config.bootstrap.is_empty() {
             true => Err(failed(&"bootstrap.servers is missing")),
             false => Ok(config),
@@ -166,7 +171,7 @@ impl ClientConfig {
             credentials,
             token,
             warnings,
-            is_node: false,
+            node: None,
             on_behalf: None,
         })
     }

@@ -29,11 +29,12 @@ use uuid::Uuid;
 
 use super::config::ClientConfig;
 use super::error::ClientError;
+use super::node_links::{ITS_CERTIFICATE, own_certificate_refused};
 use crate::computation::spawn;
 use crate::config::{Endpoint, SaslMechanism};
 use crate::security::sasl::client::{Credentials, SaslClient};
 use crate::security::sasl::token_file::TokenFile;
-use crate::security::tls::Refusal;
+use crate::security::tls::{NodeClaim, Refusal};
 use crate::version;
 
 /// How long a connection may take, with TLS.
@@ -46,7 +47,7 @@ const MAX_RESPONSE: usize = 256 << 20;
 const FIRST_BUFFER: usize = 16 << 20;
 /// The part of a login's lifetime in which new requests are sent. Apache Kafka's clients log in again after 85 to 95 %.
 const USED_LIFETIME: f64 = 0.8;
-/// The client id of all requests.
+/// The client id of all requests, except for the first one of a node.
 const CLIENT_ID: &str = "ottla";
 /// The name of this client in ApiVersions.
 pub const SOFTWARE_NAME: &str = "ottla";
@@ -104,7 +105,14 @@ impl Connection {
         endpoint: &Endpoint,
         config: &ClientConfig,
     ) -> Result<Self, ClientError> {
-        Self::over(dial(endpoint, config).await?, endpoint, config).await
+        let opened = match dial(endpoint, config).await {
+            Ok(stream) => Self::over(stream, endpoint, config).await,
+            Err(error) => Err(error),
+        };
+        if let Some(node) = &config.node {
+            node.opened(endpoint, opened.as_ref().err());
+        }
+        opened
     }
 
     /// Agree on versions and log in, over a stream that is open.
@@ -129,7 +137,8 @@ impl Connection {
             requests,
             fault,
         };
-        connection.versions = connection.ask_versions(config.is_node).await?;
+        let claim = config.node.as_ref().map(|node| node.claim);
+        connection.versions = connection.ask_versions(claim).await?;
         let lifetime = match (&config.credentials, &config.token) {
             (Some(credentials), _) => connection.log_in(credentials).await?,
             (None, Some(token)) => connection.log_in_with_token(token.clone()).await?,
@@ -277,17 +286,21 @@ impl Connection {
     }
 
     /// Ask for the versions of all APIs. A broker that is older than the request answers in version 0, with an error.
-    async fn ask_versions(&self, is_node: bool) -> Result<BTreeMap<i16, (i16, i16)>, ClientError> {
+    async fn ask_versions(
+        &self,
+        claim: Option<NodeClaim>,
+    ) -> Result<BTreeMap<i16, (i16, i16)>, ClientError> {
         const NEWEST: i16 = 3;
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
             .with_client_software_version(StrBytes::from_static_str(version::VERSION));
-        let encode = if is_node {
+        let encode = if claim.is_some() {
             encode_request_of_node::<ApiVersionsRequest>
         } else {
             encode_request
         };
-        let sent = self.send_frame(&|id| encode(NEWEST, id, CLIENT_ID, &request), REQUEST_LIMIT);
+        let name = claim.map_or_else(|| CLIENT_ID.to_owned(), NodeClaim::name);
+        let sent = self.send_frame(&|id| encode(NEWEST, id, &name, &request), REQUEST_LIMIT);
         let mut frame = sent?.await?;
         let code = frame.get(4..6).map(|mut code| code.get_i16());
         let mut response: ApiVersionsResponse = match code {
@@ -451,7 +464,10 @@ async fn dial(
     let tls = Arc::clone(tls);
     let handshake = async {
         let tls = spawn::blocking(move || tls.config()).await;
-        let tls = tls.map_err(|error| tls_error(error.to_string()))?;
+        let mut tls = tls.map_err(|error| tls_error(error.to_string()))?;
+        if let Some(node) = &config.node {
+            Arc::make_mut(&mut tls).alpn_protocols = vec![node.claim.name().into_bytes()];
+        }
         let connector = tokio_rustls::TlsConnector::from(tls);
         let connected = connector.connect(name, socket).await;
         connected.map_err(|error| tls_error(tls_reason(&error)))
@@ -469,7 +485,10 @@ async fn dial(
 fn tls_reason(error: &io::Error) -> String {
     use rustls::Error;
     if let Some(refusal) = Refusal::of(error) {
-        return format!("its certificate {refusal}");
+        return format!("{ITS_CERTIFICATE}{refusal}");
+    }
+    if let Some(reason) = own_certificate_refused(error) {
+        return reason;
     }
     let tls = error
         .get_ref()
@@ -553,7 +572,7 @@ async fn read_frame(socket: &mut ReadHalf) -> Result<Bytes, String> {
             "it may have stopped, or its listener needs another security.protocol (--command-config)"
                 .to_owned()
         }
-        _ => error.to_string(),
+        _ => own_certificate_refused(&error).unwrap_or_else(|| error.to_string()),
     }
     };
     let mut prefix = [0; 4];

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::config::{ClientConfig, ConfigFileError, credentials};
+use super::node_links::OfNode;
 use crate::config::{BrokerConfig, Endpoint, NodeListener, SaslMechanism, SecurityProtocol};
 use crate::security::sasl::client::Credentials;
-use crate::security::tls::{ClientTls, SslContexts};
+use crate::security::tls::{ClientTls, NodeClaim, OtherNodes, SslContexts};
 
 impl ClientConfig {
     /// For connections to other brokers, on the listener of `inter.broker.listener.name`. There are no bootstrap
@@ -33,7 +34,8 @@ impl ClientConfig {
     ) -> Result<Self, ConfigFileError> {
         let listener = config.inter_broker_listener().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.inter.broker.protocol";
-        of_listener(config, overrides, &listener, mechanism, Vec::new()).map(Self::of_node)
+        of_listener(config, overrides, &listener, mechanism, Vec::new())
+            .map(|it| it.of_node(config))
     }
 
     /// For connections to the controllers, on the first of `controller.listener.names`.
@@ -55,12 +57,13 @@ impl ClientConfig {
         let listener = config.controller_listener().map_err(ConfigFileError)?;
         let controllers = config.controllers().map_err(ConfigFileError)?;
         let mechanism = "sasl.mechanism.controller.protocol";
-        of_listener(config, overrides, &listener, mechanism, controllers).map(Self::of_node)
+        of_listener(config, overrides, &listener, mechanism, controllers)
+            .map(|it| it.of_node(config))
     }
 
-    fn of_node(self) -> Self {
+    fn of_node(self, config: &BrokerConfig) -> Self {
         Self {
-            is_node: true,
+            node: Some(OfNode::new(NodeClaim::Node(config.node_id().0))),
             ..self
         }
     }
@@ -99,6 +102,14 @@ impl ClientConfig {
     pub fn renew_with(&self, certificates: &SslContexts) {
         if let Some(tls) = &self.tls {
             certificates.add_client(Arc::clone(tls));
+        }
+    }
+
+    /// As [`Self::renew_with`]. New ones are tried at `others` before they are used.
+    #[doc(hidden)]
+    pub fn renew_among(&self, certificates: &SslContexts, others: Arc<dyn OtherNodes>) {
+        if let Some(tls) = &self.tls {
+            certificates.add_client_of(Arc::clone(tls), Some(others));
         }
     }
 }
@@ -159,7 +170,7 @@ fn of_listener(
         credentials,
         token: None,
         warnings: Vec::new(),
-        is_node: false,
+        node: None,
         on_behalf: None,
     })
 }

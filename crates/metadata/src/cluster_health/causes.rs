@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{About, ClusterState, Finding, Harm, Standing, assess, listed, named_brokers};
+use super::{
+    About, ClusterState, Finding, Harm, Standing, assess, listed, named_brokers, refusals,
+};
 use crate::telemetry::events::words::{counted, first_of};
 use crate::telemetry::problem::{Kind, Problem, Subject, named};
 
@@ -27,7 +29,7 @@ pub struct Cause {
 }
 
 impl Cause {
-    fn new(finding: Finding, consequences: Vec<Finding>) -> Self {
+    pub(super) fn new(finding: Finding, consequences: Vec<Finding>) -> Self {
         // Without a controller the metadata stands still, so it shows too little harm.
         let harms = Harm::ALL
             .into_iter()
@@ -53,7 +55,10 @@ impl Cause {
         Self {
             problem,
             brokers: finding.brokers,
-            is_outage: matches!(finding.about, About::Absence(_) | About::Quorum),
+            is_outage: matches!(
+                finding.about,
+                About::Absence(_) | About::Excluded(_) | About::Quorum
+            ),
             effect,
             consequences: consequences.into_iter().map(|it| it.problem.text).collect(),
         }
@@ -63,7 +68,8 @@ impl Cause {
 /// All findings of [`assess`]. The worst cause comes first.
 pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     let mut findings = assess(cluster);
-    let mut causes = Vec::from_iter(outage(cluster, &mut findings));
+    let mut causes = Vec::from_iter(refusals::cause(&mut findings));
+    causes.extend(outage(cluster, &mut findings));
     while let Some(at) = findings.iter().position(|it| it.about == About::Fault) {
         let fault = findings.remove(at);
         let brokers = BTreeSet::from_iter(fault.brokers.iter().copied());
@@ -101,7 +107,7 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
 
 impl Finding {
     /// Whether it says no more than that one of these nodes does not take part.
-    fn lacks(&self, nodes: &BTreeSet<i32>) -> bool {
+    pub(super) fn lacks(&self, nodes: &BTreeSet<i32>) -> bool {
         match &self.about {
             About::Voter(id) => nodes.contains(id),
             About::Partitions { lacking, .. } => !lacking.is_disjoint(nodes),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::state::broken_listener;
-use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState};
+use super::{BrokerState, ClusterState, Controllers, PartitionState, Standing, TopicState, listed};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::telemetry::events::words::{counted, first_of};
 use crate::telemetry::problem::named;
@@ -59,6 +59,7 @@ impl ClusterState {
         let misdirected: Vec<_> = misdirected.map(|it| format!("broker {}", it.id)).collect();
         let problems = self.brokers.iter().flat_map(|it| &it.problems);
         let listeners = BTreeSet::from_iter(problems.filter_map(broken_listener).map(named));
+        let refusing = self.brokers_that_refuse_each_other();
         let (is_affected, text) = if !misdirected.is_empty() {
             losses.insert(0, format!("cannot reach {}", first_of(&misdirected, NAMED)));
             (
@@ -82,6 +83,13 @@ impl ClusterState {
                     "clients may be affected by a problem of {whose}, although every partition has a leader"
                 ),
             )
+        } else if !refusing.is_empty() {
+            let text = format!(
+                "clients can read, but writes with acks=all and transactions may wait or fail: brokers {} cannot all \
+                 connect to each other",
+                listed(&refusing)
+            );
+            (true, text)
         } else if self.is_hidden {
             let text = "whether clients can read and write is unknown: this user may not describe the cluster";
             (false, text.to_owned())

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use super::Principal;
@@ -67,6 +67,15 @@ impl Authorizer {
     pub fn is_super_user(&self, subject: Subject<'_>) -> bool {
         let authorizer = self.0.as_ref();
         authorizer.is_none_or(|it| it.super_users.contains(subject.principal.name()))
+    }
+
+    /// Whether `principal` has the permission that nodes need at each other. ACLs for single hosts are not considered,
+    /// because a node does not know the address that others see.
+    #[doc(hidden)]
+    pub fn may_act_as_node(&self, principal: &Principal) -> bool {
+        let host = Ipv4Addr::UNSPECIFIED.into();
+        let subject = Subject { principal, host };
+        self.authorize(subject, Operation::ClusterAction, Resource::Cluster)
     }
 
     /// Decisions about resources of this type stay valid until the version changes; `None` if they always do.

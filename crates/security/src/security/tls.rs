@@ -1,7 +1,8 @@
 //! TLS for listeners, with Apache Kafka's `ssl.*` keys.
 //!
 //! `store.rs` reads keystores and truststores, `engine.rs` makes a configuration for rustls of them, and `context.rs` holds
-//! it for a listener and replaces it when files or configs change, by the rules of `renewal.rs`.
+//! it for a listener. When files or configs change (`renewal.rs`), `ssl_factory.rs` tries the new stores in all their
+//! roles (`roles.rs`), and replaces the old ones if they work.
 //! `trust_manager.rs` decides whose certificates are accepted.
 
 mod certificate;
@@ -12,13 +13,16 @@ mod context;
 mod contexts;
 mod distinguished_name;
 mod engine;
-mod node_trust;
+mod node_claim;
 mod peer;
 mod principal_mapper;
 mod renewal;
+mod roles;
 mod server_auth;
+mod ssl_factory;
 mod store;
 mod store_change;
+mod stores;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
@@ -30,12 +34,18 @@ pub use client::ClientTls;
 pub use context::{PrincipalError, SslContext};
 pub use contexts::SslContexts;
 pub use engine::SslError;
+#[doc(hidden)]
+pub use node_claim::NodeClaim;
 pub use principal_mapper::{NoMatchingRule, PrincipalMapper, RuleError};
+#[doc(hidden)]
+pub use roles::is_between_nodes;
 pub(in crate::security) use server_auth::server_verifier;
+#[doc(hidden)]
+pub use ssl_factory::OtherNodes;
 pub use store::pem::PemError;
 pub(in crate::security) use store::truststore;
 pub use store::{Budget, KeyEntry, KeyStore, KeyStoreError, StoreError};
 #[doc(hidden)]
-pub use store_change::check_store_change;
+pub use store_change::{check_store_change, check_store_change_with};
 pub use trial::TrialCertificates;
 pub use trust_manager::{Reason, Refusal, TrustManager};

@@ -12,6 +12,7 @@ use super::events::words::quoted;
 
 mod kind;
 mod list;
+pub mod node_refusals;
 
 /// How bad a problem is, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,8 +17,8 @@ use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::schema_topic;
 use crate::request::{RequestContext, forwarded};
-use crate::security::Operation;
-use crate::security::tls::check_store_change;
+use crate::security::tls::check_store_change_with;
+use crate::security::{Operation, Principal};
 use crate::telemetry::events::{self, Action, NewEvent};
 use crate::telemetry::log::loggers::{self, LoggerError};
 
@@ -226,7 +226,11 @@ impl<'a> Preprocess<'a> {
         if !is_own || !changes.iter().any(is_store) {
             return Ok(());
         }
-        computation::run_long(|| check_store_change(fixed, current, changes, self.broker.now()))
+        let may_act_as_node = |it: &Principal| self.broker.authorizer.may_act_as_node(it);
+        let now = self.broker.now();
+        computation::run_long(|| {
+            check_store_change_with(fixed, current, changes, now, &may_act_as_node)
+        })
     }
 
     /// `RuntimeLoggerManager.applyChangesForResource`.

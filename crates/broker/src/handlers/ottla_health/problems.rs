@@ -51,10 +51,8 @@ impl Handler for OttlaProblems {
             return response;
         }
         response.release = VERSION.to_owned();
-        if broker.controller_server().is_some() {
-            return response;
-        }
-        if !request.stalls.is_empty() {
+        let is_broker = broker.controller_server().is_none();
+        if is_broker && !request.stalls.is_empty() {
             response.partitions = run_long(|| broker.stalled_partitions(&request.stalls));
             response.transactions = broker.open_transactions(&request.stalls).await;
         }
@@ -69,6 +67,8 @@ impl Handler for OttlaProblems {
                 hide_applications(&mut problems);
             }
             response.problems = problems.into_iter().map(Into::into).collect();
+        }
+        if is_broker && request.lists_problems {
             let slow = broker
                 .partitions()
                 .replica_context()

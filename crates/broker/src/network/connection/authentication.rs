@@ -6,6 +6,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_protocol::api::{self, RequestPrefix};
@@ -15,8 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Closed, Connection};
 use crate::config::SaslListener;
 use crate::network::frame_reader::{Frame, FrameError};
+use crate::network::node_link::NodeLink;
 use crate::request::response::Reply;
 use crate::security::sasl::{AuthenticationError, Failure, SaslServerAuthenticator, Session, Step};
+use crate::security::tls::NodeClaim;
 
 /// Largest frame before authentication. With its length field it fits in the reader's buffer.
 const MAX_FRAME: usize = 64 * 1024 - 4;
@@ -87,6 +90,9 @@ impl Connection {
             Ok(session) => {
                 self.reader
                     .set_max_frame(self.network.limits.max_request_bytes);
+                if let Some(link) = self.node_link() {
+                    link.succeeded();
+                }
                 self.context.principal = session.principal.clone();
                 let expires = session.lifetime.map(|lifetime| Instant::now() + lifetime);
                 self.session = Some(OpenSession {
@@ -114,6 +120,21 @@ impl Connection {
                 Err(Closed::Unauthenticated(cause))
             }
         }
+    }
+
+    /// `None` unless the client has said that it is a node, on a listener that nodes use.
+    pub(super) fn node_link(&self) -> Option<NodeLink<'_>> {
+        if !self.claims_to_be_node.load(Ordering::Relaxed) {
+            return None;
+        }
+        let claim = self.handle.client().and_then(|it| NodeClaim::parse(&it.id));
+        let context = &self.context;
+        NodeLink::new(
+            &self.broker,
+            &context.listener,
+            context.peer_addr.ip(),
+            claim,
+        )
     }
 
     async fn exchange(

@@ -10,6 +10,7 @@ use crate::network::frame_reader::FrameError;
 use crate::request::repeats_by_peer::RepeatsByPeer;
 use crate::request::response::RequestError;
 use crate::security::sasl::AuthenticationError;
+use crate::telemetry::problem::node_refusals::Obstacle;
 
 /// Rate-limits log lines about client errors.
 static REFUSALS: RepeatsByPeer = RepeatsByPeer::new();
@@ -97,6 +98,20 @@ impl Connection {
 
     /// Note in the client's row why the broker closes its connection. `label` is that of [`Closed::refusal`].
     fn note_refusal(&self, label: &'static str, closed: &Closed) {
+        if let Closed::Unauthenticated(error) = closed
+            && let Some(link) = self.node_link()
+        {
+            // Not everybody who sees problems may learn whether a user exists.
+            let reason = match error {
+                AuthenticationError::UnknownUser { .. }
+                | AuthenticationError::WrongPassword { .. } => {
+                    "the user name or the password is wrong"
+                }
+                AuthenticationError::Mechanism { .. } => "its SASL mechanism is not enabled",
+                _ => "its authentication fails, and the log has the reason",
+            };
+            return link.failed(Obstacle::Login, reason);
+        }
         let name = self.handle.client();
         let refusal = match closed {
             // Produce has noted the cause, unless that was only a leader that has moved.

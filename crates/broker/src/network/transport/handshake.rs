@@ -12,7 +12,8 @@ use super::tls::session::Session;
 use super::tls::support::KernelTls;
 use crate::network::foreign_protocol::{ForeignProtocol, HTTP_RESPONSE};
 use crate::network::linger;
-use crate::security::tls::{PrincipalError, Refusal, SslContext};
+use crate::security::tls::{NodeClaim, PrincipalError, Refusal, SslContext};
+use crate::telemetry::problem::node_refusals::Obstacle;
 
 /// The first byte of a TLS connection: a handshake record.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -21,6 +22,12 @@ const ALERT_RECORD: u8 = 0x15;
 /// What Apache Kafka sends to a client without TLS: a record with the fatal alert `internal_error`. Clients recognise it
 /// where they expect the length of a response, and ask the user about TLS.
 const ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 80];
+
+/// The ClientHello of a node is shorter than this, bytes.
+const MAX_HELLO_OF_NODE: usize = 4096;
+/// A ClientHello may arrive in two packets. The second is waited for this often, for [`HELLO_PAUSE`] each time.
+const HELLO_LOOKS: usize = 20;
+const HELLO_PAUSE: Duration = Duration::from_millis(2);
 
 /// Why a handshake failed. The messages say what to change.
 #[derive(Debug, thiserror::Error)]
@@ -75,6 +82,38 @@ impl HandshakeError {
         matches!(self, Self::Io(_))
     }
 
+    /// Whose certificate has failed, and why. The reason names no principal.
+    pub(crate) fn obstacle(&self) -> Option<(Obstacle, String)> {
+        let of_caller = |reason: &dyn std::fmt::Display| {
+            Some((Obstacle::CertificateOfCaller, format!("it {reason}")))
+        };
+        match self {
+            Self::Refused(refusal) if refusal.authority.is_some() => of_caller(&format!(
+                "depends on a CA's certificate that {}",
+                refusal.reason
+            )),
+            Self::Refused(refusal) => of_caller(&refusal.reason),
+            Self::Certificate(reason) => of_caller(reason),
+            Self::NoCertificate => of_caller(&"is missing"),
+            Self::Principal(_) => {
+                of_caller(&"has a subject to which none of ssl.principal.mapping.rules applies")
+            }
+            Self::Rejected(alert) => {
+                let reason = match alert {
+                    AlertDescription::CertificateExpired => "it has expired or is not valid yet",
+                    AlertDescription::UnknownCA => {
+                        "it is not signed by a certificate in the truststore there"
+                    }
+                    _ => {
+                        "it is not trusted there, does not name this host, or is not meant for servers"
+                    }
+                };
+                Some((Obstacle::CertificateOfCalled, reason.to_owned()))
+            }
+            _ => None,
+        }
+    }
+
     /// What the client is told, unless rustls has sent its alert already.
     fn answer(&self) -> &'static [u8] {
         match self {
@@ -118,7 +157,17 @@ pub async fn accept(
     context: &SslContext,
     limit: Duration,
 ) -> Result<Transport, FailedHandshake> {
-    let accepted = tokio::time::timeout(limit, handshake(socket, context));
+    accept_noting_claim(socket, context, limit, &mut None).await
+}
+
+/// As [`accept`]. On a listener between nodes, sets `claim` if the client says that it is one.
+pub(crate) async fn accept_noting_claim(
+    socket: TcpStream,
+    context: &SslContext,
+    limit: Duration,
+    claim: &mut Option<NodeClaim>,
+) -> Result<Transport, FailedHandshake> {
+    let accepted = tokio::time::timeout(limit, handshake(socket, context, claim));
     accepted.await.unwrap_or(Err(FailedHandshake {
         error: HandshakeError::TimedOut,
         socket: None,
@@ -128,9 +177,16 @@ pub async fn accept(
 async fn handshake(
     mut socket: TcpStream,
     context: &SslContext,
+    claim: &mut Option<NodeClaim>,
 ) -> Result<Transport, FailedHandshake> {
     if let Err(error) = check_first_bytes(&socket).await {
         return Err(error.on(socket));
+    }
+    if context.is_between_nodes() {
+        *claim = peek_claim(&socket).await;
+    }
+    if *claim == Some(NodeClaim::TrialAsServer) {
+        return Err(judge_as_server(&mut socket, context).await.on(socket));
     }
     let session = Session::accept(&mut socket, context.server_config()).await;
     let checked = session.map_err(classify).and_then(|session| {
@@ -151,6 +207,35 @@ async fn handshake(
             socket: None,
         }),
     }
+}
+
+/// The claim in the ClientHello, which stays in the socket.
+async fn peek_claim(socket: &TcpStream) -> Option<NodeClaim> {
+    let mut bytes = vec![0; MAX_HELLO_OF_NODE];
+    for _ in 0..HELLO_LOOKS {
+        let arrived = socket.peek(&mut bytes).await.ok()?;
+        if let [_, _, _, high, low, hello @ ..] = &bytes[..arrived]
+            && hello.len() >= usize::from(u16::from_be_bytes([*high, *low]))
+        {
+            return NodeClaim::of_client_hello(&bytes[..arrived]);
+        }
+        if arrived == bytes.len() {
+            break;
+        }
+        tokio::time::sleep(HELLO_PAUSE).await;
+    }
+    None
+}
+
+/// A node asks whether this one would accept its new certificate from a server. If not, it gets an alert. The connection
+/// is never served.
+async fn judge_as_server(socket: &mut TcpStream, context: &SslContext) -> HandshakeError {
+    if let Some(config) = context.trial_config()
+        && let Err(error) = Session::accept(socket, config).await
+    {
+        return classify(error);
+    }
+    HandshakeError::Io(io::Error::other("the trial of a certificate has ended"))
 }
 
 /// rustls cannot explain the bytes of a client without TLS.

@@ -3,24 +3,23 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use ottla_protocol::ids::Timestamp;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 
 use super::cipher_suite;
-use super::engine::{Chains, SslError, certified_key};
-use super::renewal::{self, Overrides, Reread, Source};
+use super::engine::SslError;
+use super::renewal::{self, Overrides, Source};
 use super::server_auth::server_verifier;
-use super::store;
+use super::stores::Stores;
 use crate::clock::{Clock, SystemClock};
-use crate::config::{BrokerConfig, SslConfig, Value};
+use crate::config::{BrokerConfig, SslConfig};
 use crate::lock::lock;
 
 /// The certificates and rules of a client that connects again and again. They are replaced when their files change, and
 /// for a broker also when the dynamic configs of its listener do.
 pub struct ClientTls {
     /// The listener whose settings a broker uses.
-    listener: Option<String>,
+    pub(super) listener: Option<String>,
     checks_host: bool,
     current: Mutex<Current>,
 }
@@ -28,7 +27,9 @@ pub struct ClientTls {
 struct Current {
     source: Source,
     config: Arc<ClientConfig>,
-    chains: Chains,
+    stores: Stores,
+    /// Whether a connection reads files that have changed. In a running node, only the `SslFactory` replaces them.
+    renews_itself: bool,
 }
 
 impl fmt::Debug for ClientTls {
@@ -46,14 +47,31 @@ impl ClientTls {
     /// See [`SslError`].
     pub fn new(settings: SslConfig, checks_host: bool) -> Result<Self, SslError> {
         let source = Source::new(settings);
-        let (config, chains) = client_config(&source.config, checks_host)?;
+        let stores = Stores::of_client(&source.config)?;
+        Self::with(source, stores, checks_host)
+    }
+
+    /// With stores that have been read, and that stay as they are.
+    pub(super) fn of_stores(
+        settings: &SslConfig,
+        stores: &Stores,
+        checks_host: bool,
+    ) -> Result<Self, SslError> {
+        let tls = Self::with(Source::new(settings.clone()), stores.clone(), checks_host)?;
+        tls.stop_renewing_itself();
+        Ok(tls)
+    }
+
+    fn with(source: Source, stores: Stores, checks_host: bool) -> Result<Self, SslError> {
+        let config = client_config(&source.config, &stores, checks_host)?;
         Ok(Self {
             listener: None,
             checks_host,
             current: Mutex::new(Current {
                 source,
                 config,
-                chains,
+                stores,
+                renews_itself: true,
             }),
         })
     }
@@ -67,10 +85,7 @@ impl ClientTls {
         overrides: &Overrides,
         listener: &str,
     ) -> Result<Self, SslError> {
-        let algorithm =
-            config.value_for_listener(listener, "ssl.endpoint.identification.algorithm");
-        // An empty value turns the check off.
-        let checks_host = !matches!(algorithm, Some(Value::String(name)) if name.trim().is_empty());
+        let checks_host = renewal::checks_host(config, listener);
         let opened = renewal::open_or_static(listener, overrides, |overrides| {
             Self::new(
                 renewal::listener_config(config, overrides, listener),
@@ -87,33 +102,44 @@ impl ClientTls {
     /// the disk.
     pub fn config(&self) -> Arc<ClientConfig> {
         let mut current = lock(&self.current);
-        let settings = current.source.config.clone();
-        self.renew(&mut current, settings, SystemClock.now(), Reread::Changed);
+        if current.renews_itself {
+            self.renew(&mut current);
+        }
         Arc::clone(&current.config)
     }
 
-    /// Read the certificates of a broker again if files or configs have changed.
-    pub(super) fn refresh(
-        &self,
-        config: &BrokerConfig,
-        overrides: &Overrides,
-        now: Timestamp,
-        reread: Reread,
-    ) {
-        if let Some(listener) = &self.listener {
-            let settings = renewal::listener_config(config, overrides, listener);
-            self.renew(&mut lock(&self.current), settings, now, reread);
-        }
+    /// The stores in use, and what they were read from.
+    pub(super) fn opened(&self) -> (Source, Stores) {
+        let current = lock(&self.current);
+        (current.source.clone(), current.stores.clone())
     }
 
-    fn renew(&self, current: &mut Current, settings: SslConfig, now: Timestamp, reread: Reread) {
-        let renewed = current.source.renew(settings, now, reread, |settings| {
-            let (config, chains) = client_config(settings, self.checks_host)?;
+    /// From now on, a connection does not read files that have changed.
+    #[doc(hidden)]
+    pub fn stop_renewing_itself(&self) {
+        lock(&self.current).renews_itself = false;
+    }
+
+    /// Use the stores of `other` from now on.
+    pub(super) fn replace(&self, other: &Self) {
+        let other = lock(&other.current);
+        let mut current = lock(&self.current);
+        current.config = Arc::clone(&other.config);
+        current.stores = other.stores.clone();
+    }
+
+    fn renew(&self, current: &mut Current) {
+        let now = SystemClock.now();
+        let renewed = current.source.renew(now, |settings| {
+            let stores = Stores::of_client(settings)?;
+            let config = client_config(settings, &stores, self.checks_host)?;
+            let old = current.stores.chains();
             if self.listener.is_some() {
-                renewal::check_names(&current.chains, &chains, settings)?;
+                renewal::check_names(&old, &stores.chains(), settings)?;
             }
-            renewal::check_validity(&current.chains, &chains, now)?;
-            (current.config, current.chains) = (config, chains);
+            renewal::check_validity(&old, &stores.chains(), now)?;
+            current.config = config;
+            current.stores = stores;
             Ok(())
         });
         if let Some(Err(error)) = renewed {
@@ -125,15 +151,16 @@ impl ClientTls {
     }
 }
 
-pub(super) fn client_config(
+fn client_config(
     config: &SslConfig,
+    stores: &Stores,
     checks_host: bool,
-) -> Result<(Arc<ClientConfig>, Chains), SslError> {
+) -> Result<Arc<ClientConfig>, SslError> {
     let versions = cipher_suite::versions(&config.enabled_protocols, &config.protocol)?;
     let mut provider = aws_lc_rs::default_provider();
     cipher_suite::select_suites(&mut provider, &config.cipher_suites, &versions)?;
     let provider = Arc::new(provider);
-    let trusted = store::truststore(&config.truststore)?;
+    let trusted = stores.trusted.clone();
     let verifier = server_verifier(trusted, checks_host, &provider).ok_or_else(|| {
         SslError::Truststore("there is none on this system: set ssl.truststore.location".to_owned())
     })?;
@@ -141,16 +168,13 @@ pub(super) fn client_config(
         .with_protocol_versions(&versions)?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
-    let has_key = config.keystore.location.is_some() || config.key.is_some();
-    let (mut client, chains) = if has_key {
-        let (keys, chains) = certified_key(store::keystore(config)?)?;
-        (builder.with_client_cert_resolver(keys), chains)
-    } else {
-        (builder.with_no_client_auth(), Chains::new())
+    let mut client = match stores.keys.clone() {
+        Some(keys) => builder.with_client_cert_resolver(keys),
+        None => builder.with_no_client_auth(),
     };
     // Each connection checks the certificates. A resumed session would hide that one has expired.
     client.resumption = rustls::client::Resumption::disabled();
-    Ok((Arc::new(client), chains))
+    Ok(Arc::new(client))
 }
 
 #[cfg(test)]

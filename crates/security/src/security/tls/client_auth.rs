@@ -15,6 +15,8 @@ use super::trust_manager::TrustManager;
 pub(super) struct ClientVerifier {
     trust: TrustManager,
     is_required: bool,
+    /// The client is a node that asks whether this one would accept it as a server.
+    judges_as_server: bool,
     /// The subjects in the truststore, by which clients choose their certificate.
     subjects: Vec<DistinguishedName>,
     signatures: HandshakeSignatures,
@@ -32,9 +34,17 @@ impl ClientVerifier {
         Ok(Self {
             trust,
             is_required,
+            judges_as_server: false,
             subjects: parsed.map(|known| known.subject_der.into()).collect(),
             signatures: HandshakeSignatures::new(provider),
         })
+    }
+
+    pub(super) fn judging_as_server(self) -> Self {
+        Self {
+            judges_as_server: true,
+            ..self
+        }
     }
 }
 
@@ -54,7 +64,11 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let chain = sent_chain(end_entity, intermediates);
-        self.trust.check_client(&chain, timestamp(now))?;
+        if self.judges_as_server {
+            self.trust.check_server(&chain, None, timestamp(now))?;
+        } else {
+            self.trust.check_client(&chain, timestamp(now))?;
+        }
         Ok(ClientCertVerified::assertion())
     }
 

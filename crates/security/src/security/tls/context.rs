@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use ottla_protocol::ids::Timestamp;
@@ -11,9 +11,10 @@ use rustls::{CommonState, ServerConfig};
 use super::certificate::Certificate;
 use super::engine::{SslEngine, SslError};
 use super::principal_mapper::NoMatchingRule;
-use super::renewal::{self, Overrides, ReloadError, Reread, Source};
+use super::renewal::{self, Overrides, Source};
+use super::roles::is_between_nodes;
+use super::stores::Stores;
 use crate::config::{BrokerConfig, ClientAuth, SecurityProtocol, SslConfig};
-use crate::lock::lock;
 use crate::security::Principal;
 use crate::telemetry::events::words::rough_span;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
@@ -36,11 +37,11 @@ pub enum PrincipalError {
 /// The TLS configuration of one listener, which can be replaced while it serves.
 pub struct SslContext {
     listener: Arc<str>,
-    protocol: SecurityProtocol,
+    pub(super) protocol: SecurityProtocol,
+    is_between_nodes: bool,
     engine: ArcSwap<SslEngine>,
-    source: Mutex<Source>,
-    /// Why the latest certificates are not in use.
-    renewal_failure: Mutex<Option<String>>,
+    /// What the first certificates were read from.
+    source: Source,
 }
 
 impl fmt::Debug for SslContext {
@@ -66,9 +67,9 @@ impl SslContext {
         Ok(Self {
             listener: listener.into(),
             protocol,
+            is_between_nodes: is_between_nodes(config, listener),
             engine: ArcSwap::from_pointee(SslEngine::new(&source.config)?),
-            source: Mutex::new(source),
-            renewal_failure: Mutex::default(),
+            source,
         })
     }
 
@@ -80,6 +81,19 @@ impl SslContext {
     /// The configuration for the next handshake.
     pub fn server_config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.engine.load().server)
+    }
+
+    /// Whether other nodes of the cluster connect to this listener.
+    #[doc(hidden)]
+    pub fn is_between_nodes(&self) -> bool {
+        self.is_between_nodes
+    }
+
+    /// The configuration for a [trial as a server](super::NodeClaim::TrialAsServer), whose connection must not be
+    /// served. `None` without a truststore.
+    #[doc(hidden)]
+    pub fn trial_config(&self) -> Option<Arc<ServerConfig>> {
+        self.engine.load().judging_servers()
     }
 
     /// The principal of a client after its handshake; `None` if it has no certificate, or authenticates with SASL.
@@ -106,39 +120,13 @@ impl SslContext {
         }
     }
 
-    /// Read the certificates again if files or configs have changed. Those in use stay if the new ones cannot be used.
-    pub(super) fn refresh(
-        &self,
-        config: &BrokerConfig,
-        overrides: &Overrides,
-        now: Timestamp,
-        reread: Reread,
-    ) {
-        let config = ssl_config(config, overrides, &self.listener, self.protocol);
-        let replace = |config: &SslConfig| self.replace(config, now);
-        match lock(&self.source).renew(config, now, reread, replace) {
-            None => {}
-            Some(Ok(engine)) => {
-                *lock(&self.renewal_failure) = None;
-                let server = engine.chains.iter().flatten().next();
-                let subject = server.map(|server| server.subject.as_str());
-                let valid = server.map(Certificate::validity);
-                ottla_runtime::info!(listener = %self.listener, subject, valid, "read the certificates again");
-            }
-            Some(Err(error)) => {
-                *lock(&self.renewal_failure) = Some(error.to_string());
-                ottla_runtime::warn!(listener = %self.listener, "cannot use the new certificates, the previous ones stay in use: {error}");
-            }
-        }
+    /// The first stores, and what they were read from. Call this before [`Self::replace`].
+    pub(super) fn opened(&self) -> (Source, Stores) {
+        (self.source.clone(), self.engine.load().stores.clone())
     }
 
-    fn replace(&self, config: &SslConfig, now: Timestamp) -> Result<Arc<SslEngine>, ReloadError> {
-        let engine = Arc::new(SslEngine::new(config)?);
-        let current = self.engine.load();
-        renewal::check_names(&current.chains, &engine.chains, config)?;
-        renewal::check_validity(&current.chains, &engine.chains, now)?;
-        self.engine.store(Arc::clone(&engine));
-        Ok(engine)
+    pub(super) fn replace(&self, engine: SslEngine) {
+        self.engine.store(Arc::new(engine));
     }
 
     /// The subject of each certificate, and when it expires; of several with one subject the first to do so.
@@ -180,10 +168,6 @@ impl SslContext {
             };
             let text = format!("a certificate of listener {listener} {state}");
             found.add(problem(kind, text).with_detail(&certificate.subject));
-        }
-        if let Some(error) = &*lock(&self.renewal_failure) {
-            let text = format!("listener {listener} cannot use its new certificates");
-            found.add(problem(Kind::CertificateNotRenewed, text).with_detail(error));
         }
     }
 

@@ -1,6 +1,7 @@
 //! The TLS contexts of all listeners, and the task that keeps their certificates up to date, and those of the connections to
 //! other nodes: when a file changes, when a config changes (KIP-226), and on request.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use super::client::ClientTls;
 use super::context::SslContext;
 use super::engine::SslError;
 use super::renewal::{self, Overrides, Reread};
+use super::roles::Roles;
+use super::ssl_factory::{Check, Failure, OtherNodes, SslFactory};
 use crate::clock::Clock;
 use crate::computation::spawn;
 use crate::config::{BrokerConfig, Listener, SecurityProtocol};
@@ -29,8 +32,13 @@ pub struct SslContexts {
     config: Arc<BrokerConfig>,
     clock: Arc<dyn Clock>,
     contexts: Vec<Arc<SslContext>>,
-    clients: Mutex<Vec<Arc<ClientTls>>>,
+    /// One for each listener. They are locked while other nodes are asked.
+    factories: Mutex<Vec<SslFactory>>,
+    /// Those of the factories, after the latest check.
+    failures: Mutex<Vec<Failure>>,
     overrides: Mutex<Overrides>,
+    /// Whether the dynamic configs have been set since the latest check.
+    is_ordered: AtomicBool,
     reload: Notify,
 }
 
@@ -92,11 +100,14 @@ impl SslContexts {
         contexts: Vec<Arc<SslContext>>,
         overrides: Overrides,
     ) -> Self {
+        let factories = contexts.iter().map(|it| SslFactory::of_server(config, it));
         Self {
             config: Arc::clone(config),
             clock: Arc::clone(clock),
+            factories: Mutex::new(factories.collect()),
             contexts,
-            clients: Mutex::default(),
+            failures: Mutex::default(),
+            is_ordered: AtomicBool::new(false),
             overrides: Mutex::new(overrides),
             reload: Notify::new(),
         }
@@ -104,7 +115,27 @@ impl SslContexts {
 
     /// Also keep the certificates of these connections to other nodes up to date. Call this before [`Self::watch`].
     pub fn add_client(&self, client: Arc<ClientTls>) {
-        lock(&self.clients).push(client);
+        self.add_client_of(client, None);
+    }
+
+    /// As [`Self::add_client`]. New certificates are tried at `others` before they are used.
+    #[doc(hidden)]
+    pub fn add_client_of(&self, client: Arc<ClientTls>, others: Option<Arc<dyn OtherNodes>>) {
+        let Some(listener) = client.listener.clone() else {
+            return;
+        };
+        let mut factories = lock(&self.factories);
+        let is_own = |it: &SslFactory| it.roles.listener.eq_ignore_ascii_case(&listener);
+        let at = factories.iter().position(is_own).unwrap_or_else(|| {
+            let config = &self.config;
+            let between = [config.inter_broker_listener(), config.controller_listener()];
+            let used = between.into_iter().flatten().find(|it| it.name == listener);
+            let protocol = used.map_or(SecurityProtocol::Ssl, |it| it.protocol);
+            let roles = Roles::new(config, &listener, protocol, false);
+            factories.push(SslFactory::new(roles, client.opened()));
+            factories.len() - 1
+        });
+        factories[at].add_client(client, others);
     }
 
     /// Whether a broker with this static configuration can read its certificates.
@@ -137,7 +168,7 @@ impl SslContexts {
 
     /// Keep the certificates up to date until the broker shuts down.
     pub fn watch(self: &Arc<Self>, shutdown: &Shutdown) {
-        if self.contexts.is_empty() && lock(&self.clients).is_empty() {
+        if lock(&self.factories).is_empty() {
             return;
         }
         let (contexts, shutdown) = (Arc::clone(self), shutdown.clone());
@@ -157,14 +188,41 @@ impl SslContexts {
         });
     }
 
-    fn refresh(&self, reread: Reread) {
-        let overrides = lock(&self.overrides).clone();
-        for context in &self.contexts {
-            context.refresh(&self.config, &overrides, self.clock.now(), reread);
+    pub(super) fn refresh(&self, reread: Reread) {
+        let (overrides, is_ordered) = {
+            let overrides = lock(&self.overrides);
+            let is_ordered = self.is_ordered.swap(false, Ordering::Relaxed);
+            (overrides.clone(), is_ordered)
+        };
+        let check = Check {
+            config: &self.config,
+            overrides: &overrides,
+            now: self.clock.now(),
+            reread: if is_ordered { Reread::Always } else { reread },
+            is_ordered,
+        };
+        let mut factories = lock(&self.factories);
+        let mut failures = Vec::new();
+        // The listeners between nodes go first. A file that fails there is not shown to clients either.
+        for is_client in [true, false] {
+            let refused = failures.clone();
+            for factory in (factories.iter_mut()).filter(|it| it.roles.is_client == is_client) {
+                factory.refresh(&check, &refused);
+                failures.extend(factory.failure.clone());
+            }
         }
-        for client in lock(&self.clients).iter() {
-            client.refresh(&self.config, &overrides, self.clock.now(), reread);
+        *lock(&self.failures) = failures;
+    }
+
+    /// The dynamic configs of this node have been set.
+    pub(super) fn set_overrides(&self, configs: &Overrides) {
+        let mut overrides = lock(&self.overrides);
+        // As in Kafka, setting the same file again reads it again, but other changes do not.
+        if is_about_tls(configs) || is_about_tls(&overrides) {
+            self.is_ordered.store(true, Ordering::Relaxed);
+            self.reload.notify_one();
         }
+        overrides.clone_from(configs);
     }
 }
 
@@ -172,13 +230,7 @@ impl MetadataPublisher for SslContexts {
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let broker = ConfigResource::broker(self.config.node_id());
         if delta.changed_configs().contains(&broker) {
-            let configs = image.configs.get(&broker);
-            let mut overrides = lock(&self.overrides);
-            // As in Kafka, setting the same file again reads it again, but other changes do not.
-            if is_about_tls(configs) || is_about_tls(&overrides) {
-                self.reload.notify_one();
-            }
-            overrides.clone_from(configs);
+            self.set_overrides(image.configs.get(&broker));
         }
     }
 }
@@ -208,5 +260,6 @@ impl Collect for SslContexts {
         for context in &self.contexts {
             context.find_problems(found);
         }
+        found.extend(lock(&self.failures).iter().map(Failure::problem));
     }
 }

@@ -1,6 +1,6 @@
 //! Builds the configuration of rustls from Kafka's keys.
 
-mod key_manager;
+pub(super) mod key_manager;
 
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use super::certificate::{Certificate, chain};
 use super::cipher_suite::{self, ProtocolError};
 use super::client_auth::ClientVerifier;
 use super::principal_mapper::{PrincipalMapper, RuleError};
-use super::store::{self, KeyEntry, StoreError};
+use super::store::{KeyEntry, StoreError};
+use super::stores::Stores;
 use crate::config::{ClientAuth, SslConfig};
 
 /// Why the TLS configuration of a listener is invalid. The messages say how to fix it.
@@ -63,6 +64,7 @@ pub(super) struct SslEngine {
     pub(super) server: Arc<ServerConfig>,
     pub(super) mapper: PrincipalMapper,
     pub(super) chains: Chains,
+    pub(super) stores: Stores,
 }
 
 /// For each key the certificates that are sent to peers; that of the key is the first.
@@ -71,6 +73,32 @@ pub(super) type Chains = Vec<Vec<Certificate>>;
 impl SslEngine {
     /// Read all files that `config` names.
     pub(super) fn new(config: &SslConfig) -> Result<Self, SslError> {
+        Self::build(config, || Stores::of_server(config))
+    }
+
+    /// With stores that have been read.
+    pub(super) fn of_stores(config: &SslConfig, stores: &Stores) -> Result<Self, SslError> {
+        Self::build(config, || Ok(stores.clone()))
+    }
+
+    /// The configuration for a handshake that judges the certificate of the client as that of a server. `None` without a
+    /// truststore.
+    pub(super) fn judging_servers(&self) -> Option<Arc<ServerConfig>> {
+        let provider = Arc::clone(self.server.crypto_provider());
+        let verifier = ClientVerifier::new(self.stores.trusted.clone()?, true, &provider).ok()?;
+        // It shares no sessions with the listener's own configuration, so none of these can be resumed there.
+        let server = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .ok()?
+            .with_client_cert_verifier(Arc::new(verifier.judging_as_server()))
+            .with_cert_resolver(Arc::clone(&self.server.cert_resolver));
+        Some(Arc::new(server))
+    }
+
+    fn build(
+        config: &SslConfig,
+        stores: impl FnOnce() -> Result<Stores, SslError>,
+    ) -> Result<Self, SslError> {
         let versions = cipher_suite::versions(&config.enabled_protocols, &config.protocol)?;
         let mut provider = aws_lc_rs::default_provider();
         // Most clients begin with X25519. The default order prefers P-384, which costs them another round trip.
@@ -83,15 +111,9 @@ impl SslEngine {
         cipher_suite::select_suites(&mut provider, &config.cipher_suites, &versions)?;
         let provider = Arc::new(provider);
         let mapper = PrincipalMapper::new(&config.principal_mapping_rules)?;
-        let (certified, chains) = certified_key(store::keystore(config)?)?;
-        let trusted = match store::truststore(&config.truststore) {
-            // Kafka starts with such a truststore, and without client certificates nobody looks into it.
-            Err(StoreError::NothingTrusted { .. }) if config.client_auth == ClientAuth::None => {
-                None
-            }
-            trusted => trusted?,
-        };
-        let verifier = match (config.client_auth, trusted) {
+        let stores = stores()?;
+        let certified = stores.keys.clone().ok_or(SslError::Certificate)?;
+        let verifier = match (config.client_auth, stores.trusted.clone()) {
             (ClientAuth::None, _) => WebPkiClientVerifier::no_client_auth(),
             (ClientAuth::Required, None) => return Err(SslError::NoTruststore("required")),
             (ClientAuth::Requested, None) => return Err(SslError::NoTruststore("requested")),
@@ -111,14 +133,15 @@ impl SslEngine {
         Ok(Self {
             server: Arc::new(server),
             mapper,
-            chains,
+            chains: stores.chains(),
+            stores,
         })
     }
 }
 
 /// The keys with the certificates that belong to them. One that cannot be used, such as a DSA key that was left in the
 /// keystore, is skipped if there are others.
-pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<(Arc<KeyManager>, Chains), SslError> {
+pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<Arc<KeyManager>, SslError> {
     let (mut identities, mut errors) = (Vec::new(), Vec::new());
     for entry in keys {
         match identity(entry) {
@@ -132,8 +155,7 @@ pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<(Arc<KeyManager>, Cha
         }
         ottla_runtime::warn!("one of the keys in the keystore is skipped: {error}");
     }
-    let chains = identities.iter().map(|one| one.chain.clone()).collect();
-    Ok((Arc::new(KeyManager(identities)), chains))
+    Ok(Arc::new(KeyManager(identities)))
 }
 
 fn identity(entry: KeyEntry) -> Result<Identity, SslError> {

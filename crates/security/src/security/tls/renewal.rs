@@ -8,7 +8,7 @@ use ottla_protocol::ids::Timestamp;
 
 use super::certificate::Certificate;
 use super::engine::{Chains, SslError};
-use crate::config::{self, BrokerConfig, DYNAMIC_SSL_KEYS, SslConfig};
+use crate::config::{self, BrokerConfig, DYNAMIC_SSL_KEYS, SslConfig, Value};
 
 /// Dynamic configs of this broker, by name.
 pub(super) type Overrides = BTreeMap<String, String>;
@@ -45,6 +45,7 @@ pub(super) enum Reread {
 }
 
 /// What the certificates were last read from, successfully or not.
+#[derive(Clone)]
 pub(super) struct Source {
     pub(super) config: SslConfig,
     files: Files,
@@ -66,14 +67,8 @@ impl Source {
         }
     }
 
-    /// Call `replace` if it is time to read the certificates of `config`, and return its result.
-    pub(super) fn renew<T>(
-        &mut self,
-        config: SslConfig,
-        now: Timestamp,
-        reread: Reread,
-        replace: impl FnOnce(&SslConfig) -> Result<T, ReloadError>,
-    ) -> Option<Result<T, ReloadError>> {
+    /// Whether it is time to read the certificates of `config`. If so, they count as read from now on.
+    pub(super) fn advance(&mut self, config: SslConfig, now: Timestamp, reread: Reread) -> bool {
         let next = Self::new(config);
         let is_settled = std::mem::replace(&mut self.seen, next.files) == next.files;
         let is_due = match reread {
@@ -83,8 +78,25 @@ impl Source {
             Reread::Changed => true,
             Reread::Settled => is_settled,
         };
-        is_due.then(|| {
+        if is_due {
             *self = next;
+        }
+        is_due
+    }
+
+    /// Whether the files have changed, and are not due yet.
+    pub(super) fn is_being_written(&self) -> bool {
+        self.seen != self.files
+    }
+
+    /// Call `replace` if the files have changed, or the certificates in them have become valid, and return its result.
+    pub(super) fn renew<T>(
+        &mut self,
+        now: Timestamp,
+        replace: impl FnOnce(&SslConfig) -> Result<T, ReloadError>,
+    ) -> Option<Result<T, ReloadError>> {
+        let is_due = self.advance(self.config.clone(), now, Reread::Changed);
+        is_due.then(|| {
             let replaced = replace(&self.config);
             if let Err(ReloadError::Early { from, .. }) = &replaced {
                 self.valid_from = Some(*from);
@@ -148,13 +160,24 @@ pub(super) fn listener_config(
     overrides: &Overrides,
     listener: &str,
 ) -> SslConfig {
-    let prefix = format!("listener.name.{}.", listener.to_ascii_lowercase());
+    let prefix = prefix(listener);
     SslConfig::new(|name| {
         let text = overrides.get(&format!("{prefix}{name}"));
         let text = text.filter(|_| DYNAMIC_SSL_KEYS.contains(&name));
         let dynamic = text.and_then(|text| config::key(name)?.parse(text).ok());
         dynamic.or_else(|| config.value_for_listener(listener, name))
     })
+}
+
+/// What the keys of `listener` begin with.
+pub(super) fn prefix(listener: &str) -> String {
+    format!("listener.name.{}.", listener.to_ascii_lowercase())
+}
+
+/// Whether nodes check that the certificate of `listener` names its host. An empty value turns that off.
+pub(super) fn checks_host(config: &BrokerConfig, listener: &str) -> bool {
+    let algorithm = config.value_for_listener(listener, "ssl.endpoint.identification.algorithm");
+    !matches!(algorithm, Some(Value::String(name)) if name.trim().is_empty())
 }
 
 /// Call `open` with the dynamic configs, and if that fails without them: they cannot be corrected while the broker does not

@@ -5,13 +5,14 @@ use std::fmt::Display;
 
 use ottla_protocol::ids::Timestamp;
 
-use super::client::client_config;
-use super::context::ssl_config;
-use super::engine::{Chains, SslEngine, SslError};
-use super::node_trust::{self, Stores};
+use super::client::ClientTls;
+use super::engine::{SslEngine, SslError};
 use super::renewal::{self, Overrides, ReloadError};
+use super::roles::{Change, Roles};
+use super::stores::{self, Stores};
 use crate::config::dynamic_protection::listener_of_store;
-use crate::config::{BrokerConfig, SecurityProtocol};
+use crate::config::{BrokerConfig, SslConfig};
+use crate::security::Principal;
 
 /// Reads the stores of each listener that `changes` name, with the dynamic configs `current` as they would be afterwards.
 /// A change without a value is a deletion.
@@ -23,6 +24,20 @@ pub fn check_store_change(
     current: &Overrides,
     changes: &[(&str, Option<&str>)],
     now: Timestamp,
+) -> Result<(), String> {
+    check_store_change_with(config, current, changes, now, &|_| true)
+}
+
+/// As [`check_store_change`]. The principal of the node must stay one that `may_act_as_node`.
+///
+/// # Errors
+/// Those of [`check_store_change`].
+pub fn check_store_change_with(
+    config: &BrokerConfig,
+    current: &Overrides,
+    changes: &[(&str, Option<&str>)],
+    now: Timestamp,
+    may_act_as_node: &dyn Fn(&Principal) -> bool,
 ) -> Result<(), String> {
     let mut changed = current.clone();
     let mut listeners = Vec::new();
@@ -38,67 +53,74 @@ pub fn check_store_change(
         let is_set = |(name, value): &(&str, Option<&str>)| {
             value.is_some() && listener_of_store(name) == Some(listener)
         };
-        let before = read(config, current, listener);
+        let roles = roles_of(config, listener);
+        let old = roles
+            .as_ref()
+            .map(|it| read(it, &it.settings(config, current)));
+        let old = old.and_then(Result::ok);
         // What cannot be used must be removable, also one key after the other.
-        if !matches!(before, Some(Ok(_))) && !changes.iter().any(is_set) {
+        if old.is_none() && !changes.iter().any(is_set) {
             continue;
         }
-        let Some(after) = read(config, &changed, listener) else {
+        let Some(roles) = roles else {
             return Err(format!(
                 "This node has no listener {listener} with TLS whose stores can be updated dynamically"
             ));
         };
-        let before = before.and_then(Result::ok);
         let refusal =
             |reason: &dyn Display| format!("Listener {listener} cannot use these stores: {reason}");
-        let after = after.map_err(|error| refusal(&error))?;
-        if let Some(before) = &before {
-            let settings = renewal::listener_config(config, &changed, listener);
-            renewal::check_names(before, &after, &settings).map_err(|error| refusal(&error))?;
-        }
-        let before = before.unwrap_or_default();
-        match renewal::check_validity(&before, &after, now) {
+        let settings = roles.settings(config, &changed);
+        let new = read(&roles, &settings).map_err(|error| refusal(&error))?;
+        let before = old.as_ref().map(Stores::chains).unwrap_or_default();
+        renewal::check_names(&before, &new.chains(), &settings).map_err(|error| refusal(&error))?;
+        match renewal::check_validity(&before, &new.chains(), now) {
             // A certificate that is not valid yet is taken when it is.
             Ok(()) | Err(ReloadError::Early { .. }) => {}
             Err(error) => return Err(refusal(&error)),
         }
-        if let Some(protocol) = protocol_between_nodes(config, listener) {
-            let old = Stores::read(&ssl_config(config, current, listener, protocol), &before);
-            let new = Stores::read(&ssl_config(config, &changed, listener, protocol), &after);
-            if let (Some(old), Some(new)) = (old, new) {
-                node_trust::check(&old, &new, now).map_err(|reason| refusal(&reason))?;
-            }
+        let Some(old) = old else { continue };
+        let change = Change {
+            roles: &roles,
+            old: &old,
+            new: &new,
+            now,
+        };
+        let rules = &settings.principal_mapping_rules;
+        let checked = change.check_certificates(rules, may_act_as_node);
+        checked.map_err(|reason| refusal(&reason))?;
+        // Whoever replaces both stores with a matching pair moves all nodes to another CA on purpose.
+        if roles.is_client && !change.is_move() {
+            change.check_against_old().map_err(|it| refusal(&it))?;
         }
     }
     Ok(())
 }
 
-/// The protocol of `listener` if this node and others reach each other through it.
-fn protocol_between_nodes(config: &BrokerConfig, listener: &str) -> Option<SecurityProtocol> {
-    let between = [config.inter_broker_listener(), config.controller_listener()];
-    let mut between = between.into_iter().flatten();
-    let found = between.find(|one| one.name.eq_ignore_ascii_case(listener))?;
-    (!config.is_single_node()).then_some(found.protocol)
-}
-
-/// The certificates that this node would show on `listener`; `None` if it neither accepts nor opens connections with TLS
-/// there.
-fn read(
-    config: &BrokerConfig,
-    overrides: &Overrides,
-    listener: &str,
-) -> Option<Result<Chains, SslError>> {
+/// `None` if this node neither accepts nor opens connections with TLS on `listener`.
+fn roles_of(config: &BrokerConfig, listener: &str) -> Option<Roles> {
     let mut own = config.open_listeners();
     if let Some(own) = own.find(|own| own.name.eq_ignore_ascii_case(listener)) {
-        let settings = ssl_config(config, overrides, listener, own.protocol);
-        return (own.protocol.uses_tls())
-            .then(|| SslEngine::new(&settings).map(|engine| engine.chains));
+        return (own.protocol.uses_tls()).then(|| Roles::new(config, listener, own.protocol, true));
     }
     let of_controllers = config.controller_listener().ok()?;
     let is_used = config.joins_cluster() && of_controllers.name.eq_ignore_ascii_case(listener);
-    let settings = renewal::listener_config(config, overrides, listener);
     (is_used && of_controllers.protocol.uses_tls())
-        .then(|| client_config(&settings, true).map(|(_, chains)| chains))
+        .then(|| Roles::new(config, listener, of_controllers.protocol, false))
+}
+
+/// The stores of `settings`, if all `roles` can be set up with them.
+fn read(roles: &Roles, settings: &SslConfig) -> Result<Stores, SslError> {
+    let stores = Stores {
+        keys: stores::read_keys(settings, roles.is_server)?,
+        trusted: stores::read_trusted(settings, roles.is_client)?,
+    };
+    if roles.is_server {
+        SslEngine::of_stores(settings, &stores)?;
+    }
+    if roles.is_client {
+        ClientTls::of_stores(settings, &stores, true)?;
+    }
+    Ok(stores)
 }
 
 #[cfg(test)]

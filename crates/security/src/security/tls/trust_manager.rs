@@ -11,7 +11,7 @@ mod budget;
 mod certificate_policies;
 pub(super) mod der;
 mod general_name;
-mod hostname;
+pub(super) mod hostname;
 mod name_constraints;
 mod path;
 mod path_builder;

@@ -120,11 +120,11 @@ kinds! {
 
     // What keeps clients out. One client can cause the warnings among these, so they must not make the cluster unhealthy.
     CertificateInvalid "certificate_invalid" Problem true "certificates are not valid"
-        "Clients reject it. Replace its file: the broker reads it again by itself.";
+        "Whoever connects to that listener rejects it. Replace its file: the broker reads it again by itself.";
     CertificateExpiring "certificate_expiring" Warning false "certificates expire soon"
         "Replace its file: the broker reads it again by itself.";
     CertificateNotRenewed "certificate_not_renewed" Warning false "new certificates cannot be used"
-        "The previous ones stay in use, but the next start may fail. Correct the files.";
+        "The previous ones stay in use, and the node keeps trying the new ones. Do not restart it before this is corrected: a start takes the files as they are.";
     SigningKeysStale "signing_keys_stale" Warning false "the keys of an identity provider cannot be fetched"
         "Check sasl.oauthbearer.jwks.endpoint.url, and the provider. The broker keeps trying.";
     LimitReached "limit_reached" Warning true "limits are reached"

@@ -12,14 +12,14 @@ use crate::security::tls::certificate::Certificate;
 
 /// The keys of a keystore, the preferred one first.
 #[derive(Debug)]
-pub(in crate::security::tls) struct KeyManager(pub(super) Vec<Identity>);
+pub(in crate::security::tls) struct KeyManager(pub(in crate::security::tls) Vec<Identity>);
 
 /// A key with its certificates.
 #[derive(Debug)]
-pub(super) struct Identity {
-    pub(super) certified: Arc<CertifiedKey>,
+pub(in crate::security::tls) struct Identity {
+    pub(in crate::security::tls) certified: Arc<CertifiedKey>,
     /// The certificate of the key is the first.
-    pub(super) chain: Vec<Certificate>,
+    pub(in crate::security::tls) chain: Vec<Certificate>,
 }
 
 impl KeyManager {

@@ -13,7 +13,10 @@ use super::refusal::{Reason, printable};
 use super::x509::X509;
 
 /// Check that `certificate` is for `host`.
-pub(super) fn check(certificate: &X509, host: &ServerName<'_>) -> Result<(), Reason> {
+pub(in crate::security::tls) fn check(
+    certificate: &X509,
+    host: &ServerName<'_>,
+) -> Result<(), Reason> {
     let (mut patterns, mut addresses) = (Vec::new(), Vec::new());
     for name in certificate.extensions.alternative_names.iter().flatten() {
         match name {

@@ -40,7 +40,7 @@ const OLD_SERVER_USAGES: [&str; 2] = ["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.1137
 
 /// What the owner of a certificate is in a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(in crate::security::tls) enum Role {
     Client,
     Server,
 }
@@ -173,7 +173,7 @@ impl X509 {
     }
 
     /// Check that its owner may have `role`. Only the certificate of the peer is asked that, not those of its CAs.
-    pub(super) fn check_role(&self, role: Role) -> Result<(), Reason> {
+    pub(in crate::security::tls) fn check_role(&self, role: Role) -> Result<(), Reason> {
         let extensions = &self.extensions;
         let (name, usage, netscape): (_, _, fn(&NSCertType) -> bool) = match role {
             Role::Client => ("client", "clientAuth", NSCertType::ssl_client),

@@ -1,0 +1,303 @@
+use std::sync::Mutex;
+use std::time::Duration;
+
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{CertificateParams, date_time_ymd};
+
+use super::super::SslContexts;
+use super::super::testing::{Made, NOW, ca, params, server, signed_by, write};
+use super::*;
+use crate::clock::{Clock, ManualClock};
+use crate::metadata::image::MetadataImage;
+use crate::telemetry::Collect;
+use crate::telemetry::problem::{Problems, Purpose};
+
+const KEYS: &str = "keys.pem";
+const TRUSTED: &str = "trusted.pem";
+const ANY_NAMES: [(&str, &str); 2] = [
+    ("ssl.allow.dn.changes", "true"),
+    ("ssl.allow.san.changes", "true"),
+];
+
+/// Other nodes whose answer the test chooses. Only `CN=broker` may act as a node.
+struct Others(Mutex<Result<bool, String>>);
+
+impl OtherNodes for Others {
+    fn try_out(&self, _: Arc<ClientTls>, _: bool) -> Result<bool, String> {
+        self.0.lock().unwrap().clone()
+    }
+
+    fn may_act_as_node(&self, principal: &Principal) -> bool {
+        principal.name() == "CN=broker"
+    }
+}
+
+/// A broker of a cluster with the listeners INNER and APPS, which share their files.
+struct Node {
+    dir: tempfile::TempDir,
+    clock: Arc<ManualClock>,
+    contexts: SslContexts,
+    client: Arc<ClientTls>,
+    others: Arc<Others>,
+}
+
+impl Node {
+    fn new(keys: &str, trusted: &Made, more: &[(&str, &str)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let keys = write(&dir, KEYS, keys);
+        let trusted = write(&dir, TRUSTED, trusted.certificate.pem());
+        let usual = [
+            ("process.roles", "broker"),
+            ("controller.quorum.bootstrap.servers", "127.0.0.1:3"),
+            ("controller.listener.names", "CONTROLLER"),
+            ("listeners", "INNER://localhost:1,APPS://localhost:2"),
+            ("inter.broker.listener.name", "INNER"),
+            ("listener.security.protocol.map", "INNER:SSL,APPS:SSL"),
+            ("ssl.client.auth", "required"),
+            ("ssl.keystore.type", "PEM"),
+            ("ssl.keystore.location", keys.to_str().unwrap()),
+            ("ssl.truststore.type", "PEM"),
+            ("ssl.truststore.location", trusted.to_str().unwrap()),
+        ];
+        let config = BrokerConfig::with_overrides(usual.iter().chain(more).copied());
+        let config = Arc::new(config.unwrap());
+        let clock = Arc::new(ManualClock::new(NOW));
+        let any_clock: Arc<dyn Clock> = clock.clone();
+        let contexts = SslContexts::open(&config, &MetadataImage::default(), &any_clock).unwrap();
+        let client = ClientTls::of_listener(&config, &Overrides::new(), "INNER");
+        let client = Arc::new(client.unwrap());
+        let others = Arc::new(Others(Mutex::new(Ok(false))));
+        contexts.add_client_of(Arc::clone(&client), Some(others.clone()));
+        Self {
+            dir,
+            clock,
+            contexts,
+            client,
+            others,
+        }
+    }
+
+    /// Replaces a file, and sends SIGHUP.
+    fn replace(&self, name: &str, text: &str) {
+        write(&self.dir, name, text);
+        self.contexts.refresh(Reread::Always);
+    }
+
+    fn check(&self) {
+        self.contexts.refresh(Reread::Settled);
+    }
+
+    /// Names new files of `listener` in the dynamic configs.
+    fn set(&self, listener: &str, stores: &[(&str, String)]) {
+        let configs = stores.iter().map(|(store, text)| {
+            let name = format!("listener.name.{listener}.ssl.{store}.location");
+            (name, write(&self.dir, store, text).display().to_string())
+        });
+        self.contexts.set_overrides(&configs.collect());
+        self.check();
+    }
+
+    fn answer(&self, answer: Result<bool, &str>) {
+        *self.others.0.lock().unwrap() = answer.map_err(str::to_owned);
+    }
+
+    /// Whether INNER, its client, and APPS show `made`.
+    fn shows(&self, made: &Made) -> [bool; 3] {
+        let served = |name| self.contexts.of_listener(name).unwrap().opened().1;
+        let is_own = |stores: Stores| stores.shown().all(|it| it.encoded[0] == made.der());
+        let of_client = self.client.config().client_auth_cert_resolver.clone();
+        let of_client = of_client.resolve(&[], &[]).unwrap().cert[0] == made.der();
+        [is_own(served("INNER")), of_client, is_own(served("APPS"))]
+    }
+
+    fn trusted(&self) -> usize {
+        self.client.opened().1.trusted.unwrap().len()
+    }
+
+    /// The details of the warning about `listener`; empty if there is none.
+    fn warning(&self, listener: &str) -> String {
+        let mut found = Problems::new(Purpose::Report, NOW, Duration::ZERO);
+        self.contexts.find_problems(&mut found);
+        let subject = Subject::Listener(listener.to_owned());
+        let mut all = found.into_list().into_iter();
+        let found = all.find(|it| it.kind == Kind::CertificateNotRenewed && it.subject == subject);
+        found.map(|it| it.detail).unwrap_or_default()
+    }
+}
+
+/// A certificate as [`server`] makes it, but for `change`.
+fn issued(ca: &Made, change: impl FnOnce(&mut CertificateParams)) -> Made {
+    let mut params = server(ca).params;
+    change(&mut params);
+    signed_by(ca, params)
+}
+
+fn named(ca: &Made, name: &str) -> Made {
+    issued(ca, |it| {
+        it.distinguished_name = params(name).distinguished_name
+    })
+}
+
+#[test]
+fn a_changed_file_is_read_once_it_is_complete() {
+    let ca = ca("ca");
+    let [old, new] = [server(&ca), server(&ca)];
+    let node = Node::new(&old.pem(), &ca, &[]);
+    write(&node.dir, KEYS, &new.pem()[..300]);
+    node.check();
+    write(&node.dir, KEYS, new.pem());
+    node.check();
+    assert_eq!(node.shows(&old), [true; 3], "it may still be written");
+    node.check();
+    assert_eq!(node.shows(&new), [true; 3]);
+}
+
+#[test]
+fn a_file_that_fails_in_one_role_is_used_in_none_until_it_is_corrected() {
+    let [ca, other] = [ca("ca"), ca("other")];
+    let old = server(&ca);
+    let only = |usage| issued(&ca, |it| it.extended_key_usages = vec![usage]).pem();
+    let expired = issued(&ca, |it| it.not_after = date_time_ymd(2021, 1, 1));
+    let foreign_key = server(&ca).key.serialize_pem() + &old.certificate.pem();
+    let rules = ("ssl.principal.mapping.rules", "RULE:^(CN=b.*)$/$1/");
+    let node = Node::new(&old.pem(), &ca, &[ANY_NAMES[0], ANY_NAMES[1], rules]);
+    node.answer(Ok(true));
+    for (file, text, reason) in [
+        (KEYS, only(ServerAuth), "needs clientAuth"),
+        (KEYS, only(ClientAuth), "needs serverAuth"),
+        (KEYS, server(&other).pem(), "is not signed by"),
+        (KEYS, expired.pem(), "has expired"),
+        (
+            KEYS,
+            signed_by(&ca, params("broker")).pem(),
+            "for localhost",
+        ),
+        (KEYS, named(&ca, "bob").pem(), "User:CN=bob"),
+        (KEYS, named(&ca, "eve").pem(), "mapping.rules"),
+        (KEYS, old.pem()[..300].to_owned(), "cut off"),
+        (KEYS, foreign_key, "does not belong"),
+        (TRUSTED, other.certificate.pem(), "own certificate"),
+        (TRUSTED, String::new(), "is empty"),
+    ] {
+        node.replace(file, &text);
+        node.check();
+        assert_eq!(node.shows(&old), [true; 3], "{reason}");
+        assert_eq!(node.client.opened().1.trusted, Some(vec![ca.der()]));
+        let warning = node.warning("INNER");
+        assert!(
+            warning.contains(file) && warning.contains(reason),
+            "{reason}: {warning}"
+        );
+        node.replace(TRUSTED, &ca.certificate.pem());
+        node.replace(KEYS, &old.pem());
+        assert_eq!(node.warning("INNER") + &node.warning("APPS"), "");
+    }
+}
+
+#[test]
+fn names_change_only_if_that_is_allowed() {
+    let ca = ca("ca");
+    let old = issued(&ca, |it| {
+        let more = rcgen::SanType::DnsName("more".try_into().unwrap());
+        it.subject_alt_names.push(more);
+    });
+    let mut renamed = old.params.clone();
+    renamed.distinguished_name = params("other").distinguished_name;
+    for new in [signed_by(&ca, renamed), server(&ca)] {
+        for allowed in [&ANY_NAMES[..], &[]] {
+            let keys = [allowed, &[("ssl.client.auth", "none")]].concat();
+            let node = Node::new(&old.pem(), &ca, &keys);
+            node.replace(KEYS, &new.pem());
+            assert_eq!(node.shows(&new), [!allowed.is_empty(); 3]);
+        }
+    }
+}
+
+#[test]
+fn a_certificate_only_for_servers_does_where_no_node_asks_for_it() {
+    let ca = ca("ca");
+    let new = issued(&ca, |it| it.extended_key_usages = vec![ServerAuth]);
+    let unasked = ("listener.name.inner.ssl.client.auth", "none");
+    let node = Node::new(&server(&ca).pem(), &ca, &[unasked]);
+    node.replace(KEYS, &new.pem());
+    assert_eq!(node.shows(&new), [true; 3]);
+}
+
+#[test]
+fn time_lets_an_early_certificate_in_and_any_other_replace_an_expired_one() {
+    let [ca, other] = [ca("ca"), ca("other")];
+    let old = issued(&ca, |it| it.not_after = date_time_ymd(2030, 1, 1));
+    let early = issued(&ca, |it| it.not_before = date_time_ymd(2030, 1, 1));
+    for new in [early, server(&other)] {
+        let node = Node::new(&old.pem(), &ca, &[]);
+        node.replace(KEYS, &new.pem());
+        assert_eq!(node.shows(&old), [true; 3]);
+        node.clock.advance(Duration::from_secs(4 * 365 * 86_400));
+        node.check();
+        assert_eq!(node.shows(&new), [true; 3]);
+    }
+}
+
+#[test]
+fn what_other_nodes_refuse_is_taken_when_they_accept_it() {
+    let ca = ca("ca");
+    let [old, new] = [server(&ca), server(&ca)];
+    let node = Node::new(&old.pem(), &ca, &[]);
+    node.answer(Err("broker 2 refuses it"));
+    node.replace(KEYS, &new.pem());
+    assert_eq!(node.shows(&old), [true; 3]);
+    assert!(
+        node.warning("INNER")
+            .ends_with("keys.pem: broker 2 refuses it")
+    );
+    node.answer(Ok(true));
+    node.check();
+    assert_eq!(node.shows(&new), [true; 3]);
+    assert_eq!(node.warning("INNER"), "");
+}
+
+#[test]
+fn a_new_ca_needs_a_truststore_with_both_or_an_order() {
+    let [ca, other] = [ca("ca"), ca("other")];
+    let [old, new] = [server(&ca), server(&other)];
+    let node = Node::new(&old.pem(), &ca, &[]);
+    write(&node.dir, KEYS, new.pem());
+    node.replace(TRUSTED, &other.certificate.pem());
+    assert_eq!(node.shows(&old), [true; 3]);
+    assert!(node.warning("INNER").contains("first add the new CA"));
+    node.replace(TRUSTED, &(ca.certificate.pem() + &other.certificate.pem()));
+    assert_eq!((node.shows(&new), node.trusted()), ([true; 3], 2));
+    node.replace(TRUSTED, &other.certificate.pem());
+    assert_eq!(node.trusted(), 1);
+
+    node.answer(Err("they do not know it yet"));
+    let pair = [
+        ("keystore", old.pem()),
+        ("truststore", ca.certificate.pem()),
+    ];
+    node.set("inner", &pair);
+    assert_eq!(node.shows(&old), [true, true, false]);
+}
+
+#[test]
+fn a_dynamic_config_may_give_clients_a_certificate_of_any_ca() {
+    let ca = ca("ca");
+    let [old, new] = [server(&ca), server(&self::ca("public"))];
+    let node = Node::new(&old.pem(), &ca, &[]);
+    node.set("apps", &[("keystore", new.pem())]);
+    assert_eq!(node.shows(&new), [false, false, true]);
+    node.set("apps", &[]);
+    assert_eq!(node.shows(&old), [true; 3]);
+}
+
+#[test]
+fn a_chain_keeps_its_intermediate_ca_also_if_the_root_is_unknown() {
+    let issuer = signed_by(&ca("root"), ca("intermediate").params);
+    let [old, new] = [server(&issuer), server(&issuer)];
+    let with_issuer = |own: &Made| own.pem() + &issuer.certificate.pem();
+    let node = Node::new(&with_issuer(&old), &ca("clients"), &[]);
+    node.replace(KEYS, &new.pem());
+    assert!(node.warning("APPS").contains("CN=intermediate"));
+    node.replace(KEYS, &with_issuer(&new));
+    assert_eq!(node.shows(&new), [true; 3]);
+}

@@ -1,0 +1,236 @@
+//! Connections between nodes that keep failing at a login or a certificate.
+//!
+//! Both ends note them. The node that connects knows whom it has called, so what it notes is a problem. The other end
+//! knows only who the caller claims to be, so that is a warning. But it is often the only end that can be asked.
+//!
+//! They have the kind `connections_refused`, and a broker as their subject. Their text names both nodes, and
+//! [`Refused::of`] reads them from it.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::{Kind, Problem, Severity, Subject};
+use crate::lock::lock;
+
+/// Maximum number of links for each end. Beyond it, the one that has been quiet longest is forgotten.
+const MAX_LINKS: usize = 64;
+/// Failures are listed once they span this time. A new user or certificate reaches the nodes one after the other.
+const LEAST_SPAN: Duration = Duration::from_secs(3);
+/// They are listed for this long after the last one. Nodes try again more often.
+const QUIET: Duration = Duration::from_secs(20);
+
+/// One end of a connection.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Node {
+    Id(i32),
+    /// Only its address is known.
+    At(String),
+}
+
+impl Node {
+    /// `role` is `node`, `broker` or `controller`.
+    pub fn named(&self, role: &str) -> String {
+        match self {
+            Self::Id(id) => format!("{role} {id}"),
+            Self::At(address) => format!("the {role} at {address}"),
+        }
+    }
+}
+
+/// The connections of one node to a listener of another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Link {
+    pub caller: Node,
+    pub called: Node,
+    pub listener: String,
+    pub is_to_controller: bool,
+    /// Whether this node is the caller.
+    pub is_outgoing: bool,
+}
+
+/// What is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    Login,
+    CertificateOfCaller,
+    CertificateOfCalled,
+}
+
+#[derive(Debug)]
+struct Failures {
+    obstacle: Obstacle,
+    reason: String,
+    first: Duration,
+    last: Duration,
+}
+
+/// The links of this node that fail. Times are those of the monotonic clock.
+#[derive(Debug, Default)]
+pub struct NodeRefusals(Mutex<BTreeMap<Link, Failures>>);
+
+impl NodeRefusals {
+    /// A connection has failed for `reason`.
+    pub fn note(&self, link: Link, obstacle: Obstacle, reason: &str, now: Duration) {
+        let mut all = lock(&self.0);
+        all.retain(|_, it| now <= it.last + QUIET);
+        let first = all.remove(&link).map_or(now, |it| it.first);
+        let alike = all.iter().filter(|it| it.0.is_outgoing == link.is_outgoing);
+        if alike.clone().count() >= MAX_LINKS
+            && let Some(oldest) = alike.min_by_key(|it| it.1.last).map(|it| it.0.clone())
+        {
+            all.remove(&oldest);
+        }
+        let failures = Failures {
+            obstacle,
+            reason: reason.replace('`', "\\u{60}"),
+            first,
+            last: now,
+        };
+        all.insert(link, failures);
+    }
+
+    /// A connection has succeeded, or the other node has gone.
+    pub fn clear(&self, link: &Link) {
+        lock(&self.0).remove(link);
+    }
+
+    /// The failures that go on.
+    pub fn at(&self, now: Duration) -> Vec<Problem> {
+        let all = lock(&self.0);
+        let is_lasting = |it: &Failures| it.last >= it.first + LEAST_SPAN && now <= it.last + QUIET;
+        let lasting = all.iter().filter(|(_, failures)| is_lasting(failures));
+        let problems = lasting.map(|(link, it)| link.problem(it.obstacle).with_detail(&it.reason));
+        problems.collect()
+    }
+}
+
+impl Link {
+    /// Its text is the same at both ends.
+    pub fn problem(&self, obstacle: Obstacle) -> Problem {
+        let listener = &self.listener;
+        let role = if self.is_to_controller {
+            "controller"
+        } else {
+            "broker"
+        };
+        let caller = self.caller.named("node");
+        let called = self.called.named(role);
+        let of_certificate = |judge: &str, owner: &str| {
+            let advice = format!(
+                "Correct the keystore of {owner} or the truststore of {judge}. Nodes read these files again by \
+                 themselves."
+            );
+            (
+                format!("{judge} refuses the certificate of {owner}"),
+                advice,
+            )
+        };
+        let (text, advice) = match obstacle {
+            Obstacle::Login => (
+                format!("{caller} cannot log in to {called}"),
+                format!(
+                    "Compare the user and the password in sasl.jaas.config of listener {listener} on {caller} with \
+                     those that {called} accepts, and restart the node whose setting you correct."
+                ),
+            ),
+            Obstacle::CertificateOfCaller => of_certificate(&called, &caller),
+            Obstacle::CertificateOfCalled => of_certificate(&caller, &called),
+        };
+        let subject = match (&self.caller, &self.called) {
+            (Node::Id(id), _) | (_, Node::Id(id)) => Subject::Broker(*id),
+            _ => Subject::Node,
+        };
+        let text = format!("{text} on listener {listener}");
+        let mut problem = Problem::new(Kind::ConnectionsRefused, subject, text).with_advice(advice);
+        if self.is_outgoing {
+            problem.severity = Severity::Problem;
+        }
+        problem
+    }
+}
+
+/// What a problem says about a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refused {
+    /// The ends whose ids are known. The first is the one that knows the reason best.
+    pub nodes: Vec<i32>,
+    /// Whether the link leads to a broker, and not to a controller.
+    pub is_to_broker: bool,
+}
+
+impl Refused {
+    /// `None` if `problem` is about something else.
+    pub fn of(problem: &Problem) -> Option<Self> {
+        if problem.kind != Kind::ConnectionsRefused
+            || !matches!(problem.subject, Subject::Broker(_))
+        {
+            return None;
+        }
+        let (ends, _) = problem.text.split_once(" on listener ")?;
+        let words: Vec<_> = ends.split(' ').collect();
+        Some(Self {
+            nodes: words.iter().filter_map(|word| word.parse().ok()).collect(),
+            is_to_broker: words.contains(&"broker"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn link(caller: Node, is_outgoing: bool) -> Link {
+        Link {
+            caller,
+            called: Node::Id(1),
+            listener: "INNER".to_owned(),
+            is_to_controller: false,
+            is_outgoing,
+        }
+    }
+
+    #[test]
+    fn only_failures_that_go_on_are_listed() {
+        let refusals = NodeRefusals::default();
+        let link = link(Node::Id(3), true);
+        let fail = |at| refusals.note(link.clone(), Obstacle::Login, "", Duration::from_secs(at));
+        let listed = |at| refusals.at(Duration::from_secs(at)).len();
+        fail(0);
+        assert_eq!(listed(10), 0);
+        fail(10);
+        assert_eq!([listed(10), listed(30), listed(31)], [1, 1, 0]);
+        fail(40);
+        assert_eq!(listed(40), 0);
+        fail(45);
+        refusals.clear(&link);
+        assert_eq!(listed(45), 0);
+    }
+
+    #[test]
+    fn claims_are_warnings_and_push_out_no_problem() {
+        let refusals = NodeRefusals::default();
+        let claims = (10..500).map(|id| link(Node::Id(id), false));
+        for link in [link(Node::Id(3), true)].into_iter().chain(claims) {
+            for now in [Duration::ZERO, LEAST_SPAN] {
+                refusals.note(link.clone(), Obstacle::Login, "", now);
+            }
+        }
+        let all = refusals.at(LEAST_SPAN);
+        let problems = all.iter().filter(|it| it.severity == Severity::Problem);
+        assert_eq!((all.len(), problems.count()), (MAX_LINKS + 1, 1));
+    }
+
+    #[test]
+    fn the_nodes_can_be_read_from_the_problem() {
+        for (caller, obstacle, nodes) in [
+            (Node::Id(3), Obstacle::Login, vec![3, 1]),
+            (Node::Id(3), Obstacle::CertificateOfCaller, vec![1, 3]),
+            (Node::At("10.0.0.3".to_owned()), Obstacle::Login, vec![1]),
+        ] {
+            let refused = Refused::of(&link(caller, true).problem(obstacle)).unwrap();
+            assert_eq!((refused.nodes, refused.is_to_broker), (nodes, true));
+        }
+    }
+}
