@@ -37,6 +37,8 @@ pub(super) struct Source {
     /// Held during such a copy, so that older offsets never overwrite newer ones.
     pub(super) sync_lock: tokio::sync::Semaphore,
     client: Mutex<Option<Arc<Client>>>,
+    /// Why the client still has the previous settings of its file.
+    unused_file: Mutex<Option<String>>,
     must_reconnect: AtomicBool,
     needs_metadata_refresh: AtomicBool,
     failures: Repeats,
@@ -53,6 +55,7 @@ impl Source {
             groups: Mutex::default(),
             sync_lock: tokio::sync::Semaphore::new(1),
             client: Mutex::default(),
+            unused_file: Mutex::default(),
             must_reconnect: AtomicBool::new(false),
             needs_metadata_refresh: AtomicBool::new(false),
             failures: Repeats::new(FAILURES_EVERY_MS),
@@ -71,7 +74,7 @@ impl Source {
         let old = lock(&self.client).clone();
         let client = match old {
             Some(old) if !self.must_reconnect.load(Ordering::Relaxed) => return Ok(old),
-            Some(old) => old.reconnect(self.client_config().await?).await?,
+            Some(old) => self.reconnect(&old).await?,
             None => {
                 let config = self.client_config().await?;
                 config
@@ -86,6 +89,36 @@ impl Source {
         let client = Arc::clone(lock(&self.client).insert(Arc::new(client)));
         self.must_reconnect.store(false, Ordering::Relaxed);
         Ok(client)
+    }
+
+    /// Connects as the client's file says now. If that cannot be read, or its login or certificates fail, the settings of
+    /// `old` stay for as long as they work.
+    async fn reconnect(&self, old: &Client) -> Result<Client, ClientError> {
+        let renewed = async { old.reconnect(self.client_config().await?).await };
+        let error = match renewed.await {
+            Err(error)
+                if error.obstacle().is_some() || matches!(error, ClientError::Invalid(_)) =>
+            {
+                error
+            }
+            other => {
+                *lock(&self.unused_file) = None;
+                return other;
+            }
+        };
+        let kept = old.reconnect_as_before().await;
+        *lock(&self.unused_file) = kept.is_ok().then(|| error.without_options());
+        kept.map_err(|_| error)
+    }
+
+    /// The warning, if the client has kept its previous settings. It then tries the file again at its next use.
+    pub(super) fn retry_unused_file(&self) -> Option<String> {
+        let reason = lock(&self.unused_file).clone()?;
+        self.must_reconnect.store(true, Ordering::Relaxed);
+        Some(format!(
+            "the previous settings of {} stay in use until a restart, because the new ones fail: {reason}",
+            self.settings.file.display()
+        ))
     }
 
     /// The metadata of these topics or of all, and the client that has got it.
@@ -128,6 +161,7 @@ impl Source {
     /// Notes an error, and returns it in words. After one that a changed file could repair, the file is read again.
     pub(super) fn failed(&self, error: &ClientError, now: Timestamp) -> String {
         if error.code().is_none() && !error.is_retriable()
+            || error.obstacle().is_some()
             || matches!(error, ClientError::Timeout { .. })
         {
             self.must_reconnect.store(true, Ordering::Relaxed);

@@ -113,6 +113,9 @@ async fn copy(
         }
         return source.client_config().await.map(drop);
     }
+    if promoted.is_none() {
+        outcome.problems.extend(source.retry_unused_file());
+    }
     let (client, metadata) = source
         .metadata((!steps.creates_topics).then_some(&names))
         .await?;
