@@ -134,6 +134,19 @@ async fn the_keys_of_a_file_are_read_again() {
         (58, Some(message))
     );
 
+    // A file that is half written leaves the keys as they are.
+    std::fs::write(&file, &new.jwk_set()[..20]).unwrap();
+    let telemetry = Arc::clone(broker.telemetry());
+    let is_reported = tokio::task::spawn_blocking(move || {
+        let series = "kind=\"signing_keys_stale\",severity=\"warning\",subject=\"\"} 0";
+        (0..1000).any(|_| {
+            std::thread::sleep(Duration::from_millis(20));
+            !telemetry.render(false).contains(series)
+        })
+    });
+    assert!(is_reported.await.unwrap());
+    assert_eq!(log_in(&broker, &old.token()).await.1.error_code, 0);
+
     std::fs::write(&file, new.jwk_set()).unwrap();
     log_in_soon(&broker, &new.token()).await;
     assert_eq!(log_in(&broker, &old.token()).await.1.error_code, 58);
