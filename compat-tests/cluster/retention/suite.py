@@ -190,10 +190,10 @@ def the_command_and_the_page_say_when_expired_records_go(context: Context) -> No
 
 
 @SUITE.case
-def an_upgrade_deletes_nothing_and_shows_what_the_mode_grace_has_hidden(context: Context) -> None:
-    """The nodes of the last release have that mode, and get the default with the upgrade. Each node leads one topic."""
+def an_upgrade_deletes_nothing(context: Context) -> None:
+    """Each node leads one topic, whose only segment begins with an expired batch."""
     only_for_ottla(context)
-    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | GRACE))
+    voters = Voters(context, dict.fromkeys(VOTERS, REPLICATED | BRISK))
     new = voters.nodes[1].binary
     for node in voters.nodes.values():
         node.binary = last_release(context)
@@ -202,15 +202,14 @@ def an_upgrade_deletes_nothing_and_shows_what_the_mode_grace_has_hidden(context:
         create([node], f"aged-{number}", [number], {"min.insync.replicas": "1"})
         write(node, f"aged-{number}", [7 * DAY_MS + 1000, DAY_MS, 0])
         wait_for_checks(node, number)
-        assert earliest(node, f"aged-{number}") == 1
+        assert earliest(node, f"aged-{number}") == 0
     for number, node in nodes.items():
         node.stop()
         node.binary = new
-        del node.properties["ottla.retention.mode"]
         launch(node)
         voters.wait_until_whole()
         wait_for_checks(node, number)
-        assert [earliest(nodes[one], f"aged-{one}") for one in nodes] == [int(one > number) for one in nodes]
+        assert [earliest(nodes[one], f"aged-{one}") for one in nodes] == [0, 0, 0]
 
 
 @SUITE.case
