@@ -252,3 +252,20 @@ async fn a_share_fetch_lists_an_empty_partition_when_it_is_new_in_the_session() 
         assert_eq!((answer.error_code, listed), (0, expected), "epoch {epoch}");
     }
 }
+
+#[tokio::test]
+async fn the_command_describes_a_group_while_only_the_classic_protocol_is_served() {
+    let dir = TempDir::new().unwrap();
+    let broker = Node::on(env!("CARGO_BIN_EXE_ottla-under-test"), dir.path())
+        .with(&["group.coordinator.rebalance.protocols=classic"])
+        .started();
+    let mut client = Client::connect(broker.addr()).await;
+    client.create_topic("t", 1, &[]).await;
+    let mut member = GroupMember::new(client, "g", SESSION_MS).await;
+    member.join().await;
+    let id = member.id.clone();
+    assert_eq!(member.sync(&[(&id, "")]).await.0, 0);
+    assert_eq!(member.commit(0, 0).await, 0);
+    let described = broker.ask("group describe g", "").unwrap();
+    assert!(described.lines().any(|line| line.starts_with("t ")));
+}

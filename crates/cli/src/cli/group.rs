@@ -421,7 +421,10 @@ async fn members(
         .is_ok()
     {
         for found in coordinator.call(&request, 1).await?.groups {
-            if found.error_code == ResponseError::GroupIdNotFound.code() {
+            // The group has another protocol, or the broker does not serve this one.
+            if found.error_code == ResponseError::GroupIdNotFound.code()
+                || found.error_code == ResponseError::UnsupportedVersion.code()
+            {
                 continue;
             }
             check(
