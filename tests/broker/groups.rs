@@ -267,5 +267,6 @@ async fn the_command_describes_a_group_while_only_the_classic_protocol_is_served
     assert_eq!(member.sync(&[(&id, "")]).await.0, 0);
     assert_eq!(member.commit(0, 0).await, 0);
     let described = broker.ask("group describe g", "").unwrap();
-    assert!(described.lines().any(|line| line.starts_with("t ")));
+    let is_row = |line: &str| line.split_whitespace().take(4).eq(["g", "t", "0", "0"]);
+    assert!(described.lines().any(is_row), "{described}");
 }
