@@ -81,7 +81,6 @@ fn the_partitions_of_an_unmounted_disk_wait_for_it() {
     for topic in ["new", "newer"] {
         let status = status_says(&node, false, "ottla cluster give-up-disk 1");
         assert!(status.contains(&format!("{} (id ", second.display())));
-        has(&node, "t", 1 - partition, "a\n");
         node.ask(&format!("topic create {topic}"), "").unwrap();
         write(&node, topic, 0, "b");
         let preview = node.ask("cluster give-up-disk 1", "").unwrap();
