@@ -73,8 +73,15 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     while let Some(at) = findings.iter().position(|it| it.about == About::Fault) {
         let fault = findings.remove(at);
         let brokers = BTreeSet::from_iter(fault.brokers.iter().copied());
-        let consequences = findings.extract_if(.., |it| it.lacks(&brokers));
-        causes.push(Cause::new(fault, consequences.collect()));
+        let is_offline_for_it = |it: &Finding| {
+            fault.problem.kind == Kind::DirectoryMissing
+                && it.problem.kind == Kind::PartitionsOffline
+                && it.brokers == fault.brokers
+        };
+        let consequences =
+            findings.extract_if(.., |it| it.lacks(&brokers) || is_offline_for_it(it));
+        let consequences = consequences.collect();
+        causes.push(Cause::new(fault, consequences));
     }
     causes.extend(of_partitions(&mut findings));
     while let Some(kind) = findings.first().map(|it| it.problem.kind) {

@@ -17,6 +17,7 @@ pub(super) async fn run(
     execute: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
+    client.metadata(Some(&[]), false).await?;
     let request = OttlaMissingDirsRequest { gives_up: execute };
     let connection = client.broker(BrokerId(broker)).await?;
     let response = connection.call(&request, 0).await?;
