@@ -136,7 +136,7 @@ fn a_disk_that_hides_newer_records_is_not_served() {
     // The disk is mounted while the broker runs.
     exchange(&second);
     node.says("another disk was mounted over it");
-    node.stop();
+    node.kill();
     node.start();
     status_says(&node, false, "hidden under the mount point");
     let preview = node.ask("cluster give-up-disk 1", "").unwrap();
