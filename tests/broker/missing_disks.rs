@@ -89,8 +89,14 @@ fn the_partitions_of_an_unmounted_disk_wait_for_it() {
         node.kill();
         node.start();
     }
-    node.says("kafka=");
-    restart_with_exchanged(&mut node, &second);
+    status_says(&node, false, "is missing");
+    // The disk is mounted just before the stop, which says nothing about its logs.
+    let marker = ".kafka_cleanshutdown";
+    fs::remove_file(second.with_extension("other").join(marker)).unwrap();
+    exchange(&second);
+    node.stop();
+    assert!(!second.join(marker).exists());
+    node.start();
     has(&node, "t", partition, "a\n");
     has(&node, "newer", 0, "b\n");
     let status = status_says(&node, true, "healthy");
@@ -184,6 +190,32 @@ fn in_a_cluster_only_the_last_good_copy_is_waited_for() {
     write(&nodes[0], "alone", partition, "b");
     has(&nodes[0], "alone", partition, "b\n");
     status_says(&nodes[0], true, "healthy");
+}
+
+#[test]
+fn the_logs_of_a_disk_that_was_mounted_while_the_broker_ran_are_copied_anew() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    with_second_disk(&mut nodes[0]);
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(Node::ready);
+    let line = "topic create t --partitions 2 --replication-factor 3";
+    eventually(|| nodes[1].ask(line, ""));
+    (0..2).for_each(|partition| write(&nodes[1], "t", partition, "a"));
+    status_says(&nodes[1], true, "healthy");
+    let second = beside(&nodes[0], "second");
+    restart_with_exchanged(&mut nodes[0], &second);
+    status_says(&nodes[1], true, "has taken over");
+
+    exchange(&second);
+    status_says(
+        &nodes[1],
+        false,
+        "Restart the broker, so that it uses that disk",
+    );
+    nodes[0].kill();
+    nodes[0].start();
+    status_says(&nodes[1], true, "-stray");
+    assert_eq!(names(&second, "t-").len(), 2);
 }
 
 #[test]

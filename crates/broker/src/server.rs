@@ -410,6 +410,8 @@ impl RunningBroker {
         let partitions = Arc::clone(&broker.parts().partitions);
         drop(broker);
         let closed = spawn::blocking(move || {
+            // Nothing is written to a disk that has just been mounted over a directory. The close reports a failed one.
+            let _ = partitions.check_dirs();
             partitions.checkpoint_high_watermarks();
             partitions.checkpoint_retention_at(broker_epoch);
             partitions.logs().close(broker_epoch)

@@ -79,9 +79,7 @@ impl ClusterState {
             let whose = first_of(&troubled, NAMED);
             (
                 true,
-                format!(
-                    "clients may be affected by a problem of {whose}, although every partition has a leader"
-                ),
+                format!("clients may be affected by a problem of {whose}"),
             )
         } else if !refusing.is_empty() {
             let text = format!(

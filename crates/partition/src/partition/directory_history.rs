@@ -148,7 +148,8 @@ impl DirectoryHistory {
 /// Whether `dir` had been used before, and was not there at the last start of `other`.
 fn was_away(dir: &OpenDir, other: &OpenDir) -> bool {
     let is_absent = other.entry(dir.id).is_none_or(|it| it.is_missing);
-    dir.id != other.id && dir.known.is_some() && other.known.is_some() && is_absent
+    let has_noted_a_start = other.entry(other.id).is_some();
+    dir.known.is_some() && has_noted_a_start && is_absent
 }
 
 #[cfg(test)]

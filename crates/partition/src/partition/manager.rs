@@ -47,6 +47,7 @@ use crate::partition::topic_rules::TopicRules;
 use crate::partition::trash::Trash;
 use crate::telemetry::Telemetry;
 
+mod covered_dirs;
 mod deleted_topics;
 mod directories;
 mod health;
@@ -64,6 +65,7 @@ mod tiering;
 mod trash;
 mod unsupported_configs;
 
+use covered_dirs::CoveredDirs;
 use deleted_topics::DeletedTopics;
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
@@ -104,6 +106,7 @@ pub struct PartitionManager {
     unchecked: UncheckedTopics,
     losses: Losses,
     missing: MissingDirs,
+    covered: CoveredDirs,
     strays: Strays,
     kept_tails: KeptTails,
     scrubber: Scrubber,
@@ -226,6 +229,7 @@ impl PartitionManager {
             unchecked: UncheckedTopics::default(),
             losses: Losses::default(),
             missing: MissingDirs::default(),
+            covered: CoveredDirs::default(),
             strays: Strays::default(),
             kept_tails: KeptTails::default(),
             grace,
@@ -337,7 +341,9 @@ impl PartitionManager {
     /// The metadata log directory or all data directories have failed: the broker must stop.
     pub fn check_dirs(&self) -> Result<(), Fatal> {
         self.make_room();
-        self.dirs.check(&self.logs, self.clock.now())?;
+        let checked = self.dirs.check(&self.logs, self.clock.now());
+        self.note_covered_dirs();
+        checked?;
         let failed = self.dirs.offline();
         if self.failed_dirs.swap(failed, Ordering::Relaxed) != failed {
             self.wake_offline();

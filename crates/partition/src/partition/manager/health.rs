@@ -9,7 +9,7 @@ use ottla_protocol::ids::TopicPartition;
 use ottla_storage::scrub::Damage;
 
 use super::PartitionManager;
-use crate::cluster_health::{KeptTails, offline_directory};
+use crate::cluster_health::KeptTails;
 use crate::lock::lock;
 use crate::partition::Partition;
 use crate::partition::cluster_clock::ClusterClock;
@@ -85,7 +85,7 @@ impl PartitionManager {
             let path = dir.display().to_string();
             match state {
                 LogDirState::Available => {}
-                LogDirState::Failed => found.add(offline_directory(&path)),
+                LogDirState::Failed => found.add(self.failed_dir_problem(dir)),
                 LogDirState::Full => {
                     let text = format!("the disk of {path} is full");
                     let space = Space::of(dir).map(Space::in_words).unwrap_or_default();

@@ -30,7 +30,8 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 pub(super) struct MissingDirs {
     pub(super) history: DirectoryHistory,
     waiting: Mutex<BTreeSet<TopicPartition>>,
-    is_given_up: AtomicBool,
+    /// Directories are missing, and have not been given up.
+    is_pending: AtomicBool,
 }
 
 impl MissingDirs {
@@ -92,12 +93,13 @@ impl PartitionManager {
         if history.missing().is_empty() || self.dirs.any_lost() {
             return affected;
         }
+        self.missing.is_pending.store(true, Ordering::Relaxed);
         for (id, known) in replicas_of(broker, image) {
             let named = known.directory(broker);
             let found = self.logs.found_in(&id);
             let found = found.filter(|_| !self.logs.is_found_empty(&id));
             if history.may_be_missing(named, found) && !self.has_complete_copy(&id, named) {
-                if !is_led_by_another(known, broker) {
+                if !is_led_by_another(known, broker) || self.may_be_mixed(&id) {
                     lock(&self.missing.waiting).insert(id.clone());
                 }
                 affected.insert(id);
@@ -148,8 +150,13 @@ impl PartitionManager {
         let can_be_copied = |id: &TopicPartition| {
             let known = self.registration(id);
             known.is_some_and(|known| is_led_by_another(&known, self.config.node_id()))
+                && self.set_aside_if_mixed(id)
         };
-        self.stop_waiting(waiting.into_iter().filter(can_be_copied).collect());
+        let copied = BTreeSet::from_iter(waiting.into_iter().filter(can_be_copied));
+        if !copied.is_empty() {
+            self.stop_waiting(copied);
+            self.find_strays();
+        }
     }
 
     /// Go on without the records in the missing directories. The stand-ins become ordinary directories.
@@ -158,13 +165,10 @@ impl PartitionManager {
         let waiting = lock(&self.missing.waiting).clone();
         self.stop_waiting(waiting);
         self.logs.keep_for(Vec::new(), HashSet::new());
-        self.missing.is_given_up.store(true, Ordering::Relaxed);
+        self.missing.is_pending.store(false, Ordering::Relaxed);
     }
 
     fn stop_waiting(&self, mut replicas: BTreeSet<TopicPartition>) {
-        if replicas.is_empty() {
-            return;
-        }
         let cause = Cause::transient("its log is being created again");
         let guard = self.lock_updates();
         replicas.retain(|id| lock(&self.missing.waiting).remove(id));
@@ -182,7 +186,7 @@ impl PartitionManager {
     /// The missing directories in words, until they are given up.
     #[doc(hidden)]
     pub fn missing_dirs(&self) -> Vec<String> {
-        if self.missing.is_given_up.load(Ordering::Relaxed) || self.dirs.any_lost() {
+        if !self.missing.is_pending.load(Ordering::Relaxed) {
             return Vec::new();
         }
         let missing = self.missing.history.missing().iter();

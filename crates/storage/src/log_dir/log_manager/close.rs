@@ -103,6 +103,10 @@ impl LogManager {
         if failed.contains(&dir) {
             return Err(io::Error::other("a log was not closed cleanly"));
         }
+        if failure.error().is_some() {
+            // Another disk may be at its path, whose logs need a recovery.
+            return Ok(());
+        }
         if broker_epoch >= 0 {
             // The broker has registered since the loss was found.
             self.forget_lost_records_in(&self.dirs[dir])?;
