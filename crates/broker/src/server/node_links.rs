@@ -152,6 +152,13 @@ impl OtherNodes for Trial {
         })
     }
 
+    fn has_unasked_callers(&self) -> bool {
+        let asked = self.addresses.known();
+        let image = self.addresses.metadata.image();
+        let mut brokers = image.cluster.brokers();
+        !self.addresses.config.is_broker() && brokers.any(|it| !asked.contains_key(&it.id().0))
+    }
+
     fn may_act_as_node(&self, principal: &Principal) -> bool {
         self.authorizer.may_act_as_node(principal)
     }

@@ -218,8 +218,9 @@ impl SslContexts {
     pub(super) fn set_overrides(&self, configs: &Overrides) {
         let mut overrides = lock(&self.overrides);
         // As in Kafka, setting the same file again reads it again, but other changes do not.
-        if is_about_tls(configs) || is_about_tls(&overrides) {
-            self.is_ordered.store(true, Ordering::Relaxed);
+        let is_repeated = *configs == *overrides && about_tls(configs).next().is_some();
+        if is_repeated || about_tls(configs).ne(about_tls(&overrides)) {
+            self.is_ordered.fetch_or(is_repeated, Ordering::Relaxed);
             self.reload.notify_one();
         }
         overrides.clone_from(configs);
@@ -245,8 +246,8 @@ fn tls_listeners(config: &BrokerConfig) -> impl Iterator<Item = &Listener> {
     })
 }
 
-fn is_about_tls(configs: &Overrides) -> bool {
-    configs.keys().any(|name| name.contains(".ssl."))
+fn about_tls(configs: &Overrides) -> impl Iterator<Item = (&String, &String)> {
+    configs.iter().filter(|(name, _)| name.contains(".ssl."))
 }
 
 impl Collect for SslContexts {

@@ -176,6 +176,52 @@ impl Change<'_> {
         })
     }
 
+    /// Checks that the change needs nothing of the peers, for a controller that cannot ask the brokers.
+    pub(super) fn check_same_authorities(&self) -> Result<(), String> {
+        let Some(trusted) = &self.old.trusted else {
+            return Ok(());
+        };
+        let is_issuer_of = |authority: &_, stores| {
+            let alone = Stores {
+                trusted: Some(vec![Clone::clone(authority)]),
+                ..self.old.clone()
+            };
+            self.trusts(&alone, stores).is_ok()
+        };
+        let issuers = Vec::from_iter(trusted.iter().filter(|it| is_issuer_of(*it, self.old)));
+        if issuers.is_empty() {
+            return Ok(());
+        }
+        let is_kept = |authority| self.new.trusted.iter().flatten().any(|it| it == authority);
+        let doubt = if !issuers.iter().any(|it| is_issuer_of(*it, self.new)) {
+            "the new certificate is of another CA, and a controller cannot ask whether the brokers trust that"
+        } else if self.roles.asks_clients && !trusted.iter().all(is_kept) {
+            "the new truststore lacks a CA, and a controller cannot ask whether brokers still have its certificates"
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "{doubt}; restart this controller when all brokers have taken the previous step"
+        ))
+    }
+
+    /// Whether the certificate in use gives this node a principal that the others deny, so that its subject has to change.
+    pub(super) fn is_locked_out(&self, rules: &str, may_act_as_node: MayActAsNode<'_>) -> bool {
+        let roles = self.roles;
+        let Ok(mapper) = PrincipalMapper::new(rules) else {
+            return false;
+        };
+        let is_allowed = |stores: &Stores| {
+            let users = stores.shown().map(|it| mapper.user(&it.parsed[0].subject));
+            users
+                .flatten()
+                .any(|it| may_act_as_node(&Principal::user(&it)))
+        };
+        let is_named_by_it =
+            roles.is_client && roles.asks_clients && roles.protocol == SecurityProtocol::Ssl;
+        is_named_by_it && !is_allowed(self.old) && is_allowed(self.new)
+    }
+
     /// Whether both stores are replaced with a matching pair of another CA.
     pub(super) fn is_move(&self) -> bool {
         self.trusts(self.old, self.new).is_err()

@@ -27,6 +27,11 @@ pub trait OtherNodes: Send + Sync {
     /// The reason why a node that works with the stores in use does not work with the new ones.
     fn try_out(&self, new: Arc<ClientTls>, is_server: bool) -> Result<bool, String>;
 
+    /// Whether other nodes connect to this listener that [`Self::try_out`] cannot ask.
+    fn has_unasked_callers(&self) -> bool {
+        false
+    }
+
     /// Whether `principal` has the permission that nodes need at each other.
     fn may_act_as_node(&self, principal: &Principal) -> bool;
 }
@@ -37,7 +42,7 @@ pub(super) struct Check<'a> {
     pub(super) overrides: &'a Overrides,
     pub(super) now: Timestamp,
     pub(super) reread: Reread,
-    /// Whether the dynamic configs have just been set, perhaps to the same values.
+    /// Whether the dynamic configs have just been set again to the same values.
     pub(super) is_ordered: bool,
 }
 
@@ -257,9 +262,6 @@ impl SslFactory {
         let roles = &self.roles;
         let old = &self.in_use;
         let chains = new.chains();
-        renewal::check_names(&old.chains(), &chains, settings)
-            .and_then(|()| renewal::check_validity(&old.chains(), &chains, now))
-            .map_err(|error| error.to_string())?;
         let change = Change {
             roles,
             old,
@@ -268,7 +270,12 @@ impl SslFactory {
         };
         let others = self.others.as_ref();
         let may_act_as_node = |it: &Principal| others.is_none_or(|all| all.may_act_as_node(it));
-        change.check_certificates(&settings.principal_mapping_rules, &may_act_as_node)?;
+        let rules = &settings.principal_mapping_rules;
+        if !change.is_locked_out(rules, &may_act_as_node) {
+            renewal::check_names(&old.chains(), &chains, settings).map_err(|it| it.to_string())?;
+        }
+        renewal::check_validity(&old.chains(), &chains, now).map_err(|it| it.to_string())?;
+        change.check_certificates(rules, &may_act_as_node)?;
         // Only the operator knows whom the clients trust, and may say so with a dynamic config.
         if roles.is_server && (roles.is_client || occasion == Occasion::Files) {
             change.check_own_trust()?;
@@ -276,6 +283,9 @@ impl SslFactory {
         // Whoever names a matching pair of another CA moves all nodes to it on purpose.
         if !roles.is_client || occasion == Occasion::BothConfigs && change.is_move() {
             return Ok(());
+        }
+        if occasion == Occasion::Files && others.is_some_and(|all| all.has_unasked_callers()) {
+            change.check_same_authorities()?;
         }
         let is_accepted = match others.zip(client) {
             Some((others, client)) => others.try_out(Arc::clone(client), roles.is_server)?,

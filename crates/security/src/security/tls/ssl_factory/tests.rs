@@ -19,12 +19,16 @@ const ANY_NAMES: [(&str, &str); 2] = [
     ("ssl.allow.san.changes", "true"),
 ];
 
-/// Other nodes whose answer the test chooses. Only `CN=broker` may act as a node.
-struct Others(Mutex<Result<bool, String>>);
+/// Other nodes whose answer the test chooses, and whether some cannot be asked. Only `CN=broker` may act as a node.
+struct Others(Mutex<Result<bool, String>>, Mutex<bool>);
 
 impl OtherNodes for Others {
     fn try_out(&self, _: Arc<ClientTls>, _: bool) -> Result<bool, String> {
         self.0.lock().unwrap().clone()
+    }
+
+    fn has_unasked_callers(&self) -> bool {
+        *self.1.lock().unwrap()
     }
 
     fn may_act_as_node(&self, principal: &Principal) -> bool {
@@ -66,7 +70,7 @@ impl Node {
         let contexts = SslContexts::open(&config, &MetadataImage::default(), &any_clock).unwrap();
         let client = ClientTls::of_listener(&config, &Overrides::new(), "INNER");
         let client = Arc::new(client.unwrap());
-        let others = Arc::new(Others(Mutex::new(Ok(false))));
+        let others = Arc::new(Others(Mutex::new(Ok(false)), Mutex::new(false)));
         contexts.add_client_of(Arc::clone(&client), Some(others.clone()));
         Self {
             dir,
@@ -300,4 +304,50 @@ fn a_chain_keeps_its_intermediate_ca_also_if_the_root_is_unknown() {
     assert!(node.warning("APPS").contains("CN=intermediate"));
     node.replace(KEYS, &with_issuer(&new));
     assert_eq!(node.shows(&new), [true; 3]);
+}
+
+#[test]
+fn a_node_that_cannot_ask_all_its_callers_stays_with_its_authority() {
+    let old = ca("old");
+    let new = ca("new");
+    let node = Node::new(&server(&old).pem(), &old, &[]);
+    *node.others.1.lock().unwrap() = true;
+    node.answer(Ok(true));
+    let renewed = server(&old);
+    node.replace(KEYS, &renewed.pem());
+    node.replace(TRUSTED, &(old.certificate.pem() + &new.certificate.pem()));
+    assert_eq!(node.trusted(), 2);
+    node.replace(KEYS, &server(&new).pem());
+    assert!(node.warning("INNER").contains("of another CA"));
+    node.replace(KEYS, &renewed.pem());
+    node.replace(TRUSTED, &old.certificate.pem());
+    assert!(node.warning("INNER").contains("lacks a CA"));
+    assert_eq!(node.shows(&renewed), [true; 3]);
+}
+
+#[test]
+fn a_subject_that_the_others_deny_can_be_replaced() {
+    let authority = ca("ca");
+    let stranger = signed_by(&authority, params("stranger"));
+    let node = Node::new(&stranger.pem(), &authority, &[]);
+    let right = server(&authority);
+    node.replace(KEYS, &right.pem());
+    assert_eq!(node.shows(&right)[..2], [true; 2]);
+}
+
+#[test]
+fn an_unrelated_config_admits_no_file_that_was_refused() {
+    let authority = ca("ca");
+    let first = server(&authority);
+    let node = Node::new(&first.pem(), &authority, &[]);
+    node.set("apps", &[("keystore", first.pem())]);
+    let file = write(&node.dir, "keystore", server(&ca("other")).pem());
+    let key = "listener.name.apps.ssl.keystore.location";
+    let configs = [(key, file.to_str().unwrap()), ("log.retention.ms", "1")];
+    let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    for is_repeated in [false, true] {
+        node.contexts.set_overrides(&configs.clone().into());
+        node.contexts.refresh(Reread::Always);
+        assert_eq!(node.shows(&first)[2], !is_repeated);
+    }
 }
