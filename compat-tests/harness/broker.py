@@ -223,6 +223,9 @@ class Ottla(Started):
     def command(self):
         settings = {"listeners": f"PLAINTEXT://127.0.0.1:{self.port or free_port()}", "log.dirs": self.data,
                     "ottla.http.listener": "", **self.properties}
+        # Many cases write records with old timestamps, which the first check of retention would delete under them.
+        if not settings.keys() & {"log.retention.check.interval.ms", "log.flush.offset.checkpoint.interval.ms"}:
+            settings.setdefault("log.initial.task.delay.ms", "300000")
         overrides = [word for key, value in settings.items() for word in ("--override", f"{key}={value}")]
         return [self.binary, "serve", *overrides]
 
