@@ -111,6 +111,11 @@ fn a_disk_that_returns_after_it_was_given_up_is_kept_and_listed() {
     node.set(&format!("log.dirs={}", node.data_dir().display()));
     node.start();
     status_says(&node, false, "is missing");
+    node.stop();
+    let refused = node.offline("backup backups").unwrap_err();
+    assert!(refused.contains("could lack partitions"), "{refused}");
+    node.start();
+    status_says(&node, false, "is missing");
     node.ask("cluster give-up-disk 1 --execute", "").unwrap();
     write(&node, "t", partition, "b");
     status_says(&node, true, "healthy");

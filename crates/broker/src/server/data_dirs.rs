@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
 use ottla_storage::inspect::FileKind;
 use ottla_storage::log_dir::{LogDir, LogDirError};
@@ -217,6 +218,7 @@ impl DataDirs {
         dirs.sort_by_key(|dir| !has_metadata(dir));
         let is_metadata_separate = !dirs.first().is_some_and(has_metadata);
         if is_metadata_separate {
+            check_is_no_backup(&**fs, &dirs)?;
             dirs.insert(0, LogDir::open(Arc::clone(fs), &metadata_dir)?);
         }
         let known = common_identity(&dirs, config)?;
@@ -372,6 +374,21 @@ pub fn format_data_dirs(
     now: Timestamp,
 ) -> Result<String, DataDirError> {
     DataDirs::open(&fs, config, new_cluster, None, now).map(|dirs| dirs.cluster_id)
+}
+
+/// A backup has a metadata log of its own. With that of the node, it would lose the topics that were deleted since.
+fn check_is_no_backup(fs: &dyn Fs, dirs: &[LogDir]) -> Result<(), DataDirError> {
+    for dir in dirs.iter().map(LogDir::path) {
+        let is_marked = matches!(fs.stat(&dir.join(restored::FILE_NAME)), Ok(Some(_)));
+        if is_marked && has_segments(fs, &dir.join(METADATA_DIR))? {
+            let error = io::Error::other(
+                "this is a backup with its own metadata log: remove metadata.log.dir to start on it, or use `ottla restore`",
+            );
+            let dir = dir.to_owned();
+            return Err(LogDirError::Io { dir, error }.into());
+        }
+    }
+    Ok(())
 }
 
 fn is_same(fs: &dyn Fs, one: &Path, other: &Path) -> bool {

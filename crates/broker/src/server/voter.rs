@@ -136,7 +136,7 @@ impl RunningVoter {
             publishers,
         });
         opening.link(&client, Target::Controllers, &replica.cache, &certificates);
-        let cluster_id = (!dirs.is_new()).then(|| dirs.cluster_id().to_owned());
+        let cluster_id = Some(dirs.cluster_id().to_owned()).filter(|id| !id.is_empty());
         let dirs = Arc::new(Mutex::new(Some(dirs)));
         let machine = replica.machine(Box::new(Formation {
             fs: Arc::clone(fs),

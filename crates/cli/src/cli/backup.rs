@@ -200,6 +200,18 @@ impl Source {
             opened => opened.map_err(|error| (Exit::Io, error.to_string())),
         };
         let dirs = dirs.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+        let mut known = dirs
+            .iter()
+            .filter_map(|dir| dir.known_dirs().ok()?)
+            .flatten();
+        if let Some(dir) = known.find(|it| it.is_missing && !it.path.as_os_str().is_empty()) {
+            let what = format!(
+                "a backup could lack partitions, because the data directory {} was missing at the last start: start the \
+                 broker, and back it up while it runs",
+                dir.path.display()
+            );
+            return Err((Exit::Io, what));
+        }
         Ok(Self {
             image: stopped::image(fs, &dirs, metadata_dir).map_err(io)?,
             keeper: ImageGuard::Stopped { _dirs: dirs },

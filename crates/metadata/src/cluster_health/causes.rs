@@ -76,7 +76,7 @@ pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
         let is_offline_for_it = |it: &Finding| {
             fault.problem.kind == Kind::DirectoryMissing
                 && it.problem.kind == Kind::PartitionsOffline
-                && it.brokers == fault.brokers
+                && it.brokers.iter().any(|id| brokers.contains(id))
         };
         let consequences =
             findings.extract_if(.., |it| it.lacks(&brokers) || is_offline_for_it(it));

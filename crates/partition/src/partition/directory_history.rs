@@ -45,6 +45,8 @@ pub(super) struct DirectoryHistory {
     open: Vec<OpenDir>,
     /// With the paths at which they were, which may be empty.
     missing: BTreeMap<Uuid, PathBuf>,
+    /// Those that were missing at an earlier start, and are no longer waited for.
+    settled: BTreeSet<Uuid>,
 }
 
 impl DirectoryHistory {
@@ -58,7 +60,8 @@ impl DirectoryHistory {
                 dir.known = Some(Vec::new());
             }
         }
-        let mut missing = BTreeMap::from_iter(entries.into_iter().map(|it| (it.id, it.path)));
+        let (settled, current): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_settled);
+        let mut missing = BTreeMap::from_iter(current.into_iter().map(|it| (it.id, it.path)));
         missing.retain(|id, _| open.iter().all(|dir| dir.id != *id));
         // The metadata have no paths. If just one directory is new, it has taken the place of the others.
         let new = open
@@ -73,7 +76,15 @@ impl DirectoryHistory {
                 missing.entry(*id).or_insert_with(|| path.clone());
             }
         }
-        Self { open, missing }
+        let settled = settled.into_iter().map(|it| it.id);
+        let settled =
+            settled.filter(|id| !missing.contains_key(id) && open.iter().all(|it| it.id != *id));
+        let settled = settled.collect();
+        Self {
+            open,
+            missing,
+            settled,
+        }
     }
 
     /// The ids and the last paths of the missing directories.
@@ -124,7 +135,7 @@ impl DirectoryHistory {
         !self.missing.is_empty() || self.open.iter().any(has_returned)
     }
 
-    /// The next content of the file in `dir`, or `None` if it stays as it is. A missing directory is forgotten unless it
+    /// The next content of the file in `dir`, or `None` if it stays as it is. A missing directory is settled unless it
     /// `is_needed`.
     pub(super) fn next_file(
         &self,
@@ -138,11 +149,21 @@ impl DirectoryHistory {
             is_missing,
         };
         let open = self.open.iter().map(|it| entry(it.id, &it.path, false));
-        let missing = self.missing.iter();
-        let missing = missing.filter(|(id, _)| is_needed(**id) && !dir.has_missed(**id));
-        let next = open.chain(missing.map(|(id, path)| entry(*id, path, true)));
+        let no_path = PathBuf::new();
+        let missing = self
+            .missing
+            .iter()
+            .map(|(id, path)| (*id, if is_needed(*id) { path } else { &no_path }));
+        let absent = missing.chain(self.settled.iter().map(|id| (*id, &no_path)));
+        let absent = absent.filter(|(id, _)| !dir.has_missed(*id));
+        let next = open.chain(absent.map(|(id, path)| entry(id, path, true)));
         Some(next.collect()).filter(|next| dir.known.as_ref() != Some(next))
     }
+}
+
+/// A directory for which nothing waits any more stays in the files without its path, so that its return is noticed.
+fn is_settled(entry: &KnownDir) -> bool {
+    entry.is_missing && entry.path.as_os_str().is_empty()
 }
 
 /// Whether `dir` had been used before, and was not there at the last start of `other`.
@@ -220,6 +241,9 @@ mod tests {
                 disks.start(&[11, 21], &[]);
             }
             disks.start(&[11, 22], &[11, 21]);
+            for _ in 0..2 {
+                disks.start(&[11, 22], &[11, 22]);
+            }
             let history = disks.start(&[11, 21], &[11, 21, 22]);
             assert!(history.is_any_covered() && history.stand_ins().is_empty());
             assert!(history.is_replaced(1, 0, Some(id(11))));

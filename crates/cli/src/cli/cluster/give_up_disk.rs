@@ -53,7 +53,7 @@ pub(super) async fn run(
 
 fn outcome(replica: &WaitingReplica) -> &'static str {
     if !replica.other_replicas.is_empty() {
-        "keeps the records that the other replicas have"
+        "loses the records that the other replicas lack"
     } else if replica.has_older_log {
         "goes on with an older log"
     } else {

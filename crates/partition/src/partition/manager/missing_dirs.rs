@@ -244,7 +244,7 @@ impl PartitionManager {
             "If its disk is only not mounted or not in log.dirs, stop the broker, bring the disk back, and start the broker."
         };
         let advice = format!(
-            "{way_back} The partitions stay offline until then, or until another replica with their records returns. If the directory is lost \
+            "{way_back} The partitions stay offline until then, or until another replica that was in sync to the end returns. If the directory is lost \
              for good, {command} shows what is lost with it, and lets the broker go on."
         );
         let problem = Problem::new(Kind::DirectoryMissing, subject, text);
