@@ -112,6 +112,7 @@ fn a_disk_that_returns_after_it_was_given_up_is_kept_and_listed() {
     node.start();
     status_says(&node, false, "is missing");
     node.stop();
+    fs::create_dir(beside(&node, "backups")).unwrap();
     let refused = node.offline("backup backups").unwrap_err();
     assert!(refused.contains("could lack partitions"), "{refused}");
     node.start();
