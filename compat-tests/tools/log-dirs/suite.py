@@ -13,7 +13,7 @@ from pathlib import Path
 
 from harness import schema, session, tools, wire
 from harness.batch import batch
-from harness.broker import ApacheKafka
+from harness.broker import ApacheKafka, Ottla
 from harness.suite import Suite
 from harness.waiting import wait_until
 
@@ -151,6 +151,8 @@ def loses_the_old_disk(context):
     site.broker.kill()
     shutil.rmtree(site.source)
     site.broker.start()
+    if isinstance(site.broker, Ottla):
+        tools.run([site.broker.binary, "cluster", "give-up-disk", "1", "--execute", "-b", site.broker.bootstrap], "giving up the disk")
     site.wait_until_served()
     assert site.has_moved(), site.places()
     with wire.Connection(site.broker.bootstrap) as connection:
