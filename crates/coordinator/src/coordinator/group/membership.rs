@@ -63,7 +63,7 @@ impl GroupShard {
                 if !group.is_empty() || matches!(group, Group::Share(_)) =>
             {
                 let error = ResponseError::InconsistentGroupProtocol;
-                let response = classic::join_error_response(&request.member_id, error);
+                let response = classic::join_error_response("", error);
                 self.shard.reply(reply_to, response);
                 return;
             }

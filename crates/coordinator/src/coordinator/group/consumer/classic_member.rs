@@ -76,8 +76,7 @@ impl ConsumerGroup {
         }
         let first = request.protocols.first();
         let subscription = first.and_then(|protocol| Subscription::decode(&protocol.metadata));
-        // Kafka also fails here, with an exception that has no error code.
-        let subscription = subscription.ok_or(reject(ResponseError::UnknownServerError))?;
+        let subscription = subscription.ok_or(reject(ResponseError::InconsistentGroupProtocol))?;
         shard.memory.recheck_member(&self.id, &id);
         let mut draft = Draft::new(self);
         let owned = by_id(&subscription, &*shard.topics);
@@ -89,7 +88,7 @@ impl ConsumerGroup {
         (draft.update_member(shard, &member, &updated))
             .and_then(|()| draft.update_target(shard, is_new))
             .map_err(|HeartbeatError(error, _)| reject(error))?;
-        let member = draft.reconcile(&id, Some(&owned));
+        let member = draft.reconcile(&id, Some(&owned), &*shard.topics);
         let downgrade = is_replacement.then(|| draft.group.downgrade(shard, &BTreeSet::new()));
         let downgrade = downgrade.flatten();
         let is_downgrade = downgrade.is_some();

@@ -4,6 +4,8 @@
 //! A member first revokes the partitions that are not in its target, and keeps its epoch until its heartbeat no longer
 //! reports them. It then moves to the target epoch and receives the target partitions that have no owner; those that
 //! other members still own follow later. This way no partition ever has two owners.
+//!
+//! A member revokes the topics that it has unsubscribed from at once, without waiting for the next target.
 
 use std::collections::BTreeSet;
 
@@ -20,6 +22,8 @@ pub(super) struct CurrentAssignmentBuilder<'a> {
     pub(super) target_epoch: i32,
     /// The target assignment of the member.
     pub(super) target: &'a Assignment,
+    /// The topics of its target or current assignment that it no longer subscribes to.
+    pub(super) unsubscribed: &'a BTreeSet<TopicId>,
     /// The partitions that the member reports as owned; `None` if the request does not have them.
     pub(super) owned: Option<&'a Assignment>,
     /// Whether any member owns the partition, including this one.
@@ -29,13 +33,33 @@ pub(super) struct CurrentAssignmentBuilder<'a> {
 impl CurrentAssignmentBuilder<'_> {
     /// The member after the next step; unchanged if there is nothing to do.
     pub(super) fn build(&self, member: &Member) -> Member {
+        let has_unsubscribed =
+            (self.unsubscribed.iter()).any(|id| member.assigned.contains_key(id));
         match member.state {
-            MemberState::Stable if member.epoch == self.target_epoch => member.clone(),
-            MemberState::Unrevoked if self.owns_any(&member.pending_revocation) => member.clone(),
-            MemberState::Unrevoked => self.next(member, member.epoch.saturating_add(1)),
+            MemberState::Stable if member.epoch == self.target_epoch && !has_unsubscribed => {
+                member.clone()
+            }
+            MemberState::Unrevoked if self.owns_any(&member.pending_revocation) => {
+                self.revoke_unsubscribed(member)
+            }
             MemberState::Unknown => self.next(member, self.target_epoch),
-            MemberState::Stable | MemberState::Unreleased => self.next(member, member.epoch),
+            MemberState::Stable | MemberState::Unrevoked | MemberState::Unreleased => {
+                self.next(member, member.epoch)
+            }
         }
+    }
+
+    /// Add to a revocation in progress. A classic consumer ignores an assignment with other topics than its own, and so
+    /// would never revoke anything.
+    fn revoke_unsubscribed(&self, member: &Member) -> Member {
+        let mut member = member.clone();
+        for topic in self.unsubscribed {
+            if let Some(partitions) = member.assigned.remove(topic) {
+                let pending = member.pending_revocation.entry(*topic).or_default();
+                pending.extend(partitions);
+            }
+        }
+        member
     }
 
     /// Whether the member still owns any of the partitions. If it does not report what it owns, it may own all of them.
@@ -56,7 +80,9 @@ impl CurrentAssignmentBuilder<'_> {
         let topics = self.target.keys().chain(member.assigned.keys()).distinct();
         let none = BTreeSet::new();
         for topic in topics {
-            let target = self.target.get(topic).unwrap_or(&none);
+            let target = self.target.get(topic);
+            let target = target.filter(|_| !self.unsubscribed.contains(topic));
+            let target = target.unwrap_or(&none);
             let current = member.assigned.get(topic).unwrap_or(&none);
             let add = |to: &mut Assignment, partitions: BTreeSet<i32>| {
                 if !partitions.is_empty() {

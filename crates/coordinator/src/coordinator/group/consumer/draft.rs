@@ -19,6 +19,7 @@ use crate::coordinator::group::records::{
     ConsumerGroupTargetAssignmentMemberValue, GroupRecord, TargetTopicPartitions,
 };
 use crate::coordinator::group::shard_state::{DueRegexes, ShardState};
+use crate::coordinator::group::topics::Topics;
 use crate::expression::MAX_MATCH_TIME;
 
 /// A draft of a consumer group.
@@ -212,14 +213,21 @@ impl Draft {
     }
 
     /// Move the member one step towards its target assignment.
-    pub(super) fn reconcile(&mut self, id: &str, owned: Option<&Assignment>) -> Member {
+    pub(super) fn reconcile(
+        &mut self,
+        id: &str,
+        owned: Option<&Assignment>,
+        topics: &dyn Topics,
+    ) -> Member {
         let none = Assignment::new();
         let Some(member) = self.group.members.get(id).cloned() else {
             return Member::default();
         };
+        let unsubscribed = self.group.unsubscribed_topics(&member, topics);
         let builder = CurrentAssignmentBuilder {
             target_epoch: self.group.target_epoch,
             target: self.group.target.get(id).unwrap_or(&none),
+            unsubscribed: &unsubscribed,
             owned,
             has_owner: &|topic: TopicId, index| self.group.has_owner(topic, index),
         };

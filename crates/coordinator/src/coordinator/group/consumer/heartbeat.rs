@@ -146,23 +146,24 @@ impl ConsumerGroup {
         draft.update_target(shard, is_joining && !self.members.contains_key(&id))?;
         draft.group.schedule_regex_resolution(shard, &updated);
         let is_behind = request.member_epoch > 0 && request.member_epoch < member.epoch;
-        let (before, epoch_before) = (member.assigned, member.epoch);
+        let before = member;
         let member = match is_behind {
             // The member missed the last response, so it is sent again. As this may also be a delayed request, its
             // owned partitions may be out of date, and the response to it may never be read. Kafka reconciles the
             // member nevertheless, and reassigns partitions that it still owns.
             true => draft.group.member_or_new(&id),
-            false => draft.reconcile(&id, owned.as_ref()),
+            false => draft.reconcile(&id, owned.as_ref(), &*shard.topics),
         };
-        if member.epoch != epoch_before {
-            // The rebalance timeout restarts with each member epoch.
+        if member.epoch != before.epoch || member.pending_revocation != before.pending_revocation {
+            // The rebalance timeout restarts with each revocation.
             shard
                 .timers
                 .cancel(&TimerKey::ConsumerRebalance(self.id.clone(), id.clone()));
         }
         self.set_timers(shard, &member);
         let is_full = is_joining || is_behind || is_full_request(request);
-        let assignment = (is_full || member.assigned != before).then_some(&member.assigned);
+        let assignment =
+            (is_full || member.assigned != before.assigned).then_some(&member.assigned);
         let response = self.response(shard, &member, assignment);
         Ok((draft.records, response))
     }

@@ -11,9 +11,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla_protocol::ids::TopicId;
+
 use super::draft::Draft;
 use super::group::ConsumerGroup;
 use super::member::Member;
+use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::records::{ConsumerGroupRegularExpressionValue, GroupRecord};
 use crate::coordinator::group::shard_state::{DueRegexes, ShardState};
 use crate::coordinator::group::timer::TimerKey;
@@ -40,6 +43,26 @@ impl ConsumerGroup {
         let counts = &self.specific.counts;
         let by_regex = (counts.regexes.keys()).flat_map(|regex| self.matched_by(regex));
         counts.topics.names().chain(by_regex).collect()
+    }
+
+    /// The topics that the member has, or is to get, although it no longer subscribes to them.
+    pub(super) fn unsubscribed_topics(
+        &self,
+        member: &Member,
+        topics: &dyn Topics,
+    ) -> BTreeSet<TopicId> {
+        // A current target has none, and only a revocation keeps a member from following it.
+        if !self.needs_assignment() && member.state != MemberState::Unrevoked {
+            return BTreeSet::new();
+        }
+        let by_name = member.topics.iter().map(|name| &**name);
+        let by_regex = self.matched_by(member.regex.as_deref().unwrap_or_default());
+        let subscribed: BTreeSet<&str> = by_name.chain(by_regex).collect();
+        let target = self.target.get(&member.id).into_iter();
+        let ids = target.chain([&member.assigned]).flat_map(|of| of.keys());
+        let known = ids.filter_map(|id| topics.by_id(*id));
+        let unsubscribed = known.filter(|topic| !subscribed.contains(&*topic.name));
+        unsubscribed.map(|topic| topic.id).collect()
     }
 
     /// After a heartbeat of `sender`, schedule the resolution of regular expressions that are new or out of date.

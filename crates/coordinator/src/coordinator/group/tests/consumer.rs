@@ -253,6 +253,25 @@ fn topics_subscribed_by_name_are_assigned_before_the_regex_is_resolved() {
 }
 
 #[test]
+fn a_member_revokes_an_unsubscribed_topic_before_the_next_assignment() {
+    let mut h = harness();
+    h.topics.set("u", 2);
+    let mut a = Client::new("a", &["t", "u"]);
+    heartbeat_until_stable(&mut h, &mut [&mut a]);
+    h.configs.set_assignment_interval("g", 3_600_000);
+    let epoch = a.epoch;
+    for (topics, partitions) in [(vec!["u".to_owned()], 2), (Vec::new(), 0)] {
+        a.topics = topics;
+        a.response_lost = true;
+        assert_eq!(a.heartbeat(&mut h), 0);
+        assert_eq!((a.partition_count(), a.epoch), (partitions, epoch));
+    }
+    h.configs.set_assignment_interval("g", 0);
+    heartbeat_until_stable(&mut h, &mut [&mut a]);
+    assert_eq!(a.partition_count(), 0);
+}
+
+#[test]
 fn regex_resolution_is_retried_after_a_failed_append() {
     let mut h = harness();
     let mut a = Client::new("a", &[]);

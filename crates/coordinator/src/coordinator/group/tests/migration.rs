@@ -4,6 +4,7 @@ use super::consumer_client::*;
 use super::harness::*;
 use super::mixed_client::*;
 use crate::coordinator::group::config::{GroupConfig, MigrationPolicy};
+use crate::coordinator::group::consumer_protocol::decode_assignment;
 use crate::coordinator::group::kind::Group;
 use crate::coordinator::group::message::GroupRequest;
 use crate::coordinator::shard::AppendFailure;
@@ -333,7 +334,7 @@ fn invalid_classic_requests_return_an_error_and_change_nothing() {
         (26, 9, join().with_session_timeout_ms(1)),
         (79, 9, join().with_member_id(text(""))),
         (25, 9, join().with_group_instance_id(Some(text("i")))),
-        (-1, 9, {
+        (23, 9, {
             let mut malformed = protocol("range", &["t"]);
             malformed.metadata = b"\0".to_vec().into();
             join().with_protocols(vec![malformed])
@@ -362,6 +363,61 @@ fn removal_of_the_last_consumers_by_an_administrator_downgrades_the_group() {
         assert!(response.members.iter().all(|member| member.error_code == 0));
         assert_eq!(is_classic(&h), downgrades);
         run(&mut h, &mut classic, &mut []);
+    }
+}
+
+/// Java's consumer would ignore an assignment with the old topic, and rejoin again and again.
+#[test]
+fn a_classic_member_that_unsubscribes_during_a_revocation_loses_the_topic_at_once() {
+    let mut h = with_policy(MigrationPolicy::Bidirectional);
+    h.topics.set("u", 1);
+    let mut classic = [ClassicClient::new(true)];
+    run(&mut h, &mut classic, &mut []);
+    assert_eq!(Client::new("a", &["t"]).heartbeat(&mut h), 0);
+    let mut assigned_after = |request| {
+        let ticket = h.join(request);
+        let generation = h.join_response(ticket).generation_id;
+        let ticket = h.sync(sync_request(&classic[0].id, generation, &[]));
+        let response = h.sync_response(ticket);
+        decode_assignment(&response.assignment).unwrap().0
+    };
+    let mut request = classic[0].join_request();
+    assert_eq!(assigned_after(request.clone())[0].1.len(), 3);
+    // It still owns all partitions of `t`, but now subscribes to `u`.
+    let mut subscription = request.protocols[0].metadata.to_vec();
+    subscription[8] = b'u';
+    request.protocols[0].metadata = subscription.into();
+    assert!(assigned_after(request).is_empty());
+}
+
+/// Load the group from its log as the cleaner could leave it while the load is under way. The harness compares the result
+/// with the whole log.
+fn load_during_compaction(h: &mut Harness) {
+    let log = h.log.clone();
+    let is_replaced = |at: usize| log[at + 1..].iter().any(|later| later.key == log[at].key);
+    for already_read in 0..log.len() {
+        let kept = (0..log.len()).filter(|at| *at < already_read || !is_replaced(*at));
+        h.log = kept.map(|at| log[at].clone()).collect();
+        h.restart();
+    }
+    h.log = log;
+}
+
+/// KAFKA-21117
+#[test]
+fn a_group_that_has_migrated_loads_while_its_log_is_compacted() {
+    let mut h = with_policy(MigrationPolicy::Bidirectional);
+    let mut classic = [ClassicClient::new(true)];
+    run(&mut h, &mut classic, &mut []);
+    for id in ["a", "b"] {
+        let mut consumers = [Client::new(id, &["t"])];
+        run(&mut h, &mut classic, &mut consumers);
+        load_during_compaction(&mut h);
+        assert!(!is_classic(&h));
+        assert_eq!(consumers[0].leave(&mut h, -1), 0);
+        run(&mut h, &mut classic, &mut []);
+        load_during_compaction(&mut h);
+        assert!(is_classic(&h));
     }
 }
 
