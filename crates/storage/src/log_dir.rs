@@ -104,7 +104,6 @@ impl LogDir {
                 },
                 LockError::Io(error) => io(error),
             })?;
-        crate::log::unused_space::free_in_data_dir(&*fs, path);
         let meta = read_meta(&*fs, path)?;
         let marker = read_marker(&*fs, &path.join(CLEAN_SHUTDOWN_FILE)).map_err(io)?;
         Ok(Self {
@@ -130,6 +129,19 @@ impl LogDir {
     /// Content of `meta.properties`, or `None` if the directory is not formatted.
     pub fn meta(&self) -> Option<&MetaProperties> {
         self.meta.as_ref()
+    }
+
+    /// The `meta.properties` that is at the path now. It differs from [`Self::meta`] if another disk was mounted there.
+    #[doc(hidden)]
+    pub fn read_meta_again(&self) -> Result<Option<MetaProperties>, LogDirError> {
+        read_meta(&*self.fs, &self.path)
+    }
+
+    /// If the disk is nearly full, free what failed preallocations have left behind the ends of segments. No log of the
+    /// directory may be open.
+    #[doc(hidden)]
+    pub fn free_unused_space(&self) {
+        crate::log::unused_space::free_in_data_dir(&*self.fs, &self.path);
     }
 
     /// Write `meta.properties`.
@@ -204,7 +216,7 @@ impl LogDir {
         let Some(own) = &self.meta else {
             return false;
         };
-        match read_meta(&*self.fs, &self.path) {
+        match self.read_meta_again() {
             Ok(Some(found)) => found.directory_id != own.directory_id,
             Ok(None) => matches!(self.fs.stat(&self.path.join(LOCK_FILE)), Ok(None)),
             Err(_) => false,

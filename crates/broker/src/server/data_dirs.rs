@@ -180,10 +180,32 @@ impl DataDirs {
         cluster_id: Option<String>,
         now: Timestamp,
     ) -> Result<Self, DataDirError> {
-        let mut dirs = Self::lock(fs, config)?;
+        Self::lock(fs, config)?.formatted(fs, config, new_cluster, cluster_id, now)
+    }
+
+    /// The second half of [`Self::open`].
+    pub(super) fn formatted(
+        mut self,
+        fs: &Arc<dyn Fs>,
+        config: &BrokerConfig,
+        new_cluster: &NewCluster,
+        cluster_id: Option<String>,
+        now: Timestamp,
+    ) -> Result<Self, DataDirError> {
         // The members of a cluster get the metadata from its controllers.
         let new_cluster = (!config.joins_cluster()).then_some(new_cluster);
-        dirs.format(fs, config, new_cluster, cluster_id, now)?;
+        self.format(fs, config, new_cluster, cluster_id, now)?;
+        Ok(self)
+    }
+
+    /// As [`Self::lock`], for a node that starts. Before anything is written, it makes room on its own disks if they are full.
+    pub(super) fn lock_for_start(
+        fs: &Arc<dyn Fs>,
+        config: &BrokerConfig,
+    ) -> Result<Self, DataDirError> {
+        let dirs = Self::lock(fs, config)?;
+        let own = dirs.log_dirs().iter().filter(|dir| dir.meta().is_some());
+        own.for_each(LogDir::free_unused_space);
         Ok(dirs)
     }
 

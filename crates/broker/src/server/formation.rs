@@ -120,7 +120,7 @@ pub(super) fn lock_dirs(
     config: &BrokerConfig,
     clock: &dyn Clock,
 ) -> Result<DataDirs, StartError> {
-    let mut dirs = DataDirs::lock(fs, config)?;
+    let mut dirs = DataDirs::lock_for_start(fs, config)?;
     if !config.is_broker() && dirs.have_logs()? {
         let what = format!(
             "node {} has been a broker, and its partitions would be without it: keep process.roles=broker,controller",

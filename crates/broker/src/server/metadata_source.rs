@@ -65,7 +65,10 @@ impl Opening<'_> {
         }
         super::siblings::check(self.fs, self.config).await?;
         let new_cluster = NewCluster::default();
-        let open = |id| DataDirs::open(self.fs, self.config, &new_cluster, id, self.clock.now());
+        let open = |id| {
+            let dirs = DataDirs::lock_for_start(self.fs, self.config)?;
+            dirs.formatted(self.fs, self.config, &new_cluster, id, self.clock.now())
+        };
         match open(None) {
             Err(DataDirError::NoClusterId) => {
                 let health = &self.telemetry.health;

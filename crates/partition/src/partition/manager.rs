@@ -253,7 +253,7 @@ impl PartitionManager {
         }
         manager.is_open.store(true, Ordering::Release);
         manager.resolve_duplicates(image)?;
-        manager.save_known_dirs(image);
+        manager.save_known_dirs();
         manager.load_logs(&|partition| {
             topic_name::is_internal(&partition.topic) && !manager.offline.contains(partition)
         });

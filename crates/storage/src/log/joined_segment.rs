@@ -9,9 +9,8 @@ use std::sync::Arc;
 
 use crate::fs::{File, read_up_to};
 use crate::log::closed_segment::{ClosedSegment, SegmentFiles};
-
-const OFFSET_ENTRY: usize = 8;
-const TIME_ENTRY: usize = 12;
+use crate::segment::offset_index::OffsetIndex;
+use crate::segment::time_index::TimeIndex;
 
 impl ClosedSegment {
     /// Whether `next` begins where this ends, and one segment can hold both.
@@ -27,23 +26,13 @@ impl ClosedSegment {
     #[doc(hidden)]
     pub fn join(self, next: Self) -> io::Result<Self> {
         debug_assert!(self.can_join(&next), "invariant: the parts fit together");
-        let offsets = (next.meta.base_offset.0 - self.meta.base_offset.0) as u32;
+        let offsets = (next.meta.base_offset.0 - self.meta.base_offset.0) as i32;
         let bytes = self.meta.size as u32;
         let mut offset_index = content(&*self.files.offset_index)?;
-        for entry in content(&*next.files.offset_index)?.chunks_exact(OFFSET_ENTRY) {
-            offset_index.extend(shifted(&entry[..4], offsets));
-            offset_index.extend(shifted(&entry[4..], bytes));
-        }
+        let entries = content(&*next.files.offset_index)?;
+        OffsetIndex::join(&mut offset_index, &entries, offsets, bytes);
         let mut time_index = content(&*self.files.time_index)?;
-        let largest = time_index
-            .last_chunk::<TIME_ENTRY>()
-            .map(|it| timestamp(it));
-        for entry in content(&*next.files.time_index)?.chunks_exact(TIME_ENTRY) {
-            if Some(timestamp(entry)) > largest {
-                time_index.extend(&entry[..8]);
-                time_index.extend(shifted(&entry[8..], offsets));
-            }
-        }
+        TimeIndex::join(&mut time_index, &content(&*next.files.time_index)?, offsets);
         // Its entries have absolute offsets.
         let mut txn_index = Vec::new();
         for file in self.files.txn_index.iter().chain(&next.files.txn_index) {
@@ -79,16 +68,6 @@ fn content(file: &dyn File) -> io::Result<Vec<u8>> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(bytes)
-}
-
-/// A field of four bytes with `by` added to it.
-fn shifted(field: &[u8], by: u32) -> [u8; 4] {
-    let value = field.first_chunk().map_or(0, |it| u32::from_be_bytes(*it));
-    value.wrapping_add(by).to_be_bytes()
-}
-
-fn timestamp(time_entry: &[u8]) -> i64 {
-    (time_entry.first_chunk()).map_or(-1, |it| i64::from_be_bytes(*it))
 }
 
 /// A file of a joined segment. It can only be read.

@@ -163,6 +163,15 @@ impl OffsetIndex {
         }
     }
 
+    /// Append to the bytes of an index those of `next`, whose segment begins this many `offsets` and `bytes` later.
+    pub(crate) fn join(index: &mut Vec<u8>, next: &[u8], offsets: i32, bytes: u32) {
+        for entry in next.chunks_exact(Self::ENTRY_SIZE).map(Entry::decode) {
+            let relative = entry.relative.wrapping_add(offsets);
+            let position = entry.position.wrapping_add(bytes);
+            Entry { relative, position }.encode(index);
+        }
+    }
+
     /// Relative offset. Saturates, because a client may request any offset.
     fn relative(&self, target: Offset) -> i64 {
         target.0.saturating_sub(self.base.0)

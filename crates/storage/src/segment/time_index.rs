@@ -183,6 +183,19 @@ impl TimeIndex {
         }
     }
 
+    /// Append to the bytes of an index the entries of `next` that have larger timestamps. The segment of `next` begins this
+    /// many `offsets` later.
+    pub(crate) fn join(index: &mut Vec<u8>, next: &[u8], offsets: i32) {
+        let last = index.rchunks_exact(Self::ENTRY_SIZE).next();
+        let largest = last.map(|last| Entry::decode(last).timestamp);
+        for entry in next.chunks_exact(Self::ENTRY_SIZE).map(Entry::decode) {
+            if Some(entry.timestamp) > largest {
+                let relative = entry.relative.wrapping_add(offsets);
+                Entry { relative, ..entry }.encode(index);
+            }
+        }
+    }
+
     fn absolute(&self, entry: Option<Entry>) -> TimestampOffset {
         entry.map_or(TimestampOffset::none(self.base), |entry| TimestampOffset {
             timestamp: Timestamp(entry.timestamp),

@@ -9,9 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use ottla_protocol::ids::TopicPartition;
-use ottla_storage::fs::read_small;
 use ottla_storage::log_dir::LogDir;
-use ottla_storage::meta_properties::{self, MetaProperties};
 
 use super::PartitionManager;
 use crate::cluster_health::offline_directory;
@@ -19,14 +17,21 @@ use crate::lock::lock;
 use crate::telemetry::log::Repeats;
 use crate::telemetry::problem::Problem;
 
-/// More than the size of any `meta.properties`.
-const MAX_META: usize = 64 << 10;
-
 /// A log that cannot be set aside is tried again every second.
 static REFUSALS: Repeats = Repeats::new(60_000);
 
 /// The paths of the covered directories.
 pub(super) type CoveredDirs = Mutex<BTreeSet<PathBuf>>;
+
+fn is_covered(dir: &LogDir) -> bool {
+    let both = dir.read_meta_again().ok().flatten().zip(dir.meta());
+    // The disk of another node is none of this one's business.
+    both.is_some_and(|(found, own)| {
+        found.cluster_id == own.cluster_id
+            && found.node_id == own.node_id
+            && found.directory_id != own.directory_id
+    })
+}
 
 impl PartitionManager {
     /// Leave the note on each disk that covers a directory with logs.
@@ -35,7 +40,7 @@ impl PartitionManager {
         for (index, (dir, failure)) in dirs {
             let is_gone = |error: &std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
             if failure.error().is_some_and(|error| is_gone(error))
-                && self.is_covered(dir)
+                && is_covered(dir)
                 && lock(&self.covered).insert(dir.path().to_owned())
                 && self.logs.list().iter().any(|log| log.dir_index() == index)
                 && let Err(error) =
@@ -44,19 +49,6 @@ impl PartitionManager {
                 ottla_runtime::warn!(dir = %dir.path().display(), %error, "cannot note that the disk was mounted while the broker ran");
             }
         }
-    }
-
-    fn is_covered(&self, dir: &LogDir) -> bool {
-        let file = dir.path().join(meta_properties::FILE_NAME);
-        let bytes = read_small(&*self.fs, &file, MAX_META).ok().flatten();
-        let found = bytes.and_then(|it| MetaProperties::parse(&String::from_utf8_lossy(&it)).ok());
-        let both = found.zip(dir.meta());
-        // The disk of another node is none of this one's business.
-        both.is_some_and(|(found, own)| {
-            found.cluster_id == own.cluster_id
-                && found.node_id == own.node_id
-                && found.directory_id != own.directory_id
-        })
     }
 
     /// Whether the outdated log that the start has found for a replica may have files of the newer one.

@@ -29,6 +29,8 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 #[derive(Debug, Default)]
 pub(super) struct MissingDirs {
     pub(super) history: DirectoryHistory,
+    /// The directories in which the metadata had replicas of this broker at the start.
+    named: BTreeSet<Uuid>,
     waiting: Mutex<BTreeSet<TopicPartition>>,
     /// Directories are missing, and have not been given up.
     is_pending: AtomicBool,
@@ -86,7 +88,8 @@ impl PartitionManager {
         let Some(open) = open.collect() else {
             return HashSet::new();
         };
-        self.missing.history = DirectoryHistory::new(open, &named_dirs(broker, image));
+        self.missing.named = named_dirs(broker, image);
+        self.missing.history = DirectoryHistory::new(open, &self.missing.named);
         let history = &self.missing.history;
         let mut affected = HashSet::new();
         // While a directory has failed, no log is replaced at all.
@@ -129,10 +132,9 @@ impl PartitionManager {
 
     /// Note the directories of this start in each of them. This comes after the second logs of partitions are set aside,
     /// which takes the old files.
-    pub(super) fn save_known_dirs(&self, image: &MetadataImage) {
-        let named = named_dirs(self.config.node_id(), image);
+    pub(super) fn save_known_dirs(&self) {
         let needs_all = self.dirs.any_lost() || !lock(&self.missing.waiting).is_empty();
-        let is_needed = |id| needs_all || named.contains(&id);
+        let is_needed = |id| needs_all || self.missing.named.contains(&id);
         let dirs = self.logs.dirs().zip(self.logs.dir_failures());
         for (index, (dir, failure)) in dirs.enumerate() {
             if failure.error().is_none()

@@ -4,7 +4,7 @@
 //! batches, which are not worth writing twice, and all while there is no journal. Many such logs share a sync.
 //!
 //! It has no thread. The caller runs [`Journal::commit`] for those who wait, and [`Journal::maintain`] on another thread
-//! whenever [`Journal::take_due`] says so.
+//! whenever [`Journal::take_due`] says so. `recovery` replays it after a crash.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -21,7 +21,7 @@ use uuid::Uuid;
 use super::shared_sync::SharedSync;
 use super::writeback::Backlog;
 use super::{LogManager, PartitionLog};
-use crate::error::{AppendError, OpenError};
+use crate::error::AppendError;
 use crate::fs::{Fs, is_no_space, is_out_of_descriptors, read_up_to, temporary};
 use crate::journal::FILE_NAME;
 use crate::journal::format::Entry;
@@ -31,7 +31,8 @@ use crate::lock::{lock, try_lock};
 use crate::log::Log;
 use crate::log::journal_mark::{Mark, Run, Stretch};
 use crate::log::log_dir_failure::LogDirFailure;
-use crate::log_dir::LogDir;
+
+mod recovery;
 
 /// A longer run of batches is flushed. At this size a second copy takes as much time and CPU as the sync of its segment.
 const MAX_RUN: usize = 256 << 10;
@@ -435,12 +436,6 @@ impl Journal {
         self.path.parent().unwrap_or(Path::new(""))
     }
 
-    fn has_unreplayed_entries(&self) -> bool {
-        lock(&self.unreplayed)
-            .as_ref()
-            .is_some_and(Replay::needs_ring)
-    }
-
     /// Count a flush that a journal could have saved.
     fn count_flush(&self) {
         let size = self.size.load(Ordering::Relaxed);
@@ -454,67 +449,6 @@ impl Journal {
         self.shared.add(log);
         log.join_writeback();
         self.opened_logs.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Replay what a crash has left, with `threads` logs at a time. A log for which this fails is not opened until
-    /// [`Self::replay_for`] succeeds. Returns whether the journal is damaged.
-    pub(super) fn recover(&self, dir: &LogDir, threads: usize) -> io::Result<bool> {
-        // Whoever has stopped cleanly had synced all logs, or deleted their marks.
-        if dir.clean_shutdown().is_some() {
-            return Ok(false);
-        }
-        let replay = Replay::read(&*self.fs, dir.path())?;
-        let is_damaged = (replay.as_ref()).is_some_and(|it| it.damage().next().is_some());
-        *lock(&self.unreplayed) = replay;
-        let _reported_with_its_log = self.replay(None, threads);
-        Ok(is_damaged)
-    }
-
-    /// The offset below which the journal has shown a log to be durable, for the one time that the log is opened.
-    pub(super) fn take_durable_end(&self, partition: &TopicPartition) -> Option<Offset> {
-        lock(&self.durable_ends).remove(partition)
-    }
-
-    /// Replay the entries of a partition if that has failed so far, before its log in `dir` is opened.
-    pub(super) fn replay_for(
-        &self,
-        partition: &TopicPartition,
-        dir: &Path,
-    ) -> Result<(), OpenError> {
-        let replayed = self.replay(Some(partition), 1);
-        replayed.map_err(|error| OpenError::Io {
-            dir: dir.to_owned(),
-            error,
-        })
-    }
-
-    fn replay(&self, only: Option<&TopicPartition>, threads: usize) -> io::Result<()> {
-        let mut unreplayed = lock(&self.unreplayed);
-        let Some(replay) = unreplayed.as_mut() else {
-            return Ok(());
-        };
-        let outcome = replay.run(&self.fs, only, threads);
-        for (partition, end) in replay.take_durable_ends() {
-            let mut ends = lock(&self.durable_ends);
-            let known = ends.entry(partition).or_insert(end);
-            *known = end.max(*known);
-        }
-        if replay.is_done() {
-            match replay.finish(&*self.fs) {
-                Ok(()) => *unreplayed = None,
-                // The next checkpoint tries again, and the next start replays it again.
-                Err(error) => {
-                    let error = self.failure.report_error(error);
-                    tracing::warn!(path = %self.path.display(), %error, "cannot empty the journal");
-                }
-            }
-        } else if only.is_none()
-            && replay.needs_ring()
-            && let Err(error) = replay.leave_ring(&*self.fs)
-        {
-            tracing::error!(path = %self.path.display(), %error, "cannot move entries that could not be replayed out of the journal: the other logs are flushed instead, which is slower");
-        }
-        outcome
     }
 
     /// Free the journal after its logs were flushed, and retry what could not be replayed.
