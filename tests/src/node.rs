@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
+use ottla_broker::clock::{Clock, SystemClock};
 use ottla_storage::platform::PORTABLE_VARIABLE;
 use tempfile::TempDir;
 
@@ -15,14 +16,22 @@ use crate::port::Port;
 
 /// How often a condition is tried, with a pause of 50 ms.
 const ATTEMPTS: u32 = 2400;
+/// No attempt follows one that began after this time, because slow ones could take hours. It is five times all pauses, so
+/// that a busy machine does not reach it.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// Wait until `attempt` succeeds; otherwise fail with its last error.
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let mut last = String::new();
+    let deadline = SystemClock.monotonic() + TIME_LIMIT;
     for _ in 0..ATTEMPTS {
+        let is_last = SystemClock.monotonic() > deadline;
         match attempt() {
             Ok(value) => return value,
             Err(error) => last = error,
+        }
+        if is_last {
+            break;
         }
         sleep(Duration::from_millis(50));
     }
