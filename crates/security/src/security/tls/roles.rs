@@ -2,7 +2,8 @@
 //! that the CAs of the system are read if there is no truststore.
 //!
 //! A node cannot know all that its peers demand. So each check refuses new stores only if those in use pass it. Stores
-//! that are already broken, or that a check does not apply to, can always be replaced.
+//! that are already broken, or that a check does not apply to, can always be replaced. A certificate that has only expired
+//! still shows what the peers demand of its successor.
 
 use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::ServerName;
@@ -141,10 +142,17 @@ impl Change<'_> {
         if has_same_keys && !self.roles.is_client && !self.roles.asks_clients {
             return Ok(());
         }
-        if self.trusts(self.old, self.old).is_err() {
+        // The truststore says little about clients, and for them any certificate is better than an expired one.
+        let before = if self.roles.is_client {
+            self.last_valid()
+        } else {
+            self.now
+        };
+        if trusts_at(self.old, self.old, before).is_err() {
             return self.check_intermediates();
         }
-        self.trusts(self.new, self.new).map_err(|reason| {
+        let time = if has_same_keys { before } else { self.now };
+        trusts_at(self.new, self.new, time).map_err(|reason| {
             if has_same_keys {
                 format!(
                     "the new truststore does not accept this node's own certificate, which {reason}"
@@ -156,7 +164,7 @@ impl Change<'_> {
     }
 
     /// Checks that a node with the new stores and one with the old ones accept each other, as the handshakes in Kafka's
-    /// `SslFactory.SslEngineValidator` do.
+    /// `SslFactory.SslEngineValidator` do. Nobody accepts an expired certificate, so then there is nothing to keep.
     pub(super) fn check_against_old(&self) -> Result<(), String> {
         if self.trusts(self.old, self.old).is_err() {
             return Ok(());
@@ -200,9 +208,7 @@ impl Change<'_> {
         } else {
             return Ok(());
         };
-        Err(format!(
-            "{doubt}; restart this controller when all brokers have taken the previous step"
-        ))
+        Err(doubt.to_owned())
     }
 
     /// Whether the certificate in use gives this node a principal that the others deny, so that its subject has to change.
@@ -233,7 +239,7 @@ impl Change<'_> {
     fn check_intermediates(&self) -> Result<(), String> {
         for new in self.new.shown() {
             let [own] = new.parsed else { continue };
-            let issuers = self.valid_old().filter_map(|old| old.parsed.get(1));
+            let issuers = self.old.shown().filter_map(|old| old.parsed.get(1));
             let mut intermediates = issuers.filter(|it| it.subject_der != it.issuer_der);
             if let Some(lost) = intermediates.find(|it| it.subject_der == own.issuer_der)
                 && self.trusts(self.new, self.new).is_err()
@@ -247,14 +253,16 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn valid_old(&self) -> impl Iterator<Item = Shown<'_>> {
-        let old = self.old.shown();
-        old.filter(|it| it.parsed[0].is_valid_at(self.now))
+    /// Now, or the time at which the last chain in use has expired.
+    fn last_valid(&self) -> Timestamp {
+        let end = |shown: Shown<'_>| shown.parsed.iter().map(|it| it.not_after).min();
+        let last = self.old.shown().filter_map(end).max();
+        last.map_or(self.now, |last| last.min(self.now))
     }
 
-    /// If a valid certificate in use passes `check`, one of the new ones has to.
+    /// If a certificate in use passes `check`, one of the new ones has to.
     fn keep(&self, check: impl Fn(&Stores, Shown<'_>) -> Result<(), String>) -> Result<(), String> {
-        if !self.valid_old().any(|shown| check(self.old, shown).is_ok()) {
+        if !self.old.shown().any(|shown| check(self.old, shown).is_ok()) {
             return Ok(());
         }
         let results = self.new.shown().map(|shown| check(self.new, shown));
@@ -262,14 +270,18 @@ impl Change<'_> {
         best.unwrap_or_else(|| Err("there is no certificate any more".to_owned()))
     }
 
-    /// Whether one of the certificates of `peer` leads to the truststore of `judge`.
     fn trusts(&self, judge: &Stores, peer: &Stores) -> Result<(), String> {
-        let trust = judge.trust_manager();
-        let trust = trust.ok_or("is not trusted, because no certificate is")?;
-        let results = peer.shown().map(|it| check_path(&trust, it, self.now));
-        let best = results.min_by_key(Result::is_err);
-        best.unwrap_or_else(|| Err("is missing".to_owned()))
+        trusts_at(judge, peer, self.now)
     }
+}
+
+/// Whether one of the certificates of `peer` leads to the truststore of `judge`.
+fn trusts_at(judge: &Stores, peer: &Stores, time: Timestamp) -> Result<(), String> {
+    let trust = judge.trust_manager();
+    let trust = trust.ok_or("is not trusted, because no certificate is")?;
+    let results = peer.shown().map(|it| check_path(&trust, it, time));
+    let best = results.min_by_key(Result::is_err);
+    best.unwrap_or_else(|| Err("is missing".to_owned()))
 }
 
 /// A chain that is not valid yet is judged at the time when it will be used. Its usage is checked elsewhere.

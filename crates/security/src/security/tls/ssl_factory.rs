@@ -18,6 +18,10 @@ use crate::config::{BrokerConfig, SslConfig};
 use crate::security::Principal;
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
+/// The advice for an [`Objection`] that awaits a restart.
+const RESTART: &str = "The previous ones stay in use. Restart this controller when all other nodes have taken the previous \
+    step of the change of the CA.";
+
 /// The nodes that this one reaches through a listener.
 pub trait OtherNodes: Send + Sync {
     /// Connects to them with `new`, and returns whether any has accepted it. With `is_server`, they also judge its
@@ -52,7 +56,24 @@ pub(super) struct Failure {
     listener: String,
     /// Their files, or the keys with their text.
     places: Vec<String>,
+    objection: Objection,
+}
+
+/// What speaks against new stores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Objection {
     reason: String,
+    /// They may be right, but only the operator can tell, and says so with a restart.
+    awaits_restart: bool,
+}
+
+impl From<String> for Objection {
+    fn from(reason: String) -> Self {
+        Self {
+            reason,
+            awaits_restart: false,
+        }
+    }
 }
 
 /// Why stores were read.
@@ -131,10 +152,10 @@ impl SslFactory {
             return;
         };
         let taken = self.take_what_works(&waiting, check, refused);
-        let failure = taken.err().map(|reason| Failure {
+        let failure = taken.err().map(|objection| Failure {
             listener: self.roles.listener.clone(),
             places: self.changed_places(&waiting.stores),
-            reason,
+            objection,
         });
         let failure = waiting.unreadable.clone().or(failure);
         self.log(failure.as_ref());
@@ -163,7 +184,7 @@ impl SslFactory {
         let failure = |place: String, reason: String| Failure {
             listener: self.roles.listener.clone(),
             places: vec![place],
-            reason,
+            objection: reason.into(),
         };
         match stores::read_trusted(settings, !self.clients.is_empty()) {
             Ok(trusted) => stores.trusted = trusted,
@@ -187,13 +208,13 @@ impl SslFactory {
         waiting: &Waiting,
         check: &Check<'_>,
         refused: &[Failure],
-    ) -> Result<(), String> {
+    ) -> Result<(), Objection> {
         let new = &waiting.stores;
-        let Err(reason) = self.take(new, waiting.occasion, check, refused) else {
+        let Err(objection) = self.take(new, waiting.occasion, check, refused) else {
             return Ok(());
         };
         if self.changed_places(new).len() < 2 {
-            return Err(reason);
+            return Err(objection);
         }
         let only_trust = Stores {
             trusted: new.trusted.clone(),
@@ -208,7 +229,7 @@ impl SslFactory {
                 return self.take(new, waiting.occasion, check, refused);
             }
         }
-        Err(reason)
+        Err(objection)
     }
 
     /// Tries `new` in all roles, and uses it in all of them or in none.
@@ -218,7 +239,7 @@ impl SslFactory {
         occasion: Occasion,
         check: &Check<'_>,
         refused: &[Failure],
-    ) -> Result<(), String> {
+    ) -> Result<(), Objection> {
         let changed = self.changed_places(new);
         if changed.is_empty() {
             return Ok(());
@@ -233,13 +254,15 @@ impl SslFactory {
         let client = client.map(Arc::new);
         self.try_out(new, client.as_ref(), occasion, check.now)?;
         let is_shared = |it: &&Failure| it.places.iter().any(|place| changed.contains(place));
+        // Clients gain nothing if an expired certificate stays.
         if let Some(other) = refused.iter().find(is_shared)
             && occasion == Occasion::Files
+            && !self.in_use.has_expired(check.now)
         {
-            return Err(format!(
-                "it waits until listener {} can use it",
-                other.listener
-            ));
+            return Err(Objection {
+                reason: format!("it waits until listener {} can use it", other.listener),
+                ..other.objection
+            });
         }
         if let Some((server, engine)) = self.server.as_ref().zip(engine) {
             server.replace(engine);
@@ -257,7 +280,7 @@ impl SslFactory {
         client: Option<&Arc<ClientTls>>,
         occasion: Occasion,
         now: Timestamp,
-    ) -> Result<(), String> {
+    ) -> Result<(), Objection> {
         let settings = &self.source.config;
         let roles = &self.roles;
         let old = &self.in_use;
@@ -285,7 +308,12 @@ impl SslFactory {
             return Ok(());
         }
         if occasion == Occasion::Files && others.is_some_and(|all| all.has_unasked_callers()) {
-            change.check_same_authorities()?;
+            change
+                .check_same_authorities()
+                .map_err(|reason| Objection {
+                    reason,
+                    awaits_restart: true,
+                })?;
         }
         let is_accepted = match others.zip(client) {
             Some((others, client)) => others.try_out(Arc::clone(client), roles.is_server)?,
@@ -294,7 +322,7 @@ impl SslFactory {
         if is_accepted {
             return Ok(());
         }
-        change.check_against_old()
+        Ok(change.check_against_old()?)
     }
 
     fn changed_places(&self, new: &Stores) -> Vec<String> {
@@ -314,7 +342,8 @@ impl SslFactory {
                 ottla_runtime::info!(%listener, subject, valid, "read the certificates again");
             }
             Some(failure) if Some(failure) != self.failure.as_ref() => {
-                ottla_runtime::warn!(%listener, "cannot use the new certificates, the previous ones stay in use: {}", failure.detail());
+                let advice = failure.objection.awaits_restart.then_some(RESTART);
+                ottla_runtime::warn!(%listener, advice, "cannot use the new certificates, the previous ones stay in use: {}", failure.detail());
             }
             Some(_) => {}
         }
@@ -333,17 +362,23 @@ fn places(settings: &SslConfig) -> [String; 2] {
 impl Failure {
     fn detail(&self) -> String {
         let places = self.places.join(" and ");
-        if self.reason.contains(&places) {
-            return self.reason.clone();
+        let reason = &self.objection.reason;
+        if reason.contains(&places) {
+            return reason.clone();
         }
-        format!("{places}: {}", self.reason)
+        format!("{places}: {reason}")
     }
 
     pub(super) fn problem(&self) -> Problem {
         let listener = &self.listener;
         let text = format!("listener {listener} cannot use its new certificates");
         let subject = Subject::Listener(listener.clone());
-        Problem::new(Kind::CertificateNotRenewed, subject, text).with_detail(self.detail())
+        let problem =
+            Problem::new(Kind::CertificateNotRenewed, subject, text).with_detail(self.detail());
+        if self.objection.awaits_restart {
+            return problem.with_advice(RESTART);
+        }
+        problem
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::CertificateDer;
 
 use super::certificate::Certificate;
@@ -50,6 +51,12 @@ impl Stores {
             encoded: &one.certified.cert,
             parsed: &one.chain,
         })
+    }
+
+    /// Whether it has certificates, and all of them have expired.
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
+        let ends = self.shown().map(|one| one.parsed[0].not_after);
+        ends.max().is_some_and(|end| end < now)
     }
 
     pub(super) fn chains(&self) -> Chains {

@@ -120,12 +120,17 @@ impl Node {
 
     /// The details of the warning about `listener`; empty if there is none.
     fn warning(&self, listener: &str) -> String {
+        self.problem(listener)
+            .map(|it| it.detail)
+            .unwrap_or_default()
+    }
+
+    fn problem(&self, listener: &str) -> Option<Problem> {
         let mut found = Problems::new(Purpose::Report, NOW, Duration::ZERO);
         self.contexts.find_problems(&mut found);
         let subject = Subject::Listener(listener.to_owned());
         let mut all = found.into_list().into_iter();
-        let found = all.find(|it| it.kind == Kind::CertificateNotRenewed && it.subject == subject);
-        found.map(|it| it.detail).unwrap_or_default()
+        all.find(|it| it.kind == Kind::CertificateNotRenewed && it.subject == subject)
     }
 }
 
@@ -228,17 +233,65 @@ fn a_certificate_only_for_servers_does_where_no_node_asks_for_it() {
 }
 
 #[test]
-fn time_lets_an_early_certificate_in_and_any_other_replace_an_expired_one() {
-    let [ca, other] = [ca("ca"), ca("other")];
+fn time_lets_an_early_certificate_in() {
+    let ca = ca("ca");
     let old = issued(&ca, |it| it.not_after = date_time_ymd(2030, 1, 1));
     let early = issued(&ca, |it| it.not_before = date_time_ymd(2030, 1, 1));
-    for new in [early, server(&other)] {
-        let node = Node::new(&old.pem(), &ca, &[]);
-        node.replace(KEYS, &new.pem());
-        assert_eq!(node.shows(&old), [true; 3]);
-        node.clock.advance(Duration::from_secs(4 * 365 * 86_400));
-        node.check();
+    let node = Node::new(&old.pem(), &ca, &[]);
+    node.replace(KEYS, &early.pem());
+    assert_eq!(node.shows(&old), [true; 3]);
+    node.clock.advance(Duration::from_secs(4 * 365 * 86_400));
+    node.check();
+    assert_eq!(node.shows(&early), [true; 3]);
+}
+
+/// A node whose certificate of `ca` has expired, and that no other node answers.
+fn expired_node(ca: &Made) -> Node {
+    let old = issued(ca, |it| it.not_after = date_time_ymd(2021, 1, 1));
+    Node::new(&old.pem(), ca, &[])
+}
+
+#[test]
+fn between_nodes_only_what_can_work_replaces_an_expired_certificate() {
+    let [ca, other] = [ca("ca"), ca("other")];
+    let for_servers = issued(&ca, |it| it.extended_key_usages = vec![ServerAuth]);
+    for (bad, reason) in [
+        (for_servers, "needs clientAuth"),
+        (server(&other), "is not signed by"),
+    ] {
+        let node = expired_node(&ca);
+        node.replace(KEYS, &bad.pem());
+        assert_eq!(node.shows(&bad), [false, false, true], "{reason}");
+        let warning = node.warning("INNER");
+        assert!(
+            warning.contains(KEYS) && warning.contains(reason),
+            "{warning}"
+        );
+        let good = server(&ca);
+        node.replace(KEYS, &good.pem());
+        assert_eq!(node.shows(&good), [true; 3], "{reason}");
+    }
+}
+
+#[test]
+fn a_node_with_an_expired_certificate_moves_to_another_ca_in_any_order() {
+    let [ca, other] = [ca("ca"), ca("other")];
+    let new = server(&other);
+    let keys = (KEYS, new.pem());
+    let alone = (TRUSTED, other.certificate.pem());
+    let both = (TRUSTED, ca.certificate.pem() + &other.certificate.pem());
+    for steps in [
+        [&keys, &alone],
+        [&alone, &keys],
+        [&keys, &both],
+        [&both, &keys],
+    ] {
+        let node = expired_node(&ca);
+        for (file, text) in steps {
+            node.replace(file, text);
+        }
         assert_eq!(node.shows(&new), [true; 3]);
+        assert_eq!(node.warning("INNER") + &node.warning("APPS"), "");
     }
 }
 
@@ -319,6 +372,9 @@ fn a_node_that_cannot_ask_all_its_callers_stays_with_its_authority() {
     assert_eq!(node.trusted(), 2);
     node.replace(KEYS, &server(&new).pem());
     assert!(node.warning("INNER").contains("of another CA"));
+    for listener in ["INNER", "APPS"] {
+        assert_eq!(node.problem(listener).unwrap().advice, RESTART);
+    }
     node.replace(KEYS, &renewed.pem());
     node.replace(TRUSTED, &old.certificate.pem());
     assert!(node.warning("INNER").contains("lacks a CA"));
