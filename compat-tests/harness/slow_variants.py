@@ -12,7 +12,7 @@ CASES = {
     "log-dirs": ("apache-kafka-after-a-kill",),
     "share-groups": ("performance-tool", "dead-letters"),
     "streams": ("word-count",),
-    "streams-groups": ("join", "change-of-protocol", "kafka-streams-groups"),
+    "streams-groups": ("join", "change-of-protocol", "warm-up", "kafka-streams-groups"),
 }
 
 

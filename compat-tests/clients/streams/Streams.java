@@ -42,7 +42,7 @@ public class Streams {
         settings.put(StreamsConfig.DEFAULT_KEY_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
-        settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
+        settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, System.getenv().getOrDefault("STREAMS_THREADS", "2"));
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 50);
         String protocol = System.getenv().getOrDefault("STREAMS_PROTOCOL", "classic");
         if (protocol.equals("classic")) {

@@ -231,9 +231,9 @@ def complete(broker, topic, model):
     return len(read(broker, topic)) >= model.expected_count()
 
 
-def prepare(context, library, model, protocol, name):
+def prepare(context, library, model, protocol, name, more=None):
     """A broker with the topics, and the application, which is not started."""
-    broker = context.own_broker(GROUPS if protocol == "streams" else {"group.min.session.timeout.ms": "1000"})
+    broker = context.own_broker({**GROUPS, **(more or {})} if protocol == "streams" else {"group.min.session.timeout.ms": "1000"})
     prefix = context.topic(name)
     with wire.Connection(broker.bootstrap) as connection:
         for topic in [*model.inputs, "output"]:
@@ -301,6 +301,54 @@ def change_protocol(context, library, model):
         context.note(application.tail())
 
 
+def stateful_tasks(broker, prefix):
+    """For each process of the word count, the partitions of its active and of its warm-up tasks with state."""
+    with wire.Connection(broker.bootstrap) as connection:
+        found, = connection.call(schema.STREAMS_GROUP_DESCRIBE, 0, {
+            "group_ids": [f"{prefix}-application"], "include_authorized_operations": False})["groups"]
+    processes = collections.defaultdict(lambda: ([], []))
+    for member in found["members"]:
+        for role, partitions in zip(("active_tasks", "warmup_tasks"), processes[member["process_id"]], strict=True):
+            partitions += [at for tasks in member["assignment"][role] if tasks["subtopology_id"] == "1" for at in tasks["partitions"]]
+    return processes
+
+
+def warm_up(context, library, model):
+    """A second instance copies the state of a task while the first still runs it, and takes it over once it has caught up."""
+    # Only a report that the task has caught up can end the warm-up in time: the broker's patience is two of these intervals.
+    broker, prefix, application = prepare(context, library, model, "streams", "warmed", {
+        "group.streams.num.standby.replicas": "0", "group.streams.num.warmup.replicas": "1",
+        "group.streams.acceptable.recovery.lag": "10", "group.streams.task.offset.interval.ms": "3600000",
+        "group.streams.session.timeout.ms": "30000", "offsets.topic.compression.codec": "4"})
+    # With more threads, the assignor might move only tasks without state.
+    application.environment["STREAMS_THREADS"] = "1"
+    rng = random.Random(3)
+    try:
+        application.start(0)
+        feed(broker, prefix, model, rng)
+        until(lambda: complete(broker, f"{prefix}-output", model), application, "the output of the first instance")
+        first, = stateful_tasks(broker, prefix)
+        application.start(1)
+        warmed = set()
+
+        def has_moved():
+            time.sleep(0.05)
+            processes = stateful_tasks(broker, prefix)
+            kept, _ = processes.pop(first)
+            active, warming = next(iter(processes.values()), ([], []))
+            warmed.update(set(warming) & set(kept))
+            return bool(active)
+
+        until(has_moved, application, "the second instance to run a task with state")
+        assert len(warmed) == 1, f"tasks that were warmed up while the first instance ran them: {warmed}"
+        feed(broker, prefix, model, rng)
+        until(lambda: complete(broker, f"{prefix}-output", model), application, "the output of both instances")
+        application.stop()
+        model.check(read(broker, f"{prefix}-output"))
+    finally:
+        context.note(application.tail())
+
+
 def rows(text):
     """The words of each line."""
     return [line.split() for line in text.splitlines()]
@@ -349,6 +397,7 @@ def suite(name, version, library, quick, protocol="classic"):
         found.cases.append((model.name, lambda context, model=model: survive(context, library, model(), protocol)))
     if protocol == "streams":
         found.cases.append(("change-of-protocol", lambda context: change_protocol(context, library, WordCount())))
+        found.cases.append(("warm-up", lambda context: warm_up(context, library, WordCount())))
         found.cases.append(("kafka-streams-groups", lambda context: inspect(context, library, WordCount())))
     return found
 

@@ -60,18 +60,36 @@ config_keys! {
     without_field {
         /// Interval in which members of a streams group report the offsets of their tasks, in ms.
         Int "streams.task.offset.interval.ms" = 60000, ClusterWide, AtLeast(1), Applied, from [same("group.streams.task.offset.interval.ms")];
-        /// Lag up to which members of a streams group count a task as caught up. The broker tells it to them.
+        /// Lag up to which a warm-up task counts as caught up, in offsets.
         Long "streams.acceptable.recovery.lag" = 10000, ClusterWide, AtLeast(0), Applied, from [same("group.streams.acceptable.recovery.lag")];
+        /// Maximum number of warm-up tasks in a streams group. With 0, a task moves at once, and its new owner restores the
+        /// state before it processes records.
+        Int "streams.num.warmup.replicas" = 0, ClusterWide, AtLeast(0), Applied, from [same("group.streams.num.warmup.replicas")];
+        /// Whether another thread computes the assignments of a consumer group.
+        Boolean "consumer.assignor.offload.enable" = true, ClusterWide, Any, NoEffect;
+        /// Whether another thread computes the assignments of a share group.
+        Boolean "share.assignor.offload.enable" = true, ClusterWide, Any, NoEffect;
+        /// Whether another thread computes the assignments of a streams group.
+        Boolean "streams.assignor.offload.enable" = true, ClusterWide, Any, NoEffect;
     }
 }
 
 /// The keys that Apache Kafka calls internal. They are described only for a group that sets them.
 #[doc(hidden)]
-pub const INTERNAL_KEYS: [&str; 2] = [TASK_OFFSET_INTERVAL, ACCEPTABLE_RECOVERY_LAG];
+pub const INTERNAL_KEYS: [&str; 6] = [
+    TASK_OFFSET_INTERVAL,
+    ACCEPTABLE_RECOVERY_LAG,
+    NUM_WARMUP_REPLICAS,
+    "consumer.assignor.offload.enable",
+    "share.assignor.offload.enable",
+    "streams.assignor.offload.enable",
+];
 #[doc(hidden)]
 pub const TASK_OFFSET_INTERVAL: &str = "streams.task.offset.interval.ms";
 #[doc(hidden)]
 pub const ACCEPTABLE_RECOVERY_LAG: &str = "streams.acceptable.recovery.lag";
+#[doc(hidden)]
+pub const NUM_WARMUP_REPLICAS: &str = "streams.num.warmup.replicas";
 
 /// All keys, ordered by name.
 pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
@@ -82,7 +100,7 @@ pub static GROUP_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
 
 /// Limits for group configs, in the order in which Kafka validates them: the group config, and the broker configs with
 /// its minimum and maximum.
-const LIMITS: [(&str, Option<&str>, Option<&str>); 14] = [
+const LIMITS: [(&str, Option<&str>, Option<&str>); 15] = [
     (
         "consumer.heartbeat.interval.ms",
         Some("group.consumer.min.heartbeat.interval.ms"),
@@ -152,6 +170,11 @@ const LIMITS: [(&str, Option<&str>, Option<&str>); 14] = [
         TASK_OFFSET_INTERVAL,
         Some("group.streams.min.task.offset.interval.ms"),
         None,
+    ),
+    (
+        NUM_WARMUP_REPLICAS,
+        None,
+        Some("group.streams.max.warmup.replicas"),
     ),
 ];
 
@@ -244,6 +267,11 @@ fn check_streams_lists(overrides: &BTreeMap<String, String>) -> Result<(), Strin
             let message = "streams.rack.aware.assignment.tags must not contain duplicate tag keys.";
             return Err(message.to_owned());
         }
+        if seen.len() > 1 && seen.contains("") {
+            let message =
+                "Configuration 'streams.rack.aware.assignment.tags' values must not be empty.";
+            return Err(message.to_owned());
+        }
     }
     match overrides
         .get("streams.assignor.name")
@@ -319,6 +347,7 @@ mod tests {
             ("streams.rack.aware.assignment.tags", "zone, rack", true),
             ("streams.rack.aware.assignment.tags", "", true),
             ("streams.rack.aware.assignment.tags", "zone, zone", false),
+            ("streams.rack.aware.assignment.tags", "zone,,rack", false),
             ("streams.assignor.name", "sticky", true),
             ("streams.assignor.name", "other", false),
         ] {
@@ -360,7 +389,7 @@ mod tests {
 
     #[test]
     fn invalid_group_configs_are_rejected() {
-        let table: [(&[(&str, &str)], &str); 12] = [
+        let table: [(&[(&str, &str)], &str); 15] = [
             (&[("errors.deadletterqueue.topic.name", "dlq.t")], ""),
             (
                 &[("errors.deadletterqueue.topic.name", "__t")],
@@ -395,6 +424,12 @@ mod tests {
                 &[("streams.num.standby.replicas", "3")],
                 "streams.num.standby.replicas must be less than or equal to 2",
             ),
+            (
+                &[(NUM_WARMUP_REPLICAS, "21")],
+                "streams.num.warmup.replicas must be less than or equal to 20",
+            ),
+            (&[(NUM_WARMUP_REPLICAS, "20")], ""),
+            (&[("consumer.assignor.offload.enable", "false")], ""),
             (&[("consumer.session.timeout.ms", "60000")], ""),
             (&[("consumer.heartbeat.interval.ms", "15000")], ""),
         ];

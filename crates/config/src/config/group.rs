@@ -80,8 +80,8 @@ config_keys! {
         Int "group.streams.num.standby.replicas" = 0, ReadOnly, AtLeast(0), Applied;
         /// Maximum number of standby replicas that a streams group can be configured with.
         Int "group.streams.max.standby.replicas" = 2, ReadOnly, AtLeast(0), Applied;
-        /// Compression codec id for batches in __consumer_offsets.
-        Int "offsets.topic.compression.codec" = 0, ReadOnly, Any, NoEffect;
+        /// Compression of the batches in __consumer_offsets: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
+        Int "offsets.topic.compression.codec" = 0, ReadOnly, Any, Applied;
         /// Batch size for loading offsets, in bytes.
         Int "offsets.load.buffer.size" = 5242880, ReadOnly, AtLeast(1), NoEffect;
         /// Minimum time between two assignments in a consumer group, in ms.
@@ -106,8 +106,13 @@ config_keys! {
         Int "group.streams.task.offset.interval.ms" = 60000, ReadOnly, AtLeast(1), Applied;
         /// Minimum interval of those reports that a streams group can be configured with, in ms.
         Int "group.streams.min.task.offset.interval.ms" = 15000, ReadOnly, AtLeast(1), Applied;
-        /// Default lag up to which members of a streams group count a task as caught up. The broker tells it to them.
+        /// Default lag up to which a warm-up task of a streams group counts as caught up, in offsets.
         Long "group.streams.acceptable.recovery.lag" = 10000, ReadOnly, AtLeast(0), Applied;
+        /// Default for the maximum number of warm-up tasks in a streams group. Apache Kafka 4.4 has the default 2, but never
+        /// assigns a warm-up task.
+        Int "group.streams.num.warmup.replicas" = 0, ReadOnly, AtLeast(0), Applied;
+        /// Maximum number of warm-up tasks that a streams group can be configured with.
+        Int "group.streams.max.warmup.replicas" = 20, ReadOnly, AtLeast(0), Applied;
         /// Task assignors for streams groups.
         List "group.streams.assignors" = "sticky", ReadOnly, EachOf(&["sticky"]), NoEffect;
         /// Client tags that all members of a streams group should have. The broker reports members that lack them. The

@@ -77,8 +77,8 @@ config_keys! {
         Int "share.coordinator.cached.buffer.max.bytes" = 1048588, ClusterWide, AtLeast(524_288), NoEffect;
         /// Batch size for loading share group state, in bytes.
         Int "share.coordinator.load.buffer.size" = 5242880, ReadOnly, AtLeast(1), NoEffect;
-        /// Compression codec id for batches in __share_group_state.
-        Int "share.coordinator.state.topic.compression.codec" = 0, ReadOnly, Any, NoEffect;
+        /// Compression of the batches in __share_group_state: 0 is none, 1 gzip, 2 snappy, 3 lz4 and 4 zstd.
+        Int "share.coordinator.state.topic.compression.codec" = 0, ReadOnly, Any, Applied;
         /// Number of threads of the share coordinator. In Ottla, each partition of the coordinator is an asynchronous
         /// task and needs no thread of its own.
         Int "share.coordinator.threads" = 1, ReadOnly, AtLeast(1), NoEffect;

@@ -1,11 +1,13 @@
-//! Creates a coordinator's topic when it is first needed (`AutoTopicCreationManager`).
+//! Creates a coordinator's topic when it is first needed (`AutoTopicCreationManager`), and chooses its compression.
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::ids::Timestamp;
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::CreateTopicsRequest;
 use ottla_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use crate::config::BrokerConfig;
 use crate::metadata::service::MetadataService;
 use crate::telemetry::log::Repeats;
 
@@ -17,6 +19,18 @@ pub fn config(name: &'static str, value: impl ToString) -> CreatableTopicConfig 
     CreatableTopicConfig::default()
         .with_name(StrBytes::from_static_str(name))
         .with_value(Some(StrBytes::from_string(value.to_string())))
+}
+
+/// The codec whose id is the value of `key`. Apache Kafka does not start with an unknown id; earlier releases of Ottla did.
+pub(crate) fn codec(config: &BrokerConfig, key: &str) -> Codec {
+    let id = config.get(key).unwrap_or_default();
+    let compression = id.parse().ok().and_then(Compression::from_id);
+    if compression.is_none() {
+        ottla_runtime::warn!(
+            "{key}={id} names no codec, so the batches are not compressed: use 0 to 4"
+        );
+    }
+    compression.unwrap_or_default().into()
 }
 
 /// Create the topic. A single node gives it one replica; in a cluster there must be enough brokers for it first. If two clients trigger the creation at once, the second gets

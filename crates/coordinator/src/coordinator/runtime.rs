@@ -25,6 +25,7 @@ use arc_swap::ArcSwapOption;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use ottla_protocol::ResponseError;
+use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::{LeaderEpoch, PartitionIndex};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -105,6 +106,7 @@ pub struct CoordinatorRuntime<S: Shard> {
     shards: Vec<ArcSwapOption<ShardHandle<S>>>,
     new_shard: Arc<dyn Fn() -> S + Send + Sync>,
     context: Arc<ShardContext<S>>,
+    codec: Codec,
     load_permits: Arc<Semaphore>,
     shutdown: Shutdown,
     runtime: tokio::runtime::Handle,
@@ -164,10 +166,17 @@ impl<S: Shard> CoordinatorRuntime<S> {
             shards: (0..partitions).map(|_| ArcSwapOption::empty()).collect(),
             new_shard: Arc::new(new_shard),
             context: Arc::new(context),
+            codec: Codec::None,
             load_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_LOADS)),
             shutdown,
             runtime,
         }
+    }
+
+    /// The same runtime, whose shards compress their batches.
+    pub(crate) fn with_codec(mut self, codec: Codec) -> Self {
+        self.codec = codec;
+        self
     }
 
     /// Start the shards whose partitions this broker leads in `topic`, and stop the others. Calls must not overlap.
@@ -203,13 +212,14 @@ impl<S: Shard> CoordinatorRuntime<S> {
             status.fail("its partition is offline");
         }
         let opened = topic.opened(index);
+        let codec = self.codec;
         let (new_shard, context) = (Arc::clone(&self.new_shard), Arc::clone(&self.context));
         let (load_permits, task_status) = (Arc::clone(&self.load_permits), Arc::clone(&status));
         let work = async move {
             let partition = opened.await;
             let new_task = || {
                 let (partition, context) = (Arc::clone(&partition), Arc::clone(&context));
-                ShardTask::new(new_shard(), partition, epoch, context)
+                ShardTask::new(new_shard(), partition, epoch, context, codec)
             };
             serve(new_task, calls, &load_permits, &task_status).await;
         };

@@ -39,6 +39,11 @@ pub trait DynamicConfigs: fmt::Debug + Send + Sync {
     fn share(&self, group: &str) -> ShareTimings;
     /// The settings of a streams group.
     fn streams(&self, group: &str) -> StreamsSettings;
+    /// The maximum number of warm-up tasks in a streams group.
+    #[doc(hidden)]
+    fn num_warmup_replicas(&self, _group: &str) -> usize {
+        0
+    }
     /// The maximum size of a batch of `__consumer_offsets`, bytes.
     fn max_batch_bytes(&self) -> usize {
         1_048_588

@@ -30,6 +30,7 @@ use crate::config::{
     BrokerConfig, DynamicGroupConfig, GroupSettings, ShareSettings, dynamic, dynamic_group,
 };
 use crate::coordinator::group::{self, GroupShard, partition_for};
+use crate::coordinator::internal_topic;
 use crate::coordinator::runtime::{
     Answer, CoordinatorRuntime, CurrentRuntime, Preparation, ShardContext,
 };
@@ -342,7 +343,8 @@ impl GroupCoordinator {
         };
         let (shutdown, runtime) = (self.shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
-        CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime)
+        let codec = internal_topic::codec(&self.view.config, "offsets.topic.compression.codec");
+        CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime).with_codec(codec)
     }
 }
 
@@ -480,6 +482,14 @@ impl DynamicConfigs for ImageView {
             task_offset_interval_ms: interval_ms.unwrap_or(defaults.task_offset_interval_ms),
             acceptable_recovery_lag: lag.unwrap_or(defaults.acceptable_recovery_lag),
         }
+    }
+
+    fn num_warmup_replicas(&self, group: &str) -> usize {
+        let image = self.image.load();
+        let own = image.configs.group(group);
+        let name = dynamic_group::NUM_WARMUP_REPLICAS;
+        let replicas = dynamic_group::effective_number(name, own, &self.config);
+        replicas.and_then(|it| it.try_into().ok()).unwrap_or(0)
     }
 
     fn share(&self, group: &str) -> ShareTimings {

@@ -68,9 +68,13 @@ impl GroupShard {
                     if self.groups.get(id).is_none_or(Group::is_empty) {
                         return;
                     }
-                    batch.causes.push(
-                        "its topics, their partitions or its configs have changed".to_owned(),
-                    );
+                    let cause = match self.groups.get(id) {
+                        Some(Group::Streams(group)) if group.changes_only_epoch(record) => {
+                            "a warm-up task has ended"
+                        }
+                        _ => "its topics, their partitions or its configs have changed",
+                    };
+                    batch.causes.push(cause.to_owned());
                 }
                 let (id, now) = (id.into(), self.shard.now.monotonic);
                 for cause in batch.causes.drain(..) {

@@ -5,7 +5,7 @@
 //! and standby copies of their state. As in consumer groups, each change bumps the group epoch, for which a new target
 //! assignment is computed, and members are reconciled with it step by step.
 //!
-//! Warm-up tasks are part of the protocol and of the records, but Apache Kafka 4.4 does not assign any either.
+//! If the group is configured for it, a task with state moves only after a warm-up task has copied that state.
 
 mod assignor;
 mod current_assignment;
@@ -17,10 +17,12 @@ mod group;
 mod group_footprint;
 mod heartbeat;
 mod member;
+mod missed_tasks;
 mod reported_offsets;
 mod status;
 mod tasks;
 mod topology;
+mod warmup;
 
 pub(super) use group::StreamsGroup;
 pub(super) use heartbeat::{check, error_response};

@@ -26,4 +26,5 @@ mod static_members;
 mod streams;
 mod streams_client;
 mod streams_simulation;
+mod streams_warmup;
 mod transactional_offsets;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::{LeaderEpoch, Offset, Sequence};
 use ottla_protocol::record::EndTxnMarker;
 use ottla_protocol::record::builder::BatchBuilder;
@@ -25,6 +26,9 @@ use crate::partition::flushed_offset::CommitWait;
 use crate::partition::pending_commits::PendingCommits;
 use crate::partition::{NotAppended, Partition, Uncommitted};
 
+/// The most that a record adds to its key and value, in bytes.
+const RECORD_OVERHEAD: usize = 36;
+
 /// A shard with everything its task needs to run it.
 pub(super) struct ShardTask<S: Shard> {
     shard: S,
@@ -32,6 +36,8 @@ pub(super) struct ShardTask<S: Shard> {
     /// The leader epoch in which the shard was elected. It may only append while that leadership lasts.
     elected: LeaderEpoch,
     context: Arc<ShardContext<S>>,
+    /// The compression of its batches, except for transaction markers.
+    codec: Codec,
     /// Tasks that the shard has spawned.
     tasks: JoinSet<Option<S::Request>>,
     pending_replies: HashMap<u64, oneshot::Sender<Answer<S>>>,
@@ -55,12 +61,14 @@ impl<S: Shard> ShardTask<S> {
         partition: Arc<Partition>,
         elected: LeaderEpoch,
         context: Arc<ShardContext<S>>,
+        codec: Codec,
     ) -> Self {
         Self {
             shard,
             partition,
             elected,
             context,
+            codec,
             tasks: JoinSet::new(),
             pending_replies: HashMap::new(),
             next_reply: 0,
@@ -246,9 +254,16 @@ impl<S: Shard> ShardTask<S> {
         records: Vec<S::Record>,
     ) -> Result<(), AppendFailure> {
         let now = self.context.clock.now();
+        let mut content = 0;
         for record in &records {
             let encoded = record.encode().map_err(|_| AppendFailure::TooLarge)?;
             builder.append(now, Some(&encoded.key), encoded.value.as_deref());
+            content += RECORD_OVERHEAD + encoded.key.len();
+            content += encoded.value.as_ref().map_or(0, Vec::len);
+        }
+        // The next load would refuse to decompress more.
+        if content <= self.context.max_content {
+            builder = builder.codec(self.codec);
         }
         let batch = builder.build().map_err(|_| AppendFailure::Storage)?;
         let max_message_bytes = self

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_protocol::compression::Codec;
 use ottla_protocol::ids::LeaderEpoch;
 use tokio::sync::oneshot;
 
@@ -26,12 +27,28 @@ pub(crate) struct Groups(ShardTask<GroupShard>);
 impl Groups {
     /// Load the shard of a partition that this broker leads.
     pub(crate) fn load(partition: &Arc<Partition>) -> Self {
+        Self::load_with_codec(partition, Codec::None, usize::MAX)
+    }
+
+    /// The same, for a shard that compresses its batches.
+    pub(super) fn load_with_codec(
+        partition: &Arc<Partition>,
+        codec: Codec,
+        max_content: usize,
+    ) -> Self {
         let new_id = Box::new(uuid::Uuid::new_v4);
         let configs = Arc::new(NoConfigs);
         let mut shard = GroupShard::new(Arc::default(), configs, Arc::new(NoTopics), new_id);
-        loader::load(&mut shard, partition, usize::MAX).unwrap();
+        loader::load(&mut shard, partition, max_content).unwrap();
         let elected = partition.leader_epoch();
-        Self(new_task(shard, Arc::clone(partition), elected))
+        let context = context(max_content);
+        Self(ShardTask::new(
+            shard,
+            Arc::clone(partition),
+            elected,
+            context,
+            codec,
+        ))
     }
 
     pub(crate) fn ask(&mut self, request: GroupRequest) -> GroupResponse {
@@ -46,13 +63,16 @@ pub(super) fn new_task<S: Shard<Task = Infallible>>(
     partition: Arc<Partition>,
     elected: LeaderEpoch,
 ) -> ShardTask<S> {
-    let context = ShardContext {
+    ShardTask::new(shard, partition, elected, context(usize::MAX), Codec::None)
+}
+
+fn context<S: Shard<Task = Infallible>>(max_content: usize) -> Arc<ShardContext<S>> {
+    Arc::new(ShardContext {
         clock: Arc::new(SystemClock),
-        max_content: usize::MAX,
+        max_content,
         write_timeout: Duration::from_secs(5),
         run_task: Box::new(|_, work| match work {}),
-    };
-    ShardTask::new(shard, partition, elected, Arc::new(context))
+    })
 }
 
 #[derive(Debug)]

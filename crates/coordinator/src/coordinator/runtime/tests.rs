@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::path::Path;
 
+use ottla_protocol::compression::Compression;
 use ottla_protocol::ids::{
     LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition,
 };
@@ -26,6 +27,7 @@ use crate::coordinator::group::message::{GroupRequest, GroupResponse};
 use crate::coordinator::shard::{
     AppendFailure, Deadline, Effect, Now, RecordOrigin, ReplyTo, TransactionalProducer,
 };
+use crate::coordinator::{internal_topic, loader};
 use crate::partition::Partition;
 use crate::partition::disk_space::DiskSpace;
 use crate::partition::flusher::Flusher;
@@ -136,6 +138,33 @@ fn marker_of_the_last_transaction_does_not_end_the_offsets_of_this_one() {
     assert_eq!(late, Err(ResponseError::InvalidProducerEpoch));
     let offsets = partition.offsets();
     assert!(offsets.last_stable < offsets.high_watermark);
+}
+
+#[test]
+fn batches_have_the_configured_codec_if_they_can_be_loaded_again() {
+    const KEY: &str = "offsets.topic.compression.codec";
+    for (id, max_content, expected) in [
+        ("0", usize::MAX, Compression::None),
+        ("1", usize::MAX, Compression::Gzip),
+        ("2", usize::MAX, Compression::Snappy),
+        ("3", usize::MAX, Compression::Lz4),
+        ("4", usize::MAX, Compression::Zstd),
+        ("5", usize::MAX, Compression::None),
+        ("4", 10, Compression::None),
+    ] {
+        let config = BrokerConfig::with_overrides([(KEY, id)]).unwrap();
+        let codec = internal_topic::codec(&config, KEY);
+        let partition = partition();
+        let groups = &mut Groups::load_with_codec(&partition, codec, max_content);
+        assert_eq!(commit(groups, Some(guard(&partition))), 0);
+        let reader = partition.reader();
+        let start = partition.offsets().log_start;
+        let slice = reader.read(start, reader.log_end_offset(), 1 << 20, true);
+        let bytes = loader::read_range(&slice.unwrap().ranges[0]).unwrap();
+        let (header, _) = loader::batches(bytes).last().unwrap().unwrap();
+        assert_eq!(header.codec_id(), expected.id(), "{id}");
+        Groups::load_with_codec(&partition, codec, max_content);
+    }
 }
 
 /// Responds with the number of requests since it was loaded; request 13 makes it panic.

@@ -315,7 +315,9 @@ impl ShareCoordinator {
         let new_shard = move || ShareShard::new(config, Arc::clone(&known));
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
-        CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime)
+        let key = "share.coordinator.state.topic.compression.codec";
+        let codec = internal_topic::codec(&metadata.config, key);
+        CoordinatorRuntime::new(partitions, context, new_shard, shutdown, runtime).with_codec(codec)
     }
 
     /// Delete the records that are no longer needed. `pruned` has the offsets up to which that was done before.

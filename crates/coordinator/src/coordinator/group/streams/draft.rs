@@ -12,8 +12,9 @@ use super::footprint::TaskCounts;
 use super::group::Streams;
 use super::member::Member;
 use super::status::StatusCode;
-use super::tasks::{Tasks, without_epochs};
+use super::tasks::{self, Tasks, without_epochs};
 use super::topology::{ConfiguredTopology, sources};
+use super::warmup::Assignment;
 use crate::computation;
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::heartbeat_error::{HeartbeatError, reject};
@@ -122,8 +123,8 @@ impl Draft {
             if let Some(topology) = topology {
                 self.admit_assignment(shard, settings, topology)?;
             }
-            self.assign(settings, topology);
-            self.push(self.group.target_epoch_record(shard.now.wall.0));
+            let goal = self.assign(settings, topology);
+            self.approach(shard, settings, topology, goal);
             Ok(())
         })
     }
@@ -161,15 +162,24 @@ impl Draft {
             .admit(&group.id, group.footprint_with(counts))?)
     }
 
-    /// Store the new target assignment of each member for which it changed.
-    fn assign(&mut self, settings: &StreamsSettings, topology: Option<&ConfiguredTopology>) {
+    /// Run the assignor.
+    fn assign(
+        &self,
+        settings: &StreamsSettings,
+        topology: Option<&ConfiguredTopology>,
+    ) -> Assignment {
         let group = &self.group;
         let members = group.members.iter().map(|(id, member)| {
             let offsets = group.specific.volatile.offsets.get(id);
+            // A member that is warming up for a task is as good a candidate as one with a standby task (KAFKA-21001).
+            let mut standby = member.assigned.standby.clone();
+            for (subtopology, partition) in tasks::each(&member.assigned.warmup) {
+                tasks::insert(&mut standby, subtopology, partition);
+            }
             let member = AssignorMember {
                 process: member.process_id.clone(),
                 active: without_epochs(&member.assigned.active),
-                standby: member.assigned.standby.clone(),
+                standby,
                 offsets: offsets
                     .map(|offsets| offsets.current.clone())
                     .unwrap_or_default(),
@@ -180,11 +190,7 @@ impl Draft {
         let replicas = usize::try_from(settings.num_standby_replicas).unwrap_or(0);
         let none = BTreeMap::new();
         let subtopologies = topology.map_or(&none, |topology| &topology.subtopologies);
-        for (id, tasks) in assignor::assign(&members, subtopologies, replicas) {
-            if self.group.target.get(&id) != Some(&tasks) {
-                self.push(self.group.target_record(&id, &tasks));
-            }
-        }
+        assignor::assign(&members, subtopologies, replicas)
     }
 
     /// Move the member one step towards its target assignment. While the first assignment is delayed, it has no tasks.

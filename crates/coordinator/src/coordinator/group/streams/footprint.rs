@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::member::Member;
+use super::warmup::Assignment;
 use crate::coordinator::group::footprint::{self, bytes, texts};
 use crate::coordinator::group::records::{StreamsGroupTopologyValue, Subtopology};
 
@@ -19,6 +20,13 @@ pub(super) type TaskCounts<'a> = BTreeMap<&'a str, usize>;
 /// Changelog offsets for tasks of these subtopologies.
 pub(super) fn task_offsets<'a>(subtopologies: impl Iterator<Item = &'a str>) -> usize {
     subtopologies.map(|id| TASK_OFFSET + 2 * id.len()).sum()
+}
+
+/// A copy of an assignment. For each member, this counts the first nodes of its three roles.
+pub(super) fn assignment_bytes(assignment: &Assignment) -> usize {
+    let sets = assignment.values().flat_map(|tasks| tasks.sizes());
+    let sets = sets.map(|(id, tasks)| 192 + bytes(id.len()) + 16 * tasks);
+    1536 * assignment.len() + sets.sum::<usize>()
 }
 
 /// A member of `group`, without its tasks.

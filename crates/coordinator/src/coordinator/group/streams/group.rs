@@ -7,9 +7,11 @@ use ottla_protocol::ResponseError;
 use super::current_assignment::Holders;
 use super::footprint::{member_bytes, topology_bytes};
 use super::member::{self, Member};
+use super::missed_tasks::MissedTasks;
 use super::reported_offsets::ReportedOffsets;
 use super::tasks::{self, CurrentTasks, Tasks, each, each_active};
 use super::topology::{required_topics, sources};
+use super::warmup::Warmups;
 use crate::coordinator::group::assigned_counts::{AssignedCounts, Side};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::{GroupType, LEAVE, ModernGroup};
@@ -179,6 +181,8 @@ pub(super) struct TransientState {
     /// The member that asked all others to shut down.
     pub(super) shutdown_requested_by: Option<Arc<str>>,
     pub(super) offsets: ReportedOffsets,
+    pub(super) missed_tasks: MissedTasks,
+    pub(super) warmups: Warmups,
 }
 
 impl StreamsGroup {
@@ -198,8 +202,10 @@ impl StreamsGroup {
         self.release_instance(instance_id.as_deref(), id);
         self.set_member(id.into(), None);
         self.specific.volatile.offsets.remove(id);
+        self.specific.volatile.missed_tasks.remove(id);
         if self.members.is_empty() {
             self.specific.volatile.shutdown_requested_by = None;
+            self.specific.volatile.warmups = Warmups::default();
         }
     }
 
@@ -365,6 +371,11 @@ impl StreamsGroup {
         value.epoch = self.epoch.saturating_add(1);
         update(&mut value);
         GroupRecord::StreamsGroupMetadata(self.streams_key(), Some(value))
+    }
+
+    /// Whether the record of an epoch changes nothing else, as at the end of a warm-up task.
+    pub(in crate::coordinator::group) fn changes_only_epoch(&self, record: &GroupRecord) -> bool {
+        *record == self.epoch_record(|_| ())
     }
 
     /// The record of a target assignment for the current group epoch.

@@ -31,7 +31,8 @@ impl StreamsGroup {
         let all = self.member_bytes
             + assignments.sum::<usize>()
             + self.specific.topology_bytes
-            + self.specific.volatile.offsets.bytes();
+            + self.specific.volatile.offsets.bytes()
+            + self.specific.volatile.warmups.bytes();
         let maps = if self.is_empty() { 0 } else { MEMBER_MAPS };
         Footprint::of(&self.id, maps + all)
     }

@@ -215,6 +215,9 @@ impl StreamsGroup {
         self.update_shutdown(request);
         draft.group.specific.volatile = self.specific.volatile.clone();
         draft.update_epoch(settings, ready.is_some(), is_outdated, &*shard.topics);
+        if let Some(topology) = ready {
+            draft.end_warmups(shard, settings, topology, &id);
+        }
         let key = TimerKey::StreamsJoin(self.id.clone());
         let delay_ms = settings.initial_rebalance_delay_ms;
         if self.is_empty() && delay_ms > 0 && shard.timers.get(&key).is_none() {
@@ -228,6 +231,7 @@ impl StreamsGroup {
             statuses.push(StatusCode::AssignmentDelayed.with(error.1.as_str()));
             error.unless_deferrable(!self.members.contains_key(&id))?;
         }
+        self.specific.volatile.warmups = draft.group.specific.volatile.warmups.clone();
         let is_behind = !is_joining && request.member_epoch < member.epoch;
         let after = match is_behind {
             // The member missed the last response, so it is sent again; see the heartbeats of consumer groups.
@@ -243,9 +247,15 @@ impl StreamsGroup {
         draft.group.specific.volatile = self.specific.volatile.clone();
         let mut response = draft.group.response(settings, &after, origin.version);
         let assigned = after.assigned.to_tasks();
-        // A member that reports other tasks may have missed a response that did not change its epoch.
-        let has_others = owned.is_some_and(|owned| owned != assigned);
-        if is_joining || is_behind || has_new_tasks || has_others {
+        let is_imminent = draft.group.needs_assignment()
+            && !(draft.group).may_assign(shard, settings.assignment_interval_ms);
+        let missed = &mut self.specific.volatile.missed_tasks;
+        if is_joining
+            || is_behind
+            || has_new_tasks
+            || missed.resend(&after, owned.as_ref(), is_imminent)
+        {
+            missed.remove(&id);
             response.active_tasks = Some(to_response(&assigned.active));
             response.standby_tasks = Some(to_response(&assigned.standby));
             response.warmup_tasks = Some(to_response(&assigned.warmup));
@@ -305,6 +315,8 @@ impl StreamsGroup {
             && self.is_ready()
             && self.is_up_to_date(member)
             && request.instance_id.as_deref() == member.instance_id.as_deref()
+            && member.assigned.warmup.is_empty()
+            && !self.specific.volatile.missed_tasks.contains(&member.id)
             && request.task_offsets.is_none()
             && request.task_end_offsets.is_none()
             && owned.is_none_or(|owned| *owned == member.assigned.to_tasks())

@@ -17,6 +17,7 @@ use crate::coordinator::group::topics::{Topic, Topics};
 pub(super) struct TestConfigs(
     Mutex<BTreeMap<String, ConsumerTimings>>,
     Mutex<StreamsSettings>,
+    Mutex<usize>,
 );
 
 impl TestConfigs {
@@ -38,6 +39,10 @@ impl TestConfigs {
         self.0.lock().unwrap().insert(group.to_owned(), timings);
     }
 
+    pub(super) fn set_warmup_replicas(&self, replicas: usize) {
+        *self.2.lock().unwrap() = replicas;
+    }
+
     /// Change the settings of streams groups.
     pub(super) fn change_streams(&self, change: impl FnOnce(&mut StreamsSettings)) {
         change(&mut self.1.lock().unwrap());
@@ -57,6 +62,10 @@ impl DynamicConfigs for TestConfigs {
 
     fn streams(&self, _: &str) -> StreamsSettings {
         self.1.lock().unwrap().clone()
+    }
+
+    fn num_warmup_replicas(&self, _: &str) -> usize {
+        *self.2.lock().unwrap()
     }
 
     fn share(&self, _: &str) -> ShareTimings {

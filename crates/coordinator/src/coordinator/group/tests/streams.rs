@@ -90,6 +90,29 @@ fn an_assignment_waits_for_the_interval_since_the_last_one() {
 }
 
 #[test]
+fn missed_tasks_are_sent_again_after_an_imminent_assignment() {
+    let mut h = harness();
+    let mut a = Thread::new("p", "a");
+    heartbeat_until_stable(&mut h, &mut [&mut a]);
+    a.owned = Roles::default();
+    a.heartbeat(&mut h);
+    assert_eq!(active(&a), 6);
+    // The first change is assigned at once, and the second waits for the interval. Neither changes the tasks.
+    for replicas in [1, 2] {
+        h.configs
+            .change_streams(|settings| settings.num_standby_replicas = replicas);
+        a.heartbeat(&mut h);
+    }
+    a.owned = Roles::default();
+    a.heartbeat(&mut h);
+    assert_eq!(active(&a), 0);
+    h.sleep(1_000);
+    assert_eq!(a.request().active_tasks, None, "it reports them only once");
+    a.heartbeat(&mut h);
+    assert_eq!(active(&a), 6);
+}
+
+#[test]
 fn tasks_are_revoked_before_others_get_them() {
     let mut h = harness();
     let (mut a, mut b) = (Thread::new("p", "a"), Thread::new("q", "b"));

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_protocol::declared::streams_group_describe::DescribedGroup;
 use ottla_protocol::declared::streams_group_heartbeat::{
-    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TopicInfo,
-    Topology,
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Subtopology, TaskIds, TaskOffset,
+    TopicInfo, Topology,
 };
 
 use super::harness::*;
@@ -35,6 +35,8 @@ pub(super) struct Thread {
     pub(super) closing: Option<Roles>,
     /// Whether the response to the last heartbeat was lost, so that the next one has all fields set.
     pub(super) response_lost: bool,
+    /// The lag that it reports for its standby and warm-up tasks. Without one, it reports no offsets, as before 4.4.
+    pub(super) lag: Option<i64>,
     reported: Option<Roles>,
 }
 
@@ -50,6 +52,7 @@ impl Thread {
             is_slow: false,
             closing: None,
             response_lost: false,
+            lag: None,
             reported: None,
         }
     }
@@ -62,6 +65,7 @@ impl Thread {
             topology,
             instance,
             is_slow,
+            lag: self.lag,
             ..Self::new(&self.process, &self.id)
         };
     }
@@ -77,6 +81,15 @@ impl Thread {
         let is_full =
             is_joining || self.response_lost || self.reported.as_ref() != Some(&self.owned);
         let tasks = |role: usize| is_full.then(|| by_subtopology(&self.owned[role]));
+        let offsets = |offset: i64| {
+            let copies = self.owned[1..].iter().flatten();
+            let offsets = copies.map(|(subtopology, partition)| TaskOffset {
+                subtopology_id: subtopology.clone(),
+                partition: *partition,
+                offset,
+            });
+            offsets.collect()
+        };
         StreamsGroupHeartbeatRequest {
             group_id: "g".into(),
             member_id: self.id.clone(),
@@ -89,6 +102,8 @@ impl Thread {
             active_tasks: tasks(0),
             standby_tasks: tasks(1),
             warmup_tasks: tasks(2),
+            task_offsets: self.lag.map(|_| offsets(0)),
+            task_end_offsets: self.lag.map(offsets),
             ..StreamsGroupHeartbeatRequest::default()
         }
     }

@@ -14,7 +14,7 @@ use crate::coordinator::group::topics::Topics as _;
 use crate::coordinator::shard::AppendFailure;
 
 /// Threads randomly join, leave, pause, lose responses and close tasks slowly; the broker restarts and fails to write;
-/// internal topics are created late or deleted; and some requests are delivered again much later. No task may ever be
+/// warm-up tasks lag or catch up; internal topics are created late or deleted; and some requests are delivered again much later. No task may ever be
 /// active twice, nor be twice in a process, and in the end every task must run with its standby copies.
 #[test]
 fn streams_threads_converge_despite_random_failures() {
@@ -33,6 +33,7 @@ struct Simulation {
     threads: Vec<Thread>,
     delayed: DelayedRequests,
     replicas: usize,
+    warmup_replicas: usize,
 }
 
 impl Simulation {
@@ -46,7 +47,10 @@ impl Simulation {
             settings.num_standby_replicas = replicas as i32;
             settings.initial_rebalance_delay_ms = delay_ms;
         });
+        let warmup_replicas = random.below(3) as usize;
+        h.configs.set_warmup_replicas(warmup_replicas);
         Self {
+            warmup_replicas,
             h,
             random,
             threads: Vec::new(),
@@ -66,6 +70,9 @@ impl Simulation {
         if self.threads.is_empty() {
             self.threads.push(Thread::new("last", "last"));
         }
+        for thread in &mut self.threads {
+            thread.lag = thread.lag.and(Some(0));
+        }
         for _ in 0..40 {
             self.h.sleep(2_000);
             for at in 0..self.threads.len() {
@@ -83,6 +90,7 @@ impl Simulation {
                 let process = format!("p{}", self.random.below(4));
                 let mut thread = Thread::new(&process, &format!("m{step}"));
                 thread.is_slow = self.random.chance(50);
+                thread.lag = self.random.chance(80).then_some(1_000_000);
                 self.threads.push(thread);
             }
             2 if count > 0 => {
@@ -95,6 +103,10 @@ impl Simulation {
             4 if self.random.chance(25) => self.h.restart(),
             5 if self.random.chance(25) => {
                 self.h.append_failure = Some(AppendFailure::NotEnoughReplicas);
+            }
+            6 | 7 if count > 0 => {
+                let thread = &mut self.threads[self.random.below(count) as usize];
+                thread.lag = thread.lag.and(Some(self.random.below(20_000) as i64));
             }
             _ => self.h.append_failure = None,
         }
@@ -142,6 +154,12 @@ impl Simulation {
         if self.random.chance(30) {
             self.delayed.deliver(&mut self.h, &mut self.random);
         }
+        let members = describe(&mut self.h).members;
+        let warming = members
+            .iter()
+            .flat_map(|of| &of.target_assignment.warmup_tasks);
+        let warming: usize = warming.map(|of| of.partitions.len()).sum();
+        assert!(warming <= self.warmup_replicas);
         // A thread whose session has expired unnoticed may still believe that it owns tasks.
         if let Some(Group::Streams(group)) = self.h.shard.groups.get("g") {
             let threads = self.threads.iter();
