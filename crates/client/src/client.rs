@@ -40,6 +40,7 @@ mod retry;
 pub mod schema_decoder;
 #[doc(hidden)]
 pub mod schema_registry;
+mod selection;
 mod socket;
 #[doc(hidden)]
 pub mod topic_rates;
@@ -60,3 +61,5 @@ pub use offsets::OffsetQuery;
 pub use offsets::{OffsetSpec, is_unknown};
 pub use reassignments::{Move, broker_ids, topic_partition};
 pub use retry::Retry;
+#[doc(hidden)]
+pub use selection::Selection;

@@ -6,7 +6,7 @@ use ottla_protocol::ids::{Offset, TopicPartition};
 
 use super::connect::CommandError;
 pub(super) use crate::client::place::Place;
-use crate::client::{Client, OffsetQuery, OffsetSpec};
+use crate::client::{Client, OffsetQuery, OffsetSpec, Selection};
 use crate::clock::{Clock, SystemClock};
 
 /// The log of a partition, and a place in it.
@@ -42,15 +42,16 @@ pub(super) async fn locate(
     committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
     let readers = Readers::of_isolation(committed);
-    locate_for(place, client, topics, readers, &|_| true).await
+    let all = Selection::of_topics(topics);
+    locate_for(place, client, &all, readers, &|_| true).await
 }
 
-/// Find `place` for `readers`. The result has all partitions of `topics`, but records are only read in those that
+/// Find `place` for `readers`. The result has all partitions of `selection`, but records are only read in those that
 /// are wanted. In the others, `-N` means the start.
 pub(super) async fn locate_for(
     place: Place,
     client: &Client,
-    topics: &[String],
+    selection: &Selection,
     readers: Readers,
     is_wanted: &dyn Fn(&TopicPartition) -> bool,
 ) -> Result<BTreeMap<TopicPartition, Located>, CommandError> {
@@ -60,7 +61,7 @@ pub(super) async fn locate_for(
     let offsets = async |spec| {
         let query = OffsetQuery::new(spec, committed)
             .with_expired(with_expired && spec != OffsetSpec::Latest);
-        client.query_offsets(topics, query).await
+        client.offsets_in(selection, query).await
     };
     let starts = offsets(OffsetSpec::Earliest).await?;
     let ends = offsets(OffsetSpec::Latest).await?;
@@ -86,7 +87,8 @@ pub(super) async fn locate_for(
     if let Place::Last(count @ 1..) = place {
         let stable = match readers {
             Readers::Unknown | Readers::Any => {
-                client.offsets_of(topics, OffsetSpec::Latest, true).await?
+                let query = OffsetQuery::new(OffsetSpec::Latest, true);
+                client.offsets_in(selection, query).await?
             }
             Readers::Committed | Readers::Uncommitted => ends,
         };

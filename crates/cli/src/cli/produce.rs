@@ -134,7 +134,7 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         .unwrap_or_default();
     let format = Format::new(args, topic)?;
     let shutdown = signals::listen()?;
-    let producer = Producer::new(client, topic, args.compression.into());
+    let producer = Producer::for_partition(client, topic, args.partition, args.compression.into());
     let mut producer = signals::or_interrupted(&shutdown, producer).await?;
     if is_terminal(&stdin()) {
         eprintln!("Each line is a record. Ctrl-D ends the input.");

@@ -1,8 +1,8 @@
 //! A connection to a broker. Requests can be sent before earlier ones are answered; brokers answer in order.
 //!
 //! One task writes the requests and another reads the responses, so that the next request is in flight while the caller
-//! works on a response. When the connection is dropped, both end once nobody can wait for a response any more, even if the
-//! broker hangs.
+//! works on a response. Both end once the connection is dropped and nobody waits for a response any more, even if the broker
+//! hangs. Reading ends before the socket is shut down: rustls must not see a faulty record after it has sent `close_notify`.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -41,6 +41,8 @@ use crate::version;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// How long a broker may take for a response (`request.timeout.ms`).
 pub(super) const REQUEST_LIMIT: Duration = Duration::from_secs(30);
+/// How long it may take to tell the broker that the connection ends.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// Responses are at most as large as a fetch with its last batch. What claims to be larger is not a Kafka response.
 const MAX_RESPONSE: usize = 256 << 20;
 /// The buffer for a response grows with what arrives, not with the length that is announced.
@@ -81,6 +83,14 @@ struct Outgoing {
 struct Expected {
     correlation_id: i32,
     reply: oneshot::Sender<Bytes>,
+}
+
+/// How the writing of requests has ended.
+enum Written {
+    /// The connection is dropped, and nobody waits for a response.
+    All(WriteHalf),
+    /// The connection has failed. Responses can be of use until this time.
+    Failed(Instant),
 }
 
 /// A response that has not arrived yet.
@@ -270,7 +280,9 @@ impl Connection {
             deadline: Instant::now() + limit,
         });
         let (endpoint, fault) = (self.endpoint.clone(), Arc::clone(&self.fault));
+        let requests = self.requests.clone();
         Ok(Box::pin(async move {
+            let _keeps_the_socket_open = requests;
             match timeout(limit, response).await {
                 Ok(Ok(frame)) => Ok(frame),
                 Ok(Err(_)) => Err(ClientError::Closed {
@@ -505,16 +517,16 @@ fn tls_reason(error: &io::Error) -> String {
     }
 }
 
-/// Writes requests until the connection is dropped or fails. Returns how long a response can be of use.
+/// Writes requests until the connection is dropped or fails.
 async fn write(
     mut socket: WriteHalf,
     mut outgoing: mpsc::UnboundedReceiver<Outgoing>,
     expected: mpsc::UnboundedSender<Expected>,
-) -> Instant {
+) -> Written {
     let mut latest = Instant::now();
     while let Some(request) = outgoing.recv().await {
         if expected.send(request.expected).is_err() {
-            return latest;
+            return Written::Failed(latest);
         }
         latest = latest.max(request.deadline);
         let written = timeout_at(request.deadline, async {
@@ -523,11 +535,10 @@ async fn write(
         });
         // The reader sees the cause.
         if !matches!(written.await, Ok(Ok(()))) {
-            break;
+            return Written::Failed(latest);
         }
     }
-    let _ = timeout_at(latest, socket.shutdown()).await;
-    latest
+    Written::All(socket)
 }
 
 /// Reads responses until the connection ends, and notes why. `written` is the result of [`write`].
@@ -535,18 +546,28 @@ async fn read(
     mut socket: ReadHalf,
     mut due: mpsc::UnboundedReceiver<Expected>,
     fault: Arc<OnceLock<String>>,
-    written: oneshot::Receiver<Instant>,
+    written: oneshot::Receiver<Written>,
 ) {
     let mut abandoned = pin!(async {
-        if let Ok(latest) = written.await {
-            tokio::time::sleep_until(latest).await;
+        match written.await.ok()? {
+            Written::All(writer) => Some(writer),
+            Written::Failed(latest) => {
+                tokio::time::sleep_until(latest).await;
+                None
+            }
         }
     });
     let reason = loop {
         let frame = tokio::select! {
             biased;
             frame = read_frame(&mut socket) => frame,
-            () = &mut abandoned => Err("it does not answer".to_owned()),
+            writer = &mut abandoned => match writer {
+                Some(mut writer) => {
+                    drop(socket);
+                    return drop(timeout(CLOSE_LIMIT, writer.shutdown()).await);
+                }
+                None => Err("it does not answer".to_owned()),
+            },
         };
         let frame = match frame {
             Ok(frame) => frame,

@@ -16,8 +16,9 @@ use ottla_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use super::cluster::{Client, PATIENCE, topic_name};
 use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
-use super::offsets::OffsetSpec;
+use super::offsets::OffsetQuery;
 use super::retry::Retry;
+use super::selection::Selection;
 use crate::computation::in_order::InOrder;
 pub use records::{Fetched, UnreadableBatch};
 
@@ -171,8 +172,8 @@ impl<'a> Consumer<'a> {
             .iter()
             .any(|partition| !self.leaders.contains_key(partition))
         {
-            let topics = wanted.iter().map(|one| one.topic.clone()).distinct();
-            self.leaders = self.client.leaders(&topics).await?;
+            let selection = Selection::of_partitions(wanted.iter().copied().cloned().collect());
+            self.leaders = self.client.leaders_in(&selection).await?;
         }
         let needed = wanted
             .iter()
@@ -298,10 +299,10 @@ impl<'a> Consumer<'a> {
         let Some(position) = self.positions.get(partition).copied() else {
             return Ok(());
         };
-        let topics = [partition.topic.clone()];
+        let selection = Selection::of_partitions([partition.clone()].into());
         let starts = self
             .client
-            .offsets_of(&topics, OffsetSpec::Earliest, false)
+            .offsets_in(&selection, OffsetQuery::EARLIEST)
             .await?;
         let start = starts.get(partition).copied().flatten().unwrap_or_default();
         if start <= position.next {

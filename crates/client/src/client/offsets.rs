@@ -15,6 +15,7 @@ use super::cluster::{Client, PATIENCE, topic_name};
 use super::connection::Connection;
 use super::error::{ClientError, check};
 use super::retry::Retry;
+use super::selection::Selection;
 use crate::clock::{Clock, SystemClock};
 use crate::computation::in_order::InOrder;
 
@@ -102,10 +103,18 @@ impl Client {
         &self,
         topics: &[String],
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
+        self.leaders_in(&Selection::of_topics(topics)).await
+    }
+
+    /// As [`Self::leaders`].
+    pub(super) async fn leaders_in(
+        &self,
+        selection: &Selection,
+    ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
         Retry::within(PATIENCE)
             .run(async || {
                 let (mut leaders, start) = (BTreeMap::new(), SystemClock.monotonic());
-                for topic in self.metadata(Some(topics), false).await?.topics {
+                for topic in self.metadata(Some(&selection.topics), false).await?.topics {
                     let name = topic.name.unwrap_or_default().0.to_string();
                     check(topic.error_code, None, format!("topic {name}"))?;
                     for partition in topic.partitions {
@@ -113,6 +122,9 @@ impl Client {
                             topic: name.clone(),
                             partition: PartitionIndex(partition.partition_index),
                         };
+                        if !selection.has(&key) {
+                            continue;
+                        }
                         if partition.leader_id.0 < 0 {
                             let text = format!("{key} has no leader: its brokers are not running");
                             let error = ClientError::NotAvailable(text);
@@ -226,9 +238,19 @@ impl Client {
         topics: &[String],
         query: OffsetQuery,
     ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ClientError> {
+        self.offsets_in(&Selection::of_topics(topics), query).await
+    }
+
+    /// As [`Self::offsets_of`].
+    #[doc(hidden)]
+    pub async fn offsets_in(
+        &self,
+        selection: &Selection,
+        query: OffsetQuery,
+    ) -> Result<BTreeMap<TopicPartition, Option<Offset>>, ClientError> {
         Retry::within(PATIENCE)
             .run(async || {
-                let leaders = self.leaders(topics).await?;
+                let leaders = self.leaders_in(selection).await?;
                 self.ask_leaders(&leaders, query).await
             })
             .await

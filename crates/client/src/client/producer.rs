@@ -23,6 +23,8 @@ use super::cluster::{Client, topic_name};
 use super::connection::{Connection, REQUEST_LIMIT, Reply};
 use super::error::{ClientError, check};
 use super::retry::Retry;
+use super::selection::Selection;
+use super::topic_partition;
 use send_queue::SendQueue;
 
 mod send_queue;
@@ -65,6 +67,10 @@ pub struct Producer<'a> {
     epoch: ProducerEpoch,
     codec: Compression,
     partitions: Vec<Partition>,
+    /// The partition that gets all records, if there is one.
+    only: Option<i32>,
+    /// The partitions whose leaders it needs.
+    selection: Selection,
     /// Where records without a key go, until its batch is full.
     sticky: usize,
     answers: FuturesUnordered<Reply<Answer>>,
@@ -140,17 +146,25 @@ impl<'a> Producer<'a> {
         topic: &str,
         codec: Compression,
     ) -> Result<Self, ClientError> {
+        Self::for_partition(client, topic, None, codec).await
+    }
+
+    /// As [`Self::new`]. With `only`, all records go to that partition, and the others need no leader.
+    #[doc(hidden)]
+    pub async fn for_partition(
+        client: &'a Client,
+        topic: &str,
+        only: Option<i32>,
+        codec: Compression,
+    ) -> Result<Self, ClientError> {
         let names = [topic.to_owned()];
         let mut retry = Retry::within(CREATION_LIMIT);
-        loop {
+        let count = loop {
             let found = client.metadata(Some(&names), true).await?.topics;
             let code = found.first().map_or(0, |topic| topic.error_code);
-            if code == 0 {
-                break;
-            }
             let is_new = code == ResponseError::UnknownTopicOrPartition.code();
             let Err(error) = check(code, None, format!("topic {topic}")) else {
-                break;
+                break found.first().map_or(0, |topic| topic.partitions.len());
             };
             let waiting = match is_new {
                 true => ClientError::NotAvailable(format!(
@@ -159,8 +173,12 @@ impl<'a> Producer<'a> {
                 false => error,
             };
             retry.after(waiting).await?;
-        }
-        let leaders = client.leaders(&names).await?;
+        };
+        let selection = match only {
+            Some(index) => Selection::of_partitions([topic_partition(topic, index)].into()),
+            None => Selection::of_topics(&names),
+        };
+        let count = count.max(client.leaders_in(&selection).await?.len());
         let connection = client.any().await?;
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let producer = Retry::within(REQUEST_LIMIT)
@@ -174,8 +192,8 @@ impl<'a> Producer<'a> {
                 .map(|()| response)
             })
             .await?;
-        let partitions = leaders.into_keys().map(|name| Partition {
-            name,
+        let partitions = (0..).take(count).map(|index| Partition {
+            name: topic_partition(topic, index),
             leader: None,
             open: None,
             queue: SendQueue::default(),
@@ -190,6 +208,8 @@ impl<'a> Producer<'a> {
             epoch: ProducerEpoch(producer.producer_epoch),
             codec,
             partitions: partitions.collect(),
+            only,
+            selection,
             sticky: 0,
             answers: FuturesUnordered::new(),
             open_bytes: 0,
@@ -243,7 +263,7 @@ impl<'a> Producer<'a> {
     pub fn append(&mut self, record: &ProducerRecord<'_>) -> Result<(), ProducerError> {
         self.records += 1;
         let count = self.partitions.len();
-        let index = match (record.partition, record.key) {
+        let index = match (self.only.or(record.partition), record.key) {
             (Some(partition), _) => {
                 let index = usize::try_from(partition)
                     .ok()
@@ -263,7 +283,7 @@ impl<'a> Producer<'a> {
         let open = self.partitions[index].open.as_ref();
         if open.is_some_and(|open| open.builder.plain_size() + size > BATCH) {
             self.close(index)?;
-            if index == self.sticky && record.partition.is_none() && record.key.is_none() {
+            if self.only.is_none() && record.partition.is_none() && record.key.is_none() {
                 self.sticky = (self.sticky + 1) % count;
                 self.records -= 1;
                 return self.append(record);
@@ -474,9 +494,8 @@ impl<'a> Producer<'a> {
 
     /// Connect to the leaders of partitions that have none.
     async fn find_leaders(&mut self) -> Result<(), ClientError> {
-        let names = [self.topic.clone()];
-        while self.partitions.iter().any(|one| one.leader.is_none()) {
-            let leaders = match self.client.leaders(&names).await {
+        while self.first_without_leader().is_some() {
+            let leaders = match self.client.leaders_in(&self.selection).await {
                 Ok(leaders) => leaders,
                 Err(error) => {
                     self.pause(error).await?;
@@ -516,12 +535,15 @@ impl<'a> Producer<'a> {
 
     /// Wait before the next attempt, unless a partition has waited for too long.
     async fn pause(&mut self, error: ClientError) -> Result<(), ClientError> {
-        let missing = self.partitions.iter_mut();
-        let first = missing.into_iter().find(|one| one.leader.is_none());
-        match first {
+        match self.first_without_leader() {
             Some(partition) => partition.retry.after(error).await,
             None => Ok(()),
         }
+    }
+
+    fn first_without_leader(&mut self) -> Option<&mut Partition> {
+        let mut all = self.partitions.iter_mut();
+        all.find(|one| one.leader.is_none() && self.selection.has(&one.name))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tells the user that an open transaction hides the rest of a partition. Otherwise a search or a copy would look complete.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::Stream;
@@ -9,7 +9,7 @@ use ottla_protocol::ids::{Offset, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 use crate::cli::transaction::transactions;
-use crate::client::{Client, ClientError, OffsetSpec};
+use crate::client::{Client, ClientError, OffsetQuery, OffsetSpec, Selection};
 use crate::telemetry::events::words::{counted, first_of};
 use crate::telemetry::problem::named;
 
@@ -29,9 +29,10 @@ pub(super) type Ends = BTreeMap<TopicPartition, Option<Offset>>;
 /// The high watermarks. Ask for them before the last stable offsets, so that only a transaction can make those lower.
 pub(super) async fn high_watermarks(
     client: &Client,
-    topics: &[String],
+    partitions: &Selection,
 ) -> Result<Ends, ClientError> {
-    client.offsets_of(topics, OffsetSpec::Latest, false).await
+    let query = OffsetQuery::new(OffsetSpec::Latest, false);
+    client.offsets_in(partitions, query).await
 }
 
 /// The partitions whose last stable offset is below their high watermark.
@@ -47,46 +48,36 @@ pub(super) fn compare(
 }
 
 /// A notice whenever a transaction has held some of `partitions` back for a while.
-pub(super) fn watch(
-    client: &Client,
-    topics: Vec<String>,
-    partitions: BTreeSet<TopicPartition>,
-) -> impl Stream<Item = String> {
-    let look = async move |topics: &[String]| {
-        let high = high_watermarks(client, topics).await.ok()?;
-        let stable = client
-            .offsets_of(topics, OffsetSpec::Latest, true)
-            .await
-            .ok()?;
+pub(super) fn watch(client: &Client, partitions: Selection) -> impl Stream<Item = String> {
+    let look = async move |partitions: &Selection| {
+        let high = high_watermarks(client, partitions).await.ok()?;
+        let query = OffsetQuery::new(OffsetSpec::Latest, true);
+        let stable = client.offsets_in(partitions, query).await.ok()?;
         Some(compare(
             stable.into_iter().filter_map(|(id, at)| Some((id, at?))),
             &high,
         ))
     };
-    let state = (topics, partitions, HeldBack::new(), HeldBack::new());
-    unfold(
-        state,
-        move |(topics, partitions, mut last, mut told)| async move {
-            loop {
-                let mut now = look(&topics).await.unwrap_or_default();
-                now.retain(|partition, _| partitions.contains(partition));
-                let has = |all: &HeldBack, id, at: Offset| all.get(id).is_some_and(|it| it.0 == at);
-                let lasting = now
-                    .iter()
-                    .filter(|(id, it)| has(&last, id, it.0) && !has(&told, id, it.0));
-                let lasting: HeldBack = lasting
-                    .map(|(id, offsets)| (id.clone(), *offsets))
-                    .collect();
-                last = now;
-                if !lasting.is_empty() {
-                    let text = notice(client, &lasting).await;
-                    told.extend(lasting);
-                    return Some((format!("waiting: {text}"), (topics, partitions, last, told)));
-                }
-                sleep(PERIOD).await;
+    let state = (partitions, HeldBack::new(), HeldBack::new());
+    unfold(state, move |(partitions, mut last, mut told)| async move {
+        loop {
+            let now = look(&partitions).await.unwrap_or_default();
+            let has = |all: &HeldBack, id, at: Offset| all.get(id).is_some_and(|it| it.0 == at);
+            let lasting = now
+                .iter()
+                .filter(|(id, it)| has(&last, id, it.0) && !has(&told, id, it.0));
+            let lasting: HeldBack = lasting
+                .map(|(id, offsets)| (id.clone(), *offsets))
+                .collect();
+            last = now;
+            if !lasting.is_empty() {
+                let text = notice(client, &lasting).await;
+                told.extend(lasting);
+                return Some((format!("waiting: {text}"), (partitions, last, told)));
             }
-        },
-    )
+            sleep(PERIOD).await;
+        }
+    })
 }
 
 /// What is held back, and by whom.

@@ -20,11 +20,11 @@ use crate::cli::place::{self, Place, Readers};
 use crate::cli::progress::Progress;
 use crate::cli::signals;
 use crate::cli::surroundings;
-use crate::client::Client;
 use crate::client::consumer::{Consumer, Fetched, Position};
 use crate::client::filter::Filter;
 use crate::client::membership::{HEARTBEAT, Membership, is_out};
 use crate::client::schema_decoder::{Decoded, Decoder, Side, is_of_record};
+use crate::client::{Client, Selection};
 use crate::clock::{Clock, SystemClock};
 use crate::shutdown::Shutdown;
 
@@ -246,12 +246,8 @@ impl Reading<'_> {
         for (partition, position) in &positions {
             self.reach(partition, position.next);
         }
-        let partitions = positions.keys().cloned().collect();
-        let mut waits = Box::pin(held_back::watch(
-            self.client,
-            self.topics.names(),
-            partitions,
-        ));
+        let partitions = Selection::of_partitions(positions.keys().cloned().collect());
+        let mut waits = Box::pin(held_back::watch(self.client, partitions));
         let mut consumer = Consumer::new(self.client, positions, self.committed);
         let all = consumer.positions().values().map(left).sum();
         let (subscription, known) = (self.subscription, self.topics.clone());
@@ -358,10 +354,8 @@ impl Reading<'_> {
             Some(member) => self.client.committed_offsets(member.group()).await?,
             None => BTreeMap::new(),
         };
-        // A partition that is newer than `topics` has its turn when the change is noticed.
         let is_wanted = |partition: &TopicPartition| {
             self.subscription.has(partition)
-                && self.topics.id_of(partition).is_some()
                 && membership.is_none_or(|member| member.assigned().contains(partition))
         };
         let continued = |partition: &TopicPartition| {
@@ -375,20 +369,21 @@ impl Reading<'_> {
         let is_new = |partition: &TopicPartition| {
             self.first.id_of(partition) != self.topics.id_of(partition)
         };
-        let needs_start = |partition: &TopicPartition| {
-            is_wanted(partition) && continued(partition).is_none() && !is_new(partition)
-        };
-        let (topics, readers) = (self.topics.names(), Readers::of_isolation(self.committed));
+        let needs_start =
+            |partition: &TopicPartition| continued(partition).is_none() && !is_new(partition);
+        // A partition that is newer than `topics` has its turn when the change is noticed.
+        let wanted = Selection::of_partitions(self.topics.partitions().filter(is_wanted).collect());
+        let readers = Readers::of_isolation(self.committed);
         let high = if self.committed && !self.follows {
-            held_back::high_watermarks(self.client, &topics).await?
+            held_back::high_watermarks(self.client, &wanted).await?
         } else {
             BTreeMap::new()
         };
         let located =
-            place::locate_for(self.from, self.client, &topics, readers, &needs_start).await?;
+            place::locate_for(self.from, self.client, &wanted, readers, &needs_start).await?;
         let ends = match self.until {
             Some(until) => {
-                place::locate_for(until, self.client, &topics, readers, &is_wanted).await?
+                place::locate_for(until, self.client, &wanted, readers, &|_| true).await?
             }
             None => BTreeMap::new(),
         };
@@ -396,14 +391,9 @@ impl Reading<'_> {
             (Some(Place::Offset(until)), _) => until > stable,
             (_, until) => until.is_none_or(|it| it.offset >= it.end),
         };
-        let cut = located
-            .iter()
-            .filter(|(id, it)| is_wanted(id) && is_cut(id, it.end));
+        let cut = located.iter().filter(|(id, it)| is_cut(id, it.end));
         let held = held_back::compare(cut.map(|(id, it)| (id.clone(), it.end)), &high);
-        let located = located
-            .into_iter()
-            .filter(|(partition, _)| is_wanted(partition));
-        let positions = located.map(|(partition, located)| {
+        let positions = located.into_iter().map(|(partition, located)| {
             let end = match (self.until, ends.get(&partition)) {
                 (Some(Place::Offset(offset)), _) if self.follows => Some(offset),
                 (_, Some(found)) => {

@@ -8,7 +8,7 @@ use ottla_protocol::ids::TopicPartition;
 use uuid::Uuid;
 
 use crate::cli::connect::CommandError;
-use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown};
+use crate::client::{Client, ClientError, PATIENCE, Retry, check, is_unknown, topic_partition};
 use crate::computation::in_order::InOrder;
 use crate::expression;
 
@@ -172,6 +172,13 @@ impl Subscription {
 impl Topics {
     pub(super) fn names(&self) -> Vec<String> {
         self.0.keys().cloned().collect()
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = TopicPartition> {
+        self.0.iter().flat_map(|(name, topic)| {
+            let indexes = (0..).take(topic.partitions);
+            indexes.map(move |index| topic_partition(name, index))
+        })
     }
 
     /// The id of the topic of `partition`, if that partition exists. A topic that is created again has another id.

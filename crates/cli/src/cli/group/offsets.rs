@@ -17,7 +17,7 @@ use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
 use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
-use crate::client::{Client, GroupMember, check, group_id, topic_name, topic_partition};
+use crate::client::{Client, GroupMember, Selection, check, group_id, topic_name, topic_partition};
 
 /// Where a group is to continue.
 #[derive(Args, Clone, Debug)]
@@ -143,8 +143,9 @@ pub(super) async fn reset(
     }
     let names: Vec<_> = wanted.0.keys().cloned().collect();
     let to = target.to.unwrap_or(Place::End);
+    let all = Selection::of_topics(&names);
     let located =
-        place::locate_for(to, client, &names, Readers::Unknown, &|it| wanted.has(it)).await?;
+        place::locate_for(to, client, &all, Readers::Unknown, &|it| wanted.has(it)).await?;
     let mut table = Table::new(
         json,
         &[

@@ -19,9 +19,9 @@ use crate::cli::place::{self, Place, Readers};
 use crate::cli::progress::Progress;
 use crate::cli::registry::RegistryArgs;
 use crate::cli::table::{Table, report};
-use crate::client::Client;
 use crate::client::consumer::{Consumer, Position};
 use crate::client::schema_decoder::{Decoder, Side, is_of_record};
+use crate::client::{Client, Selection};
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct CheckArgs {
@@ -77,7 +77,7 @@ async fn check(client: &Client, args: &CheckArgs) -> Result<Exit, CommandError> 
         tallies: BTreeMap::new(),
     };
     // Consumers get the records of open and aborted transactions too, unless they ask not to.
-    let topics = [args.topic.clone()];
+    let topics = Selection::of_topics(std::slice::from_ref(&args.topic));
     let located =
         place::locate_for(args.from, client, &topics, Readers::Uncommitted, &|_| true).await?;
     let positions = located.into_iter().map(|(partition, it)| {

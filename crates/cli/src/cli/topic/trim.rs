@@ -18,7 +18,9 @@ use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
 use crate::cli::surroundings::hint;
 use crate::cli::table::Table;
-use crate::client::{Client, ClientError, PATIENCE, Retry, check, topic_name, topic_partition};
+use crate::client::{
+    Client, ClientError, PATIENCE, Retry, Selection, check, topic_name, topic_partition,
+};
 
 /// How long the followers may take. It is below the time for which the client waits.
 const TIMEOUT_MS: i32 = 25_000;
@@ -34,8 +36,8 @@ pub(super) async fn run(
 ) -> Result<Exit, CommandError> {
     let is_wanted =
         |one: &TopicPartition| partitions.is_empty() || partitions.contains(&one.partition.0);
-    let names = [topic.to_owned()];
-    let located = place::locate_for(before, client, &names, Readers::Any, &is_wanted).await?;
+    let all = Selection::of_topics(&[topic.to_owned()]);
+    let located = place::locate_for(before, client, &all, Readers::Any, &is_wanted).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {
         let count = located.len();

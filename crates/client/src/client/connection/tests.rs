@@ -184,9 +184,43 @@ async fn a_dropped_connection_ends_although_the_broker_hangs() {
     let reply = connection.send(&MetadataRequest::default(), 5, limit);
     drop(connection);
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(tasks(), before - 1, "the response may still arrive");
+    assert_eq!(tasks(), before, "the response may still arrive");
     let error = reply.unwrap().await.unwrap_err();
     assert!(matches!(error, ClientError::Timeout { .. }), "{error}");
     tokio::time::sleep(REQUEST_LIMIT).await;
     assert_eq!(tasks(), before - 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_read_after_the_shutdown_and_no_awaited_response_is_lost() {
+    let (writer, mut requests) = tokio::io::duplex(1024);
+    let (reader, mut responses) = tokio::io::duplex(1024);
+    let broker = tokio::spawn(async move {
+        let unsupported = ResponseError::UnsupportedVersion.code();
+        let Sent::Response(body) = api_versions(unsupported, &[(ApiKey::Metadata, 0, 5)]) else {
+            unreachable!()
+        };
+        for _ in 0..2 {
+            let mut request = vec![0; requests.read_u32().await.unwrap() as usize];
+            requests.read_exact(&mut request).await.unwrap();
+            let end = timeout(Duration::from_secs(1), requests.read_u8()).await;
+            assert!(end.is_err(), "shut down although a response is awaited");
+            let len = u32::try_from(4 + body.len()).unwrap().to_be_bytes();
+            let frame = [&len, &request[4..8], &body].concat();
+            responses.write_all(&frame).await.unwrap();
+        }
+        assert!(requests.read_u8().await.is_err());
+        assert!(responses.write_all(b"late").await.is_err());
+    });
+    let endpoint = Endpoint {
+        host: "127.0.0.1".to_owned(),
+        port: 1,
+    };
+    let config = ClientConfig::plaintext(vec![endpoint.clone()]);
+    let opened = Connection::over((Box::new(reader), Box::new(writer)), &endpoint, &config);
+    let connection = opened.await.unwrap();
+    let reply = connection.send_raw(&MetadataRequest::default(), 5, REQUEST_LIMIT);
+    drop(connection);
+    reply.unwrap().await.unwrap();
+    broker.await.unwrap();
 }
