@@ -104,7 +104,9 @@ impl Sender<'_> {
     /// Send what is left of a response.
     async fn flush(&self, mut unsent: Unsent<'_>) -> io::Result<()> {
         unsent.seal()?;
-        self.send(&unsent.bytes[..unsent.sealed], false).await
+        self.send(&unsent.bytes[..unsent.sealed], false).await?;
+        unsent.stream.all_sent();
+        Ok(())
     }
 }
 

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::io;
 use std::os::fd::AsFd;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
@@ -68,6 +68,8 @@ pub struct TlsStream {
     sent: AtomicU64,
     /// Whether the client has been told why the connection ends.
     alerted: bool,
+    /// Records are encrypted, but not sent yet. The client could not decrypt one that takes their place.
+    has_unsent: AtomicBool,
 }
 
 impl std::fmt::Debug for TlsStream {
@@ -111,6 +113,7 @@ impl TlsStream {
             new_key_due: false,
             sent: AtomicU64::new(0),
             alerted: false,
+            has_unsent: AtomicBool::new(false),
         })
     }
 
@@ -140,7 +143,13 @@ impl TlsStream {
     /// Fails when the kernel encrypts.
     pub fn seal(&self, record: &mut [u8], length: usize) -> io::Result<usize> {
         let writer = self.writer().ok_or(io::ErrorKind::Unsupported);
+        self.has_unsent.store(true, Relaxed);
         writer?.seal(record, length, ContentType::ApplicationData)
+    }
+
+    /// All records of [`Self::seal`] are sent.
+    pub(crate) fn all_sent(&self) {
+        self.has_unsent.store(false, Relaxed);
     }
 
     /// Encrypt and send `bytes`, which fit into a record, without waiting.
@@ -326,7 +335,7 @@ impl TlsStream {
 /// Clients report an error when a connection ends without `close_notify`.
 impl Drop for TlsStream {
     fn drop(&mut self) {
-        if !self.alerted {
+        if !self.alerted && !self.has_unsent.load(Relaxed) {
             let alert = [WARNING, AlertDescription::CloseNotify.into()];
             // Best effort: the socket is closed in any case.
             drop(self.send_record(ContentType::Alert, &alert));

@@ -121,27 +121,19 @@ impl Session {
         }
     }
 
-    /// After an error, rustls has nothing more to send than an alert. Asked again, it would process the bad bytes again.
+    /// After an error, take what rustls has queued, which ends with its alert if it has one. Asked for more, it would
+    /// process the bad bytes again.
     fn encode_alert(&mut self) {
-        loop {
-            let start = self.unsent.len();
+        while self.tls.wants_write() {
             let state = self.tls.process_tls_records(&mut self.received).state;
             let Ok(ConnectionState::EncodeTlsData(record)) = state else {
                 return;
             };
-            if encode(record, &mut self.unsent).is_err() || is_alert(&self.unsent[start..]) {
+            if encode(record, &mut self.unsent).is_err() {
                 return;
             }
         }
     }
-}
-
-/// Whether a record that the broker sends is an alert. With TLS 1.3 only its length tells: two bytes, their type, and the tag
-/// of the cipher.
-fn is_alert(record: &[u8]) -> bool {
-    const ALERT: u8 = 21;
-    const APPLICATION_DATA: u8 = 23;
-    matches!(record, [ALERT, ..] | [APPLICATION_DATA, _, _, 0, 19, ..])
 }
 
 fn encode<Data>(mut record: EncodeTlsData<'_, Data>, unsent: &mut Vec<u8>) -> Result<(), TlsError> {

@@ -360,3 +360,16 @@ async fn a_damaged_record_ends_the_connection_with_an_alert() {
     drop(stream);
     assert_eq!(client.join().unwrap(), "received fatal alert: BadRecordMac");
 }
+
+#[tokio::test]
+async fn a_response_that_is_given_up_is_followed_by_no_faulty_record() {
+    // The kernel encrypts a record only when it sends it.
+    if KernelTls::of_this_machine().encrypts() {
+        return;
+    }
+    let read = |mut client: Client| client.read(&mut [0]).map_err(|error| error.kind());
+    let (stream, client) = connect_stream(SUITES[0], read).await;
+    stream.seal(&mut vec![0; RECORD_BYTES], 1).unwrap();
+    drop(stream);
+    assert_eq!(client.join().unwrap(), Err(io::ErrorKind::UnexpectedEof));
+}
