@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics on unexpected results")]
 
+mod absent_nodes;
 mod credentials;
 mod damaged_replicas;
 mod debugging_offsets;

@@ -295,7 +295,7 @@ impl Broker {
     }
 
     /// A controller has to answer before it has the metadata. As in Apache Kafka, it serves only super users until then.
-    fn lacks_acls(&self) -> bool {
+    pub(crate) fn lacks_acls(&self) -> bool {
         (self.controller_server()).is_some_and(|server| server.cluster_id().is_none())
     }
 

@@ -102,7 +102,7 @@ impl ClientUsage {
 
     /// Note that a request, or a part of it, is refused.
     pub(crate) fn refused(&self, context: &RequestContext<'_>, refusal: &Refusal<'_>) {
-        if !context.throttle.is_of_node() {
+        if !context.throttle.is_of_node() && !context.throttle.is_of_denied_node() {
             self.refused_client(Client::of(context), refusal);
         }
     }

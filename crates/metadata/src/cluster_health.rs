@@ -24,7 +24,7 @@ pub use self::state::{
 };
 pub use crate::telemetry::problem::Severity;
 use crate::telemetry::problem::node_refusals::Refused;
-use crate::telemetry::problem::{Kind, Problem, Subject};
+use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
 
 mod causes;
 mod controllers;
@@ -57,7 +57,7 @@ enum About {
     Absence(i32),
     /// The brokers of the finding have a fault that can keep their replicas out of sync.
     Fault,
-    /// These nodes refuse a login or a certificate of each other.
+    /// These nodes refuse a login, a certificate or the requests of each other.
     Refusal(BTreeSet<i32>),
     /// This broker is down or out of reach, and a refusal involves it.
     Excluded(i32),
@@ -144,10 +144,13 @@ pub fn assess(cluster: &ClusterState) -> Vec<Finding> {
     let shared = shared_addresses(&cluster.brokers);
     // The brokers also report an address that is seen to be shared from here.
     let is_seen = |it: &Problem| it.kind == Kind::AddressShared && shared.contains_key(&*it.detail);
-    findings.extend(reported(&cluster.brokers, |it| !is_seen(it)));
+    findings.extend(reported(&cluster.brokers, |it| {
+        !is_seen(it) && !outsider::is_note(it)
+    }));
     findings.extend(shared.iter().map(|(at, ids)| of_shared_address(at, ids)));
     refusals::explain_absences(&mut findings);
     of_controllers(&cluster.controllers, &mut findings);
+    explain_outsiders(&cluster.brokers, &mut findings);
     of_partitions(&cluster.topics, &mut findings);
     findings.extend(of_tier_map(cluster));
     findings.extend(of_default_replicas(cluster));
@@ -328,6 +331,21 @@ fn of_controllers(controllers: &Controllers, findings: &mut Vec<Finding>) {
                 let finding = Finding::new(Kind::VoterBehind, Subject::Broker(*id), text);
                 findings.push(finding.about(About::Voter(*id)));
             }
+        }
+    }
+}
+
+/// Corrects the first finding that takes a node for stopped which has told the brokers why it is outside the quorum.
+fn explain_outsiders(brokers: &[BrokerState], findings: &mut [Finding]) {
+    let problems = brokers.iter().flat_map(|broker| &broker.problems);
+    for note in problems.filter(|it| outsider::is_note(it)) {
+        let mut all = findings.iter_mut().map(|it| &mut it.problem);
+        let absence = all.find(|it| {
+            it.subject == note.subject && matches!(it.kind, Kind::BrokerDown | Kind::VoterBehind)
+        });
+        if let Some(absence) = absence {
+            absence.text = note.line();
+            absence.advice.clone_from(&note.advice);
         }
     }
 }

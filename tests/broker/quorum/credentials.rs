@@ -9,7 +9,7 @@ use ottla_tests::node::{Node, eventually};
 use super::{OTTLA, create, has, healthy, start, write};
 
 /// Wait until the command and the page of `node` both have all these words. Returns what the command prints.
-fn shows(node: &Node, words: &[&str]) -> String {
+pub(super) fn shows(node: &Node, words: &[&str]) -> String {
     eventually(|| {
         let printed = node.ask("cluster status", "").unwrap_or_else(|it| it);
         for text in [&printed, &node.get("/")] {
@@ -71,6 +71,33 @@ fn a_certificate_waits_until_the_other_nodes_trust_its_ca() {
             .then_some(())
             .ok_or(printed)
     });
+}
+
+#[test]
+fn a_node_whose_principal_is_denied_is_named_and_not_taken_for_a_client() {
+    let login = |user| {
+        format!(
+            "listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+             required username=\"{user}\" password=\"p\" user_node=\"p\" user_other=\"p\";"
+        )
+    };
+    let mut nodes = Node::voters(OTTLA, 3);
+    for node in &mut nodes {
+        node.set("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT");
+        node.set("sasl.enabled.mechanisms=PLAIN");
+        node.set("sasl.mechanism.controller.protocol=PLAIN");
+        node.set("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+        node.set("super.users=User:node;User:ANONYMOUS");
+        node.set(&login("node"));
+    }
+    start(&mut nodes);
+    create(&nodes[0], "t", 3);
+    nodes[2].stop();
+    nodes[2].set(&login("other"));
+    nodes[2].start();
+    let words = ["denies the requests of node 3", "Look at node 3 first"];
+    let printed = shows(&nodes[0], &words);
+    assert!(!printed.contains("denied to client"), "{printed}");
 }
 
 #[test]

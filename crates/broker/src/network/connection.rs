@@ -43,7 +43,6 @@ use crate::quota::{QuotaClient, QuotaKind, Throttle};
 use crate::request::response::{DeferredReply, Part, Reply, RequestError};
 use crate::request::thread_time::ThreadTime;
 use crate::request::{ConnectionContext, RequestContext, Waited};
-use crate::security::{Operation, Resource};
 use crate::telemetry::request::FetchedBy;
 use crate::telemetry::{ListenerMetrics, RequestTimes};
 use authentication::OpenSession;
@@ -52,6 +51,7 @@ use sole_producer::{FlushShare, MAX_SAMPLE_TIME};
 
 mod authentication;
 mod closed;
+mod node_permission;
 mod on_behalf;
 mod own_thread;
 mod sole_producer;
@@ -85,6 +85,8 @@ pub struct Connection {
     flush_share: FlushShare,
     /// Its peer has said that it is a node of the cluster.
     claims_to_be_node: AtomicBool,
+    /// Its last request had the permission of a node.
+    is_permitted_as_node: AtomicBool,
     /// Its principal is that of a visitor of the console, who has logged in there.
     is_of_visitor: bool,
     has_own_thread: bool,
@@ -170,6 +172,7 @@ impl Connection {
             parked: VecDeque::new(),
             flush_share: FlushShare::default(),
             claims_to_be_node: AtomicBool::new(false),
+            is_permitted_as_node: AtomicBool::new(false),
             is_of_visitor: false,
             has_own_thread: false,
             muted_until: None,
@@ -552,15 +555,8 @@ impl Connection {
             throttle: Throttle::default(),
             fetched_by: OnceLock::new(),
         };
-        // It needs the permission with which it could fetch as a follower, which no client quota limits either.
-        if claims_to_be_node.load(Ordering::Relaxed)
-            && (self.broker).authorize_quietly(
-                &context,
-                Operation::ClusterAction,
-                Resource::Cluster,
-            )
-        {
-            context.throttle.set_of_node();
+        if claims_to_be_node.load(Ordering::Relaxed) {
+            self.check_node_permission(api.key, &context);
         }
         let quotas = self.broker.quotas();
         let answer = (api.run)(&self.broker, &context, prefix.api_version, body);

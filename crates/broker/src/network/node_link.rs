@@ -1,5 +1,5 @@
-//! An incoming connection whose peer says that it is a node of the cluster. If its login or a certificate fails, that is
-//! reported as a fault between nodes, and not as one of a client.
+//! An incoming connection whose peer says that it is a node of the cluster. If its login, a certificate or its
+//! permission fails, that is reported as a fault between nodes, and not as one of a client.
 
 use std::net::IpAddr;
 
@@ -39,6 +39,10 @@ impl<'a> NodeLink<'a> {
         let reason = format!("{reason} (last from {})", self.peer);
         let now = self.broker.clock().monotonic();
         (self.broker.telemetry().node_refusals).note(self.link, obstacle, &reason, now);
+    }
+
+    pub(super) fn permitted(self) {
+        self.broker.telemetry().node_refusals.permit(&self.link);
     }
 
     pub(super) fn succeeded(self) {

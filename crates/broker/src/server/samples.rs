@@ -14,7 +14,7 @@ use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
 use crate::security::tls::SslContexts;
-use crate::telemetry::problem::Problems;
+use crate::telemetry::problem::{Problems, Purpose, outsider};
 use crate::telemetry::rate::Rates;
 use crate::telemetry::sample::{
     ControllerSample, LeaderSample, PartitionSample, PartitionTotals, QuorumSample,
@@ -34,6 +34,27 @@ impl Collect for CertificateProblems {
 
     fn find_problems(&self, found: &mut Problems) {
         self.0.find_problems(found);
+    }
+}
+
+/// Tells the brokers why the quorum does not count the node with this id as a voter.
+pub(super) struct Outsider(pub(super) BrokerId, pub(super) Weak<ControllerServer>);
+
+impl Collect for Outsider {
+    fn collect(&self, _: &mut Page) {}
+
+    fn find_problems(&self, found: &mut Problems) {
+        let Some(server) = self
+            .1
+            .upgrade()
+            .filter(|_| found.purpose == Purpose::Report)
+        else {
+            return;
+        };
+        let state = server.quorum.watch().borrow().clone();
+        if let Some(problem) = state.problem.filter(|_| state.phase == Phase::Outside) {
+            found.add(outsider::note(self.0.0, &problem.to_string()));
+        }
     }
 }
 

@@ -21,7 +21,7 @@ use super::limit_samples::LimitSamples;
 use super::listeners::{BoundAddress, BoundListeners, bound_addresses};
 use super::metadata_source::Opening;
 use super::node_links::Target;
-use super::samples::{BrokerSamples, CertificateProblems, Unattached};
+use super::samples::{BrokerSamples, CertificateProblems, Outsider, Unattached};
 use super::{StartError, listeners};
 use crate::broker::{Broker, Role};
 use crate::client::ClientConfig;
@@ -206,6 +206,8 @@ impl RunningVoter {
     /// Tell the health checks and the log that this node is a voter.
     fn announce(&self) {
         self.report_health();
+        let outsider = Outsider(self.handlers.config.node_id(), Arc::downgrade(&self.server));
+        self.handlers.telemetry.add(Arc::new(outsider));
         for (listener, address, _) in &self.addresses {
             tracing::info!(%listener, %address, "this node is a voter");
         }

@@ -1,6 +1,6 @@
 //! Copies the events of the other nodes into this node's list: before a page shows them, and every few seconds, so that
-//! they are still known when their node has gone. Nodes that are only controllers are also asked about their certificates
-//! and about the nodes that they refuse, because the page and the command reach only brokers.
+//! they are still known when their node has gone. The page and the command reach only running brokers. So controllers
+//! without one are also asked about their certificates, the nodes that they refuse, and why they are outside the quorum.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,14 +16,15 @@ use crate::broker::Broker;
 use crate::client::{Brokers, ClientConfig, ClientError, Connection};
 use crate::config::Endpoint;
 use crate::lock::lock;
+use crate::metadata::image::MetadataImage;
 use crate::telemetry::problem::node_refusals::Refused;
-use crate::telemetry::problem::{Kind, Problem, Subject};
+use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
 use crate::version;
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
 const ASKED: usize = 3;
 
-/// The nodes that are only controllers.
+/// The controllers without a running broker.
 struct Controllers {
     client: ClientConfig,
     open: Mutex<HashMap<i32, Connection>>,
@@ -69,35 +70,42 @@ impl EventExchange {
         }
     }
 
-    /// Ask all other nodes that run.
+    /// Ask all other nodes that run. A page does not wait for the controller of a fenced broker, which is usually down.
     pub(super) fn ask_all(&self, broker: &Broker) -> Asked {
-        self.ask(broker, usize::MAX)
+        self.ask(broker, usize::MAX, false)
     }
 
     /// Ask the nodes whose turn it is, and keep their events. Blocks.
     pub(super) fn ask_next_nodes(&self, broker: &Broker) {
-        self.ask(broker, ASKED).keep(broker);
+        self.ask(broker, ASKED, true).keep(broker);
     }
 
-    /// The problems that this broker passes on for the nodes that are only controllers.
-    pub(super) fn problems_of_controllers(&self) -> Vec<Problem> {
-        let all = self.controllers.iter().map(|it| lock(&it.problems).clone());
-        all.flat_map(BTreeMap::into_values).flatten().collect()
+    /// The problems that this broker passes on for the controllers without a running broker.
+    pub(super) fn problems_of_controllers(&self, image: &MetadataImage) -> Vec<Problem> {
+        let all = self
+            .controllers
+            .iter()
+            .flat_map(|it| lock(&it.problems).clone());
+        let alone = all.filter(|(id, _)| is_without_broker(image, *id));
+        alone.flat_map(|(_, problems)| problems).collect()
     }
 
-    fn ask(&self, broker: &Broker, most: usize) -> Asked {
+    fn ask(&self, broker: &Broker, most: usize, with_fenced: bool) -> Asked {
         let (image, config) = (broker.metadata().cache.image(), broker.config());
         let Some(known) = &self.controllers else {
             return Asked(Vec::new());
         };
-        lock(&known.problems).retain(|id, _| image.cluster.has_controller(*id));
+        lock(&known.problems).retain(|id, _| is_without_broker(&image, *id));
+        lock(&known.open).retain(|id, _| is_without_broker(&image, *id));
+        lock(&broker.controller_versions).retain(|id, _| is_without_broker(&image, *id));
         let running = image.cluster.brokers().filter(|it| !it.record().fenced);
         let controllers = image.cluster.controllers().filter_map(|it| {
             let listener = config.controller_listener().ok()?.name;
             let at = it.end_points.iter().find(|at| *at.name == *listener)?;
             let (host, port) = (at.host.clone(), at.port);
-            let is_broker = image.cluster.broker(BrokerId(it.controller_id)).is_some();
-            (!is_broker).then_some((it.controller_id, Some(Endpoint { host, port })))
+            let its_broker = image.cluster.broker(BrokerId(it.controller_id));
+            let is_asked = its_broker.is_none_or(|it| with_fenced && it.record().fenced);
+            is_asked.then_some((it.controller_id, Some(Endpoint { host, port })))
         });
         let nodes = running.map(|it| (it.id().0, None)).chain(controllers);
         let mut nodes: Vec<_> = nodes.filter(|(id, _)| *id != config.node_id().0).collect();
@@ -121,6 +129,12 @@ impl EventExchange {
         });
         Asked(asked.collect())
     }
+}
+
+/// Whether node `id` is a controller, and has no broker or a fenced one.
+fn is_without_broker(image: &MetadataImage, id: i32) -> bool {
+    let broker = image.cluster.broker(BrokerId(id));
+    image.cluster.has_controller(id) && broker.is_none_or(|it| it.record().fenced)
 }
 
 async fn ask_controller(
@@ -173,6 +187,7 @@ async fn problems_of(id: i32, connection: &Connection) -> Vec<Problem> {
                 ..problem
             })
         }
+        _ if outsider::is_note(&problem) => Some(problem),
         _ => Refused::of(&problem).map(|_| problem),
     });
     passed_on.collect()

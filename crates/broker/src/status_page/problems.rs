@@ -54,7 +54,7 @@ impl Collect for Pages {
             Purpose::OlderReader => {}
             Purpose::Report => {
                 of_groups(&cluster, found);
-                found.extend(self.exchange.problems_of_controllers());
+                found.extend(self.exchange.problems_of_controllers(&cluster.image));
             }
             Purpose::Metric => {
                 self.last_scrape.add_groups(&cluster, found);

@@ -68,7 +68,8 @@ impl Cause {
 /// All findings of [`assess`]. The worst cause comes first.
 pub fn explain(cluster: &ClusterState) -> Vec<Cause> {
     let mut findings = assess(cluster);
-    let mut causes = Vec::from_iter(refusals::cause(&mut findings));
+    let mut causes = Vec::from_iter(refusals::invalid_certificates(&mut findings));
+    causes.extend(refusals::cause(&mut findings));
     causes.extend(outage(cluster, &mut findings));
     while let Some(at) = findings.iter().position(|it| it.about == About::Fault) {
         let fault = findings.remove(at);

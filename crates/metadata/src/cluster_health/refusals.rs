@@ -1,10 +1,11 @@
-//! Nodes that refuse each other's logins or certificates. That is one cause, and the node that all these failures
-//! involve is probably the one with the wrong setting. It runs, and the network is not at fault.
+//! Nodes that refuse each other's logins, certificates or requests. That is one cause, and the node that all these failures
+//! involve is probably the one with the wrong setting. It runs, and the network is not at fault. If a certificate between
+//! the nodes has expired, that is the cause.
 
 use std::collections::BTreeSet;
 
 use super::{About, Cause, ClusterState, Finding, Severity, listed};
-use crate::telemetry::problem::node_refusals::Refused;
+use crate::telemetry::problem::node_refusals::{INVALID_BETWEEN_NODES, Refused};
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// One finding for what both ends of a link have reported. Its text names them, so it does not say who has reported it.
@@ -65,23 +66,7 @@ pub(super) fn cause(findings: &mut Vec<Finding>) -> Option<Cause> {
     let mut refusals: Vec<_> = findings.extract_if(.., is_refusal).collect();
     refusals.sort_by_key(|it| it.problem.severity);
     let mut head = refusals.first()?.clone();
-    // What a stopped node or a failed disk explains as well is left to these.
-    let mut explained = BTreeSet::new();
-    for finding in &*findings {
-        match finding.about {
-            About::Absence(id) => explained.extend([id]),
-            About::Fault => explained.extend(&finding.brokers),
-            _ => {}
-        }
-    }
-    let has_outage = (findings.iter()).any(|it| matches!(it.about, About::Absence(_)));
-    let follows = |it: &mut Finding| match it.about {
-        About::Excluded(_) => true,
-        About::Quorum | About::Registry => !has_outage,
-        About::CutOff => it.brokers.iter().all(|id| involved.contains(id)),
-        _ => it.lacks(&involved) && !it.lacks(&explained),
-    };
-    let consequences: Vec<_> = findings.extract_if(.., follows).collect();
+    let consequences = take_consequences(findings, &involved);
     if let Some(id) = culprit {
         let problem = &mut head.problem;
         problem.subject = Subject::Broker(id);
@@ -95,14 +80,78 @@ pub(super) fn cause(findings: &mut Vec<Finding>) -> Option<Cause> {
         }
         problem.advice = format!("Look at node {id} first. {}", problem.advice);
     }
+    refusals.remove(0);
+    refusals.extend(consequences);
+    Some(with_outage(head, refusals))
+}
+
+/// Takes the findings about certificates between nodes that are not valid, and all that follows from them.
+pub(super) fn invalid_certificates(findings: &mut Vec<Finding>) -> Option<Cause> {
+    let is_invalid = |it: &mut Finding| it.problem.advice == INVALID_BETWEEN_NODES;
+    let invalid: Vec<_> = findings.extract_if(.., is_invalid).collect();
+    let mut head = invalid.first()?.clone();
+    let mut owners = BTreeSet::new();
+    for finding in &invalid {
+        match finding.problem.subject {
+            // Brokers have passed it on for this controller.
+            Subject::Broker(id) => owners.extend([id]),
+            _ => owners.extend(&finding.brokers),
+        }
+    }
+    for other in &invalid[1..] {
+        head.problem.text += &format!("; {}", other.problem.text);
+        head.problem.is_urgent |= other.problem.is_urgent;
+        head.problem.evidence.extend(other.problem.evidence.clone());
+        head.brokers.extend(&other.brokers);
+    }
+    head.problem.evidence.sort();
+    head.problem.evidence.dedup();
+    head.brokers.sort_unstable();
+    head.brokers.dedup();
+    let mut involved = owners.clone();
+    involved.extend(
+        links(findings)
+            .filter(|it| !it.is_disjoint(&owners))
+            .flatten(),
+    );
+    let is_refusal = |it: &mut Finding| matches!(&it.about, About::Refusal(nodes) if !nodes.is_disjoint(&owners));
+    let mut consequences: Vec<_> = findings.extract_if(.., is_refusal).collect();
+    consequences.extend(take_consequences(findings, &involved));
+    Some(with_outage(head, consequences))
+}
+
+/// Takes what follows if these nodes cannot all connect to each other.
+fn take_consequences(findings: &mut Vec<Finding>, involved: &BTreeSet<i32>) -> Vec<Finding> {
+    // What a stopped node or a failed disk explains as well is left to these.
+    let mut explained = BTreeSet::new();
+    for finding in &*findings {
+        match finding.about {
+            About::Absence(id) => explained.extend([id]),
+            About::Fault if finding.problem.kind != Kind::CertificateInvalid => {
+                explained.extend(&finding.brokers);
+            }
+            _ => {}
+        }
+    }
+    let has_outage = (findings.iter()).any(|it| matches!(it.about, About::Absence(_)));
+    let has_no_quorum = !has_outage && findings.iter().any(|it| it.about == About::Quorum);
+    let follows = |it: &mut Finding| match it.about {
+        About::Excluded(id) => involved.contains(&id),
+        About::Quorum | About::Registry => !has_outage,
+        About::CutOff => has_no_quorum || it.brokers.iter().all(|id| involved.contains(id)),
+        _ => it.lacks(involved) && !it.lacks(&explained),
+    };
+    findings.extract_if(.., follows).collect()
+}
+
+/// A cause that counts as an outage if one follows from it.
+fn with_outage(mut head: Finding, consequences: Vec<Finding>) -> Cause {
     let outages = consequences.iter().map(|it| &it.about);
     let outage = outages.filter(|it| matches!(it, About::Quorum | About::Excluded(_)));
     if let Some(about) = outage.max_by_key(|it| **it == About::Quorum) {
         head.about = about.clone();
     }
-    refusals.remove(0);
-    refusals.extend(consequences);
-    Some(Cause::new(head, refusals))
+    Cause::new(head, consequences)
 }
 
 /// The one node that all links involve. Of two, the one that the cluster lacks.
@@ -134,7 +183,7 @@ impl ClusterState {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BrokerState, PartitionState, Standing, TopicState, explain};
+    use super::super::{BrokerState, Controllers, PartitionState, Standing, TopicState, explain};
     use super::*;
     use crate::telemetry::problem::node_refusals::{Link, Node, Obstacle};
 
@@ -218,6 +267,43 @@ mod tests {
                 .iter()
                 .any(|it| it.problem.text == "broker 2 is not running")
         );
+    }
+
+    #[test]
+    fn only_certificates_between_nodes_explain_a_lost_quorum() {
+        for is_between_nodes in [true, false] {
+            let mut state = cluster(&[1, 2, 3]);
+            state.controllers = Controllers::Inactive(None);
+            let subject = Subject::Listener("L".to_owned());
+            let mut expired = Problem::new(Kind::CertificateInvalid, subject, "it has expired");
+            if is_between_nodes {
+                expired = expired.with_advice(INVALID_BETWEEN_NODES);
+                report(&mut state, 3, 1, true);
+            }
+            for broker in &mut state.brokers {
+                broker.problems.push(expired.clone());
+            }
+            let kinds = Vec::from_iter(explain(&state).iter().map(|it| it.problem.kind));
+            let all = [Kind::NoController, Kind::CertificateInvalid];
+            assert_eq!(kinds, all[usize::from(is_between_nodes)..]);
+        }
+    }
+
+    #[test]
+    fn the_note_of_an_outsider_only_explains_its_absence() {
+        let mut state = cluster(&[1, 2, 3]);
+        let note = crate::telemetry::problem::outsider::note(3, "its disk is old. Replace it");
+        state.brokers[0].problems.push(note);
+        assert_eq!(explain(&state), []);
+        state.brokers[2].standing = Standing::Down;
+        let causes = explain(&state);
+        let problem = &causes[0].problem;
+        assert_eq!(
+            problem.text,
+            "node 3 runs, but is outside the quorum: its disk is old"
+        );
+        assert_eq!(problem.advice, "Replace it.");
+        assert_eq!((causes.len(), problem.severity), (1, Severity::Problem));
     }
 
     #[test]

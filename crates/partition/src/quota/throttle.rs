@@ -34,6 +34,7 @@ pub struct Throttle {
     /// The time in ms, and in the lowest byte its quota type.
     longest: AtomicU64,
     is_of_node: AtomicBool,
+    is_of_denied_node: AtomicBool,
 }
 
 impl Throttle {
@@ -70,6 +71,18 @@ impl Throttle {
     #[doc(hidden)]
     pub fn is_of_node(&self) -> bool {
         self.is_of_node.load(Ordering::Relaxed)
+    }
+
+    /// Note that the sender says that it is a node, but lacks the permission. Quotas apply, but it is no refused client.
+    #[doc(hidden)]
+    pub fn set_of_denied_node(&self) {
+        self.is_of_denied_node.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`Self::set_of_denied_node`].
+    #[doc(hidden)]
+    pub fn is_of_denied_node(&self) -> bool {
+        self.is_of_denied_node.load(Ordering::Relaxed)
     }
 }
 

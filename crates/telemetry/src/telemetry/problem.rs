@@ -13,6 +13,8 @@ use super::events::words::quoted;
 mod kind;
 mod list;
 pub mod node_refusals;
+#[doc(hidden)]
+pub mod outsider;
 
 /// How bad a problem is, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,6 +17,7 @@ use super::stores::Stores;
 use crate::config::{BrokerConfig, ClientAuth, SecurityProtocol, SslConfig};
 use crate::security::Principal;
 use crate::telemetry::events::words::rough_span;
+use crate::telemetry::problem::node_refusals::INVALID_BETWEEN_NODES;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Name, Page};
 
@@ -167,7 +168,11 @@ impl SslContext {
                 _ => continue,
             };
             let text = format!("a certificate of listener {listener} {state}");
-            found.add(problem(kind, text).with_detail(&certificate.subject));
+            let mut problem = problem(kind, text).with_detail(&certificate.subject);
+            if kind == Kind::CertificateInvalid && self.is_between_nodes {
+                problem = problem.with_advice(INVALID_BETWEEN_NODES);
+            }
+            found.add(problem);
         }
     }
 

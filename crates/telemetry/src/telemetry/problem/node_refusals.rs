@@ -1,4 +1,4 @@
-//! Connections between nodes that keep failing at a login or a certificate.
+//! Connections between nodes that keep failing at a login, a certificate or a permission.
 //!
 //! Both ends note them. The node that connects knows whom it has called, so what it notes is a problem. The other end
 //! knows only who the caller claims to be, so that is a warning. But it is often the only end that can be asked.
@@ -56,6 +56,8 @@ pub enum Obstacle {
     Login,
     CertificateOfCaller,
     CertificateOfCalled,
+    /// The caller gets in, but its principal may not do what nodes do. Only the called node notes this.
+    Permission,
 }
 
 #[derive(Debug)]
@@ -91,9 +93,21 @@ impl NodeRefusals {
         all.insert(link, failures);
     }
 
-    /// A connection has succeeded, or the other node has gone.
+    /// A connection has succeeded, or the other node has gone. That tells nothing about its permission.
     pub fn clear(&self, link: &Link) {
-        lock(&self.0).remove(link);
+        self.clear_if(link, |obstacle| obstacle != Obstacle::Permission);
+    }
+
+    /// A request that needs the permission of a node was allowed.
+    pub fn permit(&self, link: &Link) {
+        self.clear_if(link, |obstacle| obstacle == Obstacle::Permission);
+    }
+
+    fn clear_if(&self, link: &Link, is_gone: impl Fn(Obstacle) -> bool) {
+        let mut all = lock(&self.0);
+        if all.get(link).is_some_and(|it| is_gone(it.obstacle)) {
+            all.remove(link);
+        }
     }
 
     /// The failures that go on.
@@ -137,6 +151,14 @@ impl Link {
             ),
             Obstacle::CertificateOfCaller => of_certificate(&called, &caller),
             Obstacle::CertificateOfCalled => of_certificate(&caller, &called),
+            Obstacle::Permission => (
+                format!("{called} denies the requests of {caller}"),
+                format!(
+                    "The principal of {caller} is its SASL user or the subject of its certificate, and the log of \
+                     {called} names it. Correct that and restart {caller}, or add it to super.users of all \
+                     nodes. For a node that is only a broker, an ACL for ClusterAction is enough."
+                ),
+            ),
         };
         let subject = match (&self.caller, &self.called) {
             (Node::Id(id), _) | (_, Node::Id(id)) => Subject::Broker(*id),
@@ -150,6 +172,10 @@ impl Link {
         problem
     }
 }
+
+/// The advice for a certificate that is not valid, on a listener between nodes. It marks that as a cause of refusals.
+pub const INVALID_BETWEEN_NODES: &str = "The other nodes reject it, so no new connection between them succeeds. Replace its \
+    file: the node reads it again by itself.";
 
 /// What a problem says about a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,6 +235,19 @@ mod tests {
     }
 
     #[test]
+    fn a_denial_outlasts_new_connections() {
+        let refusals = NodeRefusals::default();
+        let link = link(Node::Id(3), false);
+        for now in [Duration::ZERO, LEAST_SPAN] {
+            refusals.note(link.clone(), Obstacle::Permission, "", now);
+            refusals.clear(&link);
+        }
+        assert_eq!(refusals.at(LEAST_SPAN).len(), 1);
+        refusals.permit(&link);
+        assert_eq!(refusals.at(LEAST_SPAN), []);
+    }
+
+    #[test]
     fn claims_are_warnings_and_push_out_no_problem() {
         let refusals = NodeRefusals::default();
         let claims = (10..500).map(|id| link(Node::Id(id), false));
@@ -227,6 +266,7 @@ mod tests {
         for (caller, obstacle, nodes) in [
             (Node::Id(3), Obstacle::Login, vec![3, 1]),
             (Node::Id(3), Obstacle::CertificateOfCaller, vec![1, 3]),
+            (Node::Id(3), Obstacle::Permission, vec![1, 3]),
             (Node::At("10.0.0.3".to_owned()), Obstacle::Login, vec![1]),
         ] {
             let refused = Refused::of(&link(caller, true).problem(obstacle)).unwrap();

@@ -1,0 +1,50 @@
+//! What commands say and do while a node takes no part.
+
+use std::fs;
+
+use ottla_tests::node::eventually;
+
+use super::credentials::shows;
+use super::{cluster, healthy};
+
+#[test]
+fn the_status_names_the_remedy_for_a_voter_whose_old_disk_has_returned() {
+    let mut nodes = cluster();
+    healthy(&nodes[0]);
+    let disk = nodes[2].data_dir();
+    let old = disk.with_extension("old");
+    nodes[2].stop();
+    fs::rename(&disk, &old).unwrap();
+    nodes[2].start();
+    nodes[2].ready();
+    healthy(&nodes[0]);
+    nodes[2].stop();
+    fs::rename(&disk, disk.with_extension("new")).unwrap();
+    fs::rename(&old, &disk).unwrap();
+    nodes[2].start();
+    shows(
+        &nodes[0],
+        &["3 runs, but is outside the quorum", "ottla quorum leave"],
+    );
+}
+
+#[test]
+fn a_named_partition_is_written_and_read_while_another_has_no_leader() {
+    let mut nodes = cluster();
+    healthy(&nodes[0]);
+    let line = "topic create spread --partitions 3 --replication-factor 1 --if-not-exists";
+    eventually(|| nodes[0].ask(line, ""));
+    let partition = eventually(|| {
+        let is_here = |index: &i32| nodes[0].data_dir().join(format!("spread-{index}")).exists();
+        (0..3).find(is_here).ok_or("no log yet".to_owned())
+    });
+    nodes[2].stop();
+    shows(&nodes[0], &["has no leader"]);
+    nodes[0]
+        .ask(&format!("produce spread -p {partition}"), "a\nb\n")
+        .unwrap();
+    for (from, read) in [("", "a\nb\n"), (" --from -1", "b\n")] {
+        let line = format!("consume spread -p {partition}{from}");
+        assert_eq!(nodes[0].ask(&line, "").unwrap(), read);
+    }
+}
