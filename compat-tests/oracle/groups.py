@@ -16,6 +16,13 @@ def find(recorder, group):
     while recorder.connection.call(schema.FIND_COORDINATOR, 3, body)["error_code"] and time.monotonic() < deadline:
         time.sleep(0.1)
 
+    # Apache Kafka names the coordinator before it has begun to load the groups.
+    def is_loading():
+        described = recorder.connection.call(schema.DESCRIBE_GROUPS, 0, {"groups": [group]})
+        return described["groups"][0]["error_code"] in (14, 16) or recorder.connection.call(schema.LIST_GROUPS, 0, {})["error_code"] == 14
+    while is_loading() and time.monotonic() < deadline:
+        time.sleep(0.1)
+
 
 def topic(recorder, name):
     session.create_topic(recorder.connection, recorder.name(name), partitions=2)
