@@ -10,13 +10,17 @@ use std::process::Command;
 use ottla_broker::config::{KEYS, Key, TOPIC_KEYS};
 
 /// Keys that are not in Kafka's tables: keys of its authorizer, and its internal keys.
-const NOT_IN_KAFKAS_TABLE: [&str; 8] = [
+const NOT_IN_KAFKAS_TABLE: [&str; 12] = [
     "allow.everyone.if.no.acl.found",
     "group.streams.acceptable.recovery.lag",
+    "group.streams.max.warmup.replicas",
     "group.streams.min.task.offset.interval.ms",
+    "group.streams.num.warmup.replicas",
     "group.streams.task.offset.interval.ms",
     "log.initial.task.delay.ms",
+    "producer.id.expiration.check.interval.ms",
     "super.users",
+    "unclean.leader.election.interval.ms",
     "unstable.api.versions.enable",
     "unstable.feature.versions.enable",
 ];
