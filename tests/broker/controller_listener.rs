@@ -258,6 +258,33 @@ async fn each_kind_of_listener_serves_only_its_own_apis() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_controlled_shutdown_a_broker_stops_as_the_leader() {
+    let settings = [
+        ("controlled.shutdown.enable", "false"),
+        ("broker.session.timeout.ms", "600000"),
+    ];
+    let mut one = combined(&settings).await;
+    let mut two = member(2, &one, &settings).await;
+    create(&mut one.client().await, "t", &[2, 1]).await;
+    until_led(&[&one, &two], 2, 2).await;
+    two.stop().await;
+    // With this topic, the metadata have all that the controller has decided during the shutdown.
+    create(&mut one.client().await, "later", &[1]).await;
+    until(&one, "the later topic", |image| {
+        image.topics.by_name("later").is_some()
+    })
+    .await;
+    let image = one.metadata();
+    let partition = image
+        .topics
+        .by_name("t")
+        .unwrap()
+        .partition(PartitionIndex(0));
+    assert_eq!(partition.unwrap().leader.0, 2);
+    one.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_brokers_replicate_while_each_of_them_restarts() {
     let mut one = combined(&[("leader.imbalance.check.interval.seconds", "1")]).await;
     let (mut two, mut three) = (member(2, &one, &[]).await, member(3, &one, &[]).await);

@@ -25,6 +25,7 @@ mod first_batches;
 mod groups;
 mod handshakes;
 mod journal;
+mod kafka_settings;
 mod kill;
 mod layout;
 mod list_config_resources;

@@ -120,6 +120,11 @@ async fn batches_are_recompressed_with_the_codec_of_the_topic() {
         let got = client.fetch(name, 0, 0, 1 << 20).await.records.unwrap();
         assert_eq!(records::codecs(&got), vec![codec; Codec::ALL.len()]);
         assert_eq!(records::values(&got), ["a", "b"].repeat(Codec::ALL.len()));
+        // Also a version from before zstd gets them.
+        let old = client
+            .call(4, &fetch_request(name, &[(0, 0)], 1 << 20))
+            .await;
+        assert_eq!(old.responses[0].partitions[0].records, Some(got), "{name}");
     }
 }
 

@@ -37,8 +37,6 @@ const MARK_PERIOD: Duration = Duration::from_secs(1);
 const OFFLINE_PERIOD: Duration = Duration::from_secs(1);
 /// Interval between checks for files that are due for deletion by `file.delete.delay.ms`.
 const DELETE_PERIOD: Duration = Duration::from_secs(5);
-/// Interval between checks for inactive producers (`producer.id.expiration.check.interval.ms`).
-const EXPIRY_PERIOD: Duration = Duration::from_secs(600);
 
 /// Starts all jobs except compaction, which starts after all logs are open ([`cleaner::start`]). They end when the
 /// shutdown of the broker is requested.
@@ -122,9 +120,12 @@ pub fn start(broker: &Arc<Broker>) {
         period(replication.replica_high_watermark_checkpoint_interval_ms),
         PartitionManager::checkpoint_high_watermarks,
     );
+    let expiry_ms = broker
+        .config()
+        .limit("producer.id.expiration.check.interval.ms");
     job(
         "expire producers",
-        EXPIRY_PERIOD,
+        Duration::from_millis(expiry_ms.unwrap_or(1) as u64),
         PartitionManager::expire_producers,
     );
     delegation_tokens::start(broker);

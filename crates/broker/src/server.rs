@@ -381,6 +381,7 @@ impl RunningBroker {
         let leaves_cluster = !broker.config.is_single_node();
         // The clients find the new leaders while this broker still answers them.
         match &voter {
+            _ if !broker.config.has_controlled_shutdown() => {}
             // The last nodes of a cluster that is stopped have no controller to ask.
             Some(voter) => tokio::select! {
                 () = leave(&broker) => {}

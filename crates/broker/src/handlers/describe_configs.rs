@@ -6,6 +6,7 @@
 //!
 //! The topic `ottla:deleted` lists the trash.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -21,7 +22,7 @@ use crate::broker::Broker;
 use crate::config::client_metrics::CLIENT_METRICS_KEYS;
 use crate::config::dynamic::{self, ConfigEntry, ConfigSource, DYNAMIC_ONLY_KEYS, Layers};
 use crate::config::dynamic_group::INTERNAL_KEYS;
-use crate::config::{self, GROUP_KEYS, KEYS, Key, TOPIC_KEYS};
+use crate::config::{self, GROUP_KEYS, KEYS, Key};
 use crate::metadata::controller::error_text;
 use crate::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
 use crate::metadata::service::MetadataService;
@@ -33,6 +34,7 @@ use crate::response_budget::{self, ResponseBudget};
 use crate::security::Operation;
 use crate::telemetry::log::loggers;
 
+mod foreign_configs;
 mod kept_tails;
 mod listener_configs;
 mod trash;
@@ -158,16 +160,9 @@ impl Query<'_> {
         if self.image.topics.by_name(name).is_none() {
             return Err((ResponseError::UnknownTopicOrPartition, None));
         }
-        let layers = self
-            .metadata
-            .layers(self.image, self.image.configs.topic(name));
-        let of_mirror = config::mirror_topic::KEYS
-            .iter()
-            .filter(|key| self.image.configs.topic(name).contains_key(key.name));
-        let wanted = TOPIC_KEYS
-            .iter()
-            .chain(of_mirror)
-            .filter(|key| self.wants(key.name));
+        let own = self.image.configs.topic(name);
+        let layers = self.metadata.layers(self.image, own);
+        let wanted = config::topic::shown_keys(own).filter(|key| self.wants(key.name));
         Ok(wanted
             .map(|key| self.entry(key, dynamic::describe_topic(key, &layers), false))
             .collect())
@@ -229,6 +224,7 @@ impl Query<'_> {
                 )
             })
             .chain(self.listener_configs(|_| true))
+            .chain(self.foreign_configs(self.image.configs.broker(own)))
             .collect())
     }
 
@@ -278,6 +274,7 @@ impl Query<'_> {
                 self.entry(key, entry, key.is_read_only())
             })
             .chain(self.listener_configs(|source| source == ConfigSource::DynamicDefaultBroker))
+            .chain(self.foreign_configs(&BTreeMap::new()))
             .collect()
     }
 

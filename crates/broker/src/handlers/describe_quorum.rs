@@ -94,10 +94,10 @@ pub(super) fn described(
     let topics = request.topics.iter().map(|topic| {
         TopicData::default()
             .with_topic_name(topic.topic_name.clone())
-            .with_partitions(vec![partition.clone().with_error_message(None)])
+            .with_partitions(vec![partition.clone()])
     });
+    // The error messages are empty and not null, as in Apache Kafka.
     DescribeQuorumResponse::default()
-        .with_error_message(None)
         .with_topics(topics.collect())
         .with_nodes(if version >= 2 { nodes } else { Vec::new() })
 }
@@ -197,6 +197,8 @@ mod tests {
                 (partition.high_watermark, partition.observers.len()),
                 (end, 0)
             );
+            let messages = [&response.error_message, &partition.error_message];
+            assert_eq!(messages.map(Option::as_deref), [Some(""); 2]);
             let [voter] = &partition.current_voters[..] else {
                 panic!("one voter")
             };

@@ -14,9 +14,10 @@
 //! sends consumers of other racks to a follower in theirs (`partition/replica_selector.rs`). Followers read from leaders only,
 //! and within a quota if they are throttled (`partition/throttling.rs`).
 //!
-//! *Versions*: v5 log start offset; v7 sessions (KIP-227); v9 leader epochs (KIP-320); v10 zstd (KIP-110); v11 preferred
-//! replica (KIP-392); v12 diverging epochs (KIP-595), flexible; v13 topic ids (KIP-516); v15 replica state (KIP-903); v16
-//! node endpoints (KIP-951); v17 directory ids (KIP-853); v18 high watermark (KIP-1166).
+//! *Versions*: v5 log start offset; v7 sessions (KIP-227); v9 leader epochs (KIP-320); v11 preferred replica
+//! (KIP-392); v12 diverging epochs (KIP-595), flexible; v13 topic ids (KIP-516); v15 replica state (KIP-903); v16
+//! node endpoints (KIP-951); v17 directory ids (KIP-853); v18 high watermark (KIP-1166). As in Apache Kafka 4, all
+//! versions get batches with zstd, although only v10 says that the client can read them (KIP-110).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,16 +1,19 @@
 //! Metadata: the brokers of the cluster, and the leaders and replicas of partitions.
 //!
 //! Versions 0-13. An unknown topic is auto-created, if both client and broker allow it, before the response is sent.
-//! Clients therefore need no second request to find the leader, unlike with Kafka.
+//! Clients therefore need no second request to find the leader, unlike with Kafka, unless
+//! `ottla.auto.create.topics.at.once` is `false`.
 //!
 //! A broker that has stepped aside leaves itself out, whatever its metadata say, and names no controller.
 //!
 //! * v0: an empty list requests all topics; from v1 on null does, and an empty list requests none.
+//! * v0: replicas on brokers that the response does not list are left out, and the partition has an error.
 //! * v4: the client specifies whether topics may be auto-created. Before v4 they always may.
 //! * v8-10: authorized operations of the cluster; v8+ of topics.
 //! * v10: topic ids in the response; v12: topics can be requested by id, and only then may names be null.
 //! * v13: an error for the whole request.
 
+use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
@@ -24,7 +27,7 @@ use ottla_protocol::messages::metadata_response::{
 use ottla_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use self::auto_topic_creation::auto_create;
+use self::auto_topic_creation::{auto_create, hides_created};
 use super::authorized_operations;
 use super::mutation_quota::QuotaLimitedController;
 use super::nodes::{Node, nodes};
@@ -96,11 +99,21 @@ impl Handler for Metadata {
             }
             RequestedTopics::Some(topics) => {
                 let described = |topic| view.requested_topic(topic, &created);
-                let topics: Vec<_> = topics.into_iter().map(described).collect();
-                let failed = topics.iter().filter(|topic| topic.error_code != 0);
-                failed.for_each(|topic| note_missing(broker, context, topic, may_create));
+                let mut topics: Vec<_> = topics.into_iter().map(described).collect();
+                for topic in topics.iter_mut().filter(|topic| topic.error_code != 0) {
+                    note_missing(broker, context, topic, may_create);
+                    // More brokers may be starting, so the client should ask again.
+                    let lacks_brokers =
+                        topic.error_code == ResponseError::InvalidReplicationFactor.code();
+                    if lacks_brokers && !metadata.config.is_single_node() {
+                        topic.error_code = ResponseError::UnknownTopicOrPartition.code();
+                    }
+                }
                 let ids = topics.iter().map(|topic| TopicId(topic.topic_id));
                 broker.partitions().open_first(ids);
+                if !created.is_empty() && hides_created(metadata) {
+                    hide_created(&mut topics, &created);
+                }
                 topics
             }
         };
@@ -138,6 +151,16 @@ impl Handler for Metadata {
             topics.map(|topic| (topic.topic_id, &mut topic.partitions)),
         );
         response
+    }
+}
+
+/// Make the client ask again for the topics that its request has `created`.
+fn hide_created(topics: &mut [MetadataResponseTopic], created: &[(TopicName, i16)]) {
+    let names: HashSet<_> = created.iter().map(|(name, _)| name).collect();
+    for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
+        if let Some(name) = topic.name.clone().filter(|name| names.contains(name)) {
+            *topic = unknown(name, TopicId::ZERO, ResponseError::UnknownTopicOrPartition);
+        }
     }
 }
 
@@ -203,7 +226,7 @@ impl<'a> RequestedTopics<'a> {
                 }
             })
             .collect();
-        let mut seen = std::collections::HashSet::new();
+        let mut seen = HashSet::new();
         wanted.retain(|topic| {
             seen.insert(if by_id {
                 (None, topic.topic_id)
@@ -342,14 +365,24 @@ impl View<'_> {
         partition: &PartitionRegistration,
     ) -> MetadataResponsePartition {
         let view = partition_view::leader(self.image, self.nodes, partition, self.version >= 6);
-        MetadataResponsePartition::default()
+        let mut described = MetadataResponsePartition::default()
             .with_error_code(view.error_code)
             .with_partition_index(index.0)
             .with_leader_id(view.leader)
             .with_leader_epoch(partition.leader_epoch.0)
             .with_replica_nodes(partition_view::wire(&partition.replicas))
             .with_isr_nodes(partition_view::wire(&partition.isr))
-            .with_offline_replicas(partition_view::offline(self.nodes, partition))
+            .with_offline_replicas(partition_view::offline(self.nodes, partition));
+        if self.version == 0 {
+            let is_listed =
+                |id: &messages::BrokerId| self.nodes.iter().any(|node| node.id.0 == id.0);
+            if described.error_code == 0 && !described.replica_nodes.iter().all(is_listed) {
+                described.error_code = ResponseError::ReplicaNotAvailable.code();
+            }
+            described.replica_nodes.retain(is_listed);
+            described.isr_nodes.retain(is_listed);
+        }
+        described
     }
 }
 

@@ -60,7 +60,7 @@ pub(super) fn node(
 }
 
 /// The advertised endpoint of the connection's listener or, without one, the address that this client connected to.
-/// Clients with TLS get a name instead.
+/// Clients with TLS, and those of a listener on `localhost`, get a name instead.
 fn own_endpoint(metadata: &MetadataService, connection: &ConnectionContext) -> (String, u16) {
     let local = connection.local_addr;
     let listener = metadata
@@ -72,7 +72,7 @@ fn own_endpoint(metadata: &MetadataService, connection: &ConnectionContext) -> (
     match listener.and_then(|listener| listener.advertised.as_ref()) {
         Some(endpoint) if endpoint.port == 0 => (endpoint.host.clone(), local.port()),
         Some(endpoint) => (endpoint.host.clone(), endpoint.port),
-        None => match listener.and_then(|listener| metadata.config.name_under_tls(listener)) {
+        None => match listener.and_then(|listener| metadata.config.name_to_advertise(listener)) {
             Some(name) => (name.to_owned(), local.port()),
             // An IPv4 client of an IPv6 socket needs the IPv4 address.
             None => (local.ip().to_canonical().to_string(), local.port()),

@@ -11,8 +11,6 @@ use crate::metadata::controller_server::ControllerServer;
 use crate::telemetry::events::words::counted;
 use crate::telemetry::events::{Action, NewEvent};
 
-/// Interval between checks for partitions that need an unclean election, as in Apache Kafka.
-const UNCLEAN_PERIOD: Duration = Duration::from_secs(300);
 /// Number of checks for expired sessions within `broker.session.timeout.ms`.
 const CHECKS_PER_SESSION: u32 = 8;
 /// The longest time between two checks for brokers that have failed.
@@ -48,7 +46,7 @@ pub(super) fn start(broker: &Broker) {
             Task::ElectPreferred,
             config.leader_imbalance_check_interval(),
         ),
-        (Task::ElectUnclean, Some(UNCLEAN_PERIOD)),
+        (Task::ElectUnclean, Some(config.unclean_election_interval())),
         (Task::WriteNoOp, config.metadata_max_idle_interval()),
         (Task::Snapshot, snapshots),
     ];

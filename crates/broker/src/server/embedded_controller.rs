@@ -149,8 +149,8 @@ pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -
     let configured = config
         .open_listeners()
         .find(|listener| listener.name == name);
-    let under_tls = || {
-        let host = config.name_under_tls(configured?)?.to_owned();
+    let named = || {
+        let host = config.name_to_advertise(configured?)?.to_owned();
         Some(Endpoint { host, port: 0 })
     };
     let configured = configured.and_then(|listener| listener.advertised.clone());
@@ -162,7 +162,7 @@ pub(super) fn advertised(config: &BrokerConfig, name: &str, bound: SocketAddr) -
     let of_voter = voters.find(|(id, _)| is_of_voters && *id == config.node_id());
     let mut endpoint = match configured
         .or(of_voter.map(|(_, endpoint)| endpoint))
-        .or_else(under_tls)
+        .or_else(named)
     {
         Some(endpoint) => endpoint,
         None if bound.ip().is_unspecified() => Endpoint {

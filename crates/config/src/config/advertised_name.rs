@@ -1,8 +1,9 @@
-//! The host that a listener with TLS advertises if `advertised.listeners` has none for it.
+//! The host that a listener advertises if `advertised.listeners` has none for it.
 //!
-//! A listener without TLS tells each client the address that it has connected to. A client with TLS checks the advertised
-//! host against the certificate, which usually has names and no addresses. So it gets the name that Apache Kafka
-//! advertises: the host in `listeners`, or the canonical name of the machine if that is empty.
+//! Without a host name in `listeners`, a listener without TLS tells each client the address that it has connected to. A
+//! client with TLS checks the advertised host against the certificate, which usually has names and no addresses. So it
+//! gets the name that Apache Kafka advertises: the host in `listeners`, or the canonical name of the machine if that is
+//! empty.
 
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::LazyLock;
@@ -39,6 +40,14 @@ fn canonical(
 }
 
 impl BrokerConfig {
+    /// The host to advertise for a `listener` that has no advertised address. `None` if the address of a connection will do.
+    #[doc(hidden)]
+    pub fn name_to_advertise<'a>(&self, listener: &'a Listener) -> Option<&'a str> {
+        let host = listener.endpoint.host.as_str();
+        let is_local = host == "localhost" && !listener.is_controller;
+        self.name_under_tls(listener).or(is_local.then_some(host))
+    }
+
     /// The host to advertise for `listener`, if it has TLS and the address of a connection will not do.
     #[doc(hidden)]
     pub fn name_under_tls<'a>(&self, listener: &'a Listener) -> Option<&'a str> {

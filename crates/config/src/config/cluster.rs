@@ -80,6 +80,18 @@ impl BrokerConfig {
         (self.is_true("auto.leader.rebalance.enable")).then(|| Duration::from_secs(seconds))
     }
 
+    /// `unclean.leader.election.interval.ms`.
+    #[doc(hidden)]
+    pub fn unclean_election_interval(&self) -> Duration {
+        Duration::from_millis(self.count("unclean.leader.election.interval.ms"))
+    }
+
+    /// `controlled.shutdown.enable`.
+    #[doc(hidden)]
+    pub fn has_controlled_shutdown(&self) -> bool {
+        self.is_true("controlled.shutdown.enable")
+    }
+
     fn is_true(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value == "true")
     }

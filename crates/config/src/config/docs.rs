@@ -13,10 +13,11 @@ pub fn markdown() -> String {
         section(&mut text, subject, keys);
     }
     section(&mut text, "Topic configs", &TOPIC_KEYS);
+    let hidden: Vec<_> = super::topic::hidden_keys().copied().collect();
     section(
         &mut text,
-        "Configs of mirror topics",
-        super::mirror_topic::KEYS,
+        "Topic configs that are shown only if they are set",
+        &hidden,
     );
     section(&mut text, "Group configs", &GROUP_KEYS);
     section(&mut text, "Client metrics configs", CLIENT_METRICS_KEYS);

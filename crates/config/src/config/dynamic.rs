@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::key::{Class, Key, UpdateMode};
 pub use super::quota::DYNAMIC_ONLY_KEYS;
-use super::topic::TopicConfig;
+use super::topic::{INTERNAL_SEGMENT_BYTES, TopicConfig, topic_key};
 use super::value::Field;
 use super::{BrokerConfig, KEYS, TOPIC_KEYS};
 
@@ -141,6 +141,12 @@ pub fn topic_config(layers: &Layers<'_>) -> TopicConfig {
             config.assign(key.name, Some(&value));
         }
     }
+    let internal = layers.topic.text(INTERNAL_SEGMENT_BYTES);
+    if let Some(value) =
+        internal.and_then(|text| topic_key(INTERNAL_SEGMENT_BYTES)?.parse(text).ok())
+    {
+        config.assign("segment.bytes", Some(&value));
+    }
     config
 }
 
@@ -185,6 +191,23 @@ pub fn cordon_fault(cordoned: &[String], fixed: &BrokerConfig) -> Option<String>
     Some(format!(
         "cordoned.log.dirs has {unknown}, which is not one of the directories in log.dirs"
     ))
+}
+
+/// The keys that together decide how much memory each thread of the log cleaner has for keys of records.
+#[doc(hidden)]
+pub const CLEANER_MEMORY_KEYS: [&str; 2] =
+    ["log.cleaner.dedupe.buffer.size", "log.cleaner.threads"];
+
+/// Why Apache Kafka would refuse these values of [`CLEANER_MEMORY_KEYS`] (`KafkaConfig.validateValues`).
+#[doc(hidden)]
+pub fn cleaner_fault(layers: &Layers<'_>) -> Option<String> {
+    let [bytes, threads] = CLEANER_MEMORY_KEYS.map(|name| broker_number(name, layers));
+    (bytes.checked_div(threads)? <= 1 << 20).then(|| {
+        format!(
+            "log.cleaner.dedupe.buffer.size ({bytes}) must be more than 1 MiB for each of the log.cleaner.threads \
+             ({threads})"
+        )
+    })
 }
 
 /// The effective value of a broker key that is a number and has a default.

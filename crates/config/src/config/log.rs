@@ -43,6 +43,8 @@ config_keys! {
         /// Time from the start to the first retention check and the first checkpoint, in ms. If this key is not set, a job
         /// with a shorter interval first runs after that interval.
         Long "log.initial.task.delay.ms" = 30000, ReadOnly, AtLeast(0), Applied;
+        /// Interval between checks for producers that have been inactive for producer.id.expiration.ms, in ms.
+        Int "producer.id.expiration.check.interval.ms" = 600000, ReadOnly, AtLeast(1), Applied;
         /// How long a broker keeps running if a data directory has failed and the broker cannot report that to the
         /// controller, in ms.
         Long "log.dir.failure.timeout.ms" = 30000, ReadOnly, AtLeast(1), NoEffect;

@@ -9,9 +9,9 @@ config_keys! {
         /// operating system chooses a free port. If the node has a properties file that sets no listeners, the default
         /// is `PLAINTEXT://:9092`, as in Apache Kafka.
         listeners: Vec<String>, "listeners" = "PLAINTEXT://127.0.0.1:9092", PerBroker, Any, Applied;
-        /// Addresses that the broker tells clients to connect to. If this key is not set, the broker tells each client
-        /// the address that this client has connected to. A listener with TLS instead advertises its host in
-        /// `listeners`, or the name of the machine if that host is empty.
+        /// Addresses that the broker tells clients to connect to. If this key is not set, a listener advertises its host
+        /// name in `listeners`. If it has none there, it tells each client the address that this client has connected to.
+        /// A listener with TLS and an empty host advertises the name of the machine instead.
         advertised_listeners: Option<Vec<String>>, "advertised.listeners" = null, ReadOnly, Any, Applied;
         /// Security protocol of each listener, as a comma-separated list of `NAME:PROTOCOL`.
         listener_security_protocol_map: String, "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", PerBroker, Any, Applied;

@@ -41,9 +41,9 @@ config_keys! {
         Int "num.io.threads" = 8, ClusterWide, AtLeast(1), NoEffect;
         /// Number of network threads per listener. Ottla's runtime always has one thread per core.
         Int "num.network.threads" = 3, ClusterWide, AtLeast(1), NoEffect;
-        /// Whether the broker hands the leadership of its partitions to other brokers before it shuts down. Ottla
-        /// always does so.
-        Boolean "controlled.shutdown.enable" = true, ReadOnly, Any, NoEffect;
+        /// Whether the broker hands the leadership of its partitions to other brokers before it shuts down. With
+        /// `false` it stops sooner, but its partitions are unavailable until the controller notices that it is gone.
+        Boolean "controlled.shutdown.enable" = true, ReadOnly, Any, Applied;
         /// How long a broker tries to register with the controller, in ms. Ottla keeps trying without a time limit.
         Int "initial.broker.registration.timeout.ms" = 60000, ReadOnly, Any, NoEffect;
         /// Whether the broker advertises API versions that are not stable in Apache Kafka. Ottla never advertises them.

@@ -95,6 +95,9 @@ config_keys! {
         ottla_log_level: String, "ottla.log.level" = "info", ReadOnly, NonEmpty, Applied;
     }
     without_field {
+        /// Whether the Metadata response that creates a topic already has its partitions. With `false`, the client gets
+        /// UNKNOWN_TOPIC_OR_PARTITION and has to ask again, as with Apache Kafka.
+        Boolean "ottla.auto.create.topics.at.once" = true, ReadOnly, Any, Applied;
         /// Memory that the node may use, in bytes. The default is the limit of its control group, such as that of its
         /// container. Buffers get shares of it, and all kinds of state share one budget, unless their keys are set. 0
         /// means no limit.

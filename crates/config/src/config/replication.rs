@@ -39,6 +39,8 @@ config_keys! {
         Boolean "auto.leader.rebalance.enable" = true, ReadOnly, Any, Applied;
         /// Interval between checks for leader imbalance, in seconds.
         Long "leader.imbalance.check.interval.seconds" = 300, ReadOnly, AtLeast(1), Applied;
+        /// Interval between checks for partitions without a leader whose topics allow an unclean election, in ms.
+        Long "unclean.leader.election.interval.ms" = 300000, ReadOnly, AtLeast(1), Applied;
         /// Socket timeout of requests to the controller, in ms.
         Int "controller.socket.timeout.ms" = 30000, ReadOnly, Any, NoEffect;
         /// Initial backoff before a transaction is verified again, in ms.

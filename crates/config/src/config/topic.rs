@@ -107,6 +107,8 @@ config_keys! {
         Boolean "remote.log.delete.on.disable" = false, ClusterWide, Any, Applied;
         /// Whether tiered storage is enabled for the topic.
         Boolean "remote.storage.enable" = false, ClusterWide, Any, Applied;
+        /// Takes the place of segment.bytes, and may be below its minimum. It is meant for tests.
+        Int "internal.segment.bytes" = null, ClusterWide, AtLeast(14), Applied;
     }
 }
 
@@ -114,12 +116,29 @@ config_keys! {
 pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
 
-/// All topic configs, ordered by name.
+/// Apache Kafka's internal topic config. Only topics that set it show it.
+pub(super) const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
+
+/// The configs that every topic shows, ordered by name.
 pub static TOPIC_KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let mut keys = KEYS.to_vec();
+    keys.retain(|key| key.name != INTERNAL_SEGMENT_BYTES);
     keys.sort_by_key(|key| key.name);
     keys
 });
+
+/// The configs that a topic shows only if it sets them.
+pub(super) fn hidden_keys() -> impl Iterator<Item = &'static Key> {
+    let internal = KEYS.iter().filter(|key| key.name == INTERNAL_SEGMENT_BYTES);
+    internal.chain(super::mirror_topic::KEYS)
+}
+
+/// The configs that a topic with these `configs` of its own shows.
+#[doc(hidden)]
+pub fn shown_keys(configs: &BTreeMap<String, String>) -> impl Iterator<Item = &'static Key> {
+    let set = hidden_keys().filter(|key| configs.contains_key(key.name));
+    TOPIC_KEYS.iter().chain(set)
+}
 
 /// The topic config called `name`.
 pub fn topic_key(name: &str) -> Option<&'static Key> {
@@ -127,11 +146,7 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
         .binary_search_by(|key| key.name.cmp(name))
         .ok()
         .map(|index| &TOPIC_KEYS[index])
-        .or_else(|| {
-            super::mirror_topic::KEYS
-                .iter()
-                .find(|key| key.name == name)
-        })
+        .or_else(|| hidden_keys().find(|key| key.name == name))
 }
 
 /// Validates a topic's own configs for CreateTopics and AlterConfigs (`LogConfig.validate`): names, types, bounds and

@@ -19,7 +19,7 @@ config_keys! {
         transaction_max_timeout_ms: i32, "transaction.max.timeout.ms" = 900000, ReadOnly, AtLeast(1), Applied;
         /// How long an inactive transactional id is kept, in ms.
         transactional_id_expiration_ms: i32, "transactional.id.expiration.ms" = 604800000, ReadOnly, AtLeast(1), Applied;
-        /// Interval between checks for timed-out transactions, in ms.
+        /// Interval between checks for timed-out transactions, in ms. Ottla aborts a transaction as soon as it times out.
         transaction_abort_timed_out_transaction_cleanup_interval_ms: i32, "transaction.abort.timed.out.transaction.cleanup.interval.ms" = 10000, ReadOnly, AtLeast(1), NoEffect;
         /// Interval between checks for expired transactional ids, in ms.
         transaction_remove_expired_transaction_cleanup_interval_ms: i32, "transaction.remove.expired.transaction.cleanup.interval.ms" = 3600000, ReadOnly, AtLeast(1), Applied;
@@ -36,7 +36,8 @@ config_keys! {
     without_field {
         /// Batch size for loading transactions, in bytes.
         Int "transaction.state.log.load.buffer.size" = 5242880, ReadOnly, AtLeast(1), NoEffect;
-        /// Whether producers can use two-phase commit with an external transaction coordinator (KIP-939).
+        /// Whether producers can use two-phase commit with an external transaction coordinator (KIP-939). That needs
+        /// version 6 of InitProducerId, which Apache Kafka 4.4 has not released and Ottla does not serve.
         Boolean "transaction.two.phase.commit.enable" = false, ReadOnly, Any, NoEffect;
     }
 }

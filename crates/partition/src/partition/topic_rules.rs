@@ -128,7 +128,8 @@ impl TopicRules {
         }
     }
 
-    /// Whether batches are stored with zstd, which old Fetch versions do not support (KIP-110).
+    /// Whether batches are stored with zstd.
+    #[deprecated(note = "look at `codec`")]
     pub fn is_zstd(&self) -> bool {
         matches!(self.codec, TopicCodec::Zstd { .. })
     }

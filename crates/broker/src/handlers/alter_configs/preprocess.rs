@@ -11,7 +11,8 @@ use ottla_protocol::kafka_protocol::protocol::StrBytes;
 
 use crate::broker::Broker;
 use crate::computation;
-use crate::config::{self, dynamic_protection};
+use crate::config::dynamic::{CLEANER_MEMORY_KEYS, cleaner_fault};
+use crate::config::{self, BrokerConfig, dynamic_protection};
 use crate::handlers::{denied, mirror_topics};
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
@@ -170,8 +171,44 @@ impl<'a> Preprocess<'a> {
                 .map_err(invalid);
             checked
                 .and_then(|()| self.check_cordon(current, &changes))
+                .and_then(|()| self.check_cleaner(name.is_empty(), current, &changes))
                 .err()
         })
+    }
+
+    /// Refuse a change that leaves a thread of the log cleaner too little memory. A controller does not know how much a
+    /// broker has.
+    fn check_cleaner(
+        &self,
+        is_default: bool,
+        current: &BTreeMap<String, String>,
+        changes: &[(&str, Option<&str>)],
+    ) -> Result<(), ApiError> {
+        let mut altered = current.clone();
+        for &(name, value) in changes {
+            match value {
+                Some(value) => altered.insert(name.to_owned(), value.to_owned()),
+                None => altered.remove(name),
+            };
+        }
+        let is_new = |name: &str| {
+            altered
+                .get(name)
+                .is_some_and(|it| current.get(name) != Some(it))
+        };
+        if self.broker.controller_server().is_some() || !CLEANER_MEMORY_KEYS.into_iter().any(is_new)
+        {
+            return Ok(());
+        }
+        let metadata = self.broker.metadata();
+        let image = metadata.image();
+        let mut layers = metadata.layers(&image, &());
+        if is_default {
+            layers.cluster = &altered;
+        } else {
+            layers.broker = &altered;
+        }
+        cleaner_fault(&layers).map_or(Ok(()), |fault| Err(invalid(fault)))
     }
 
     /// Refuse a cordon that may name a directory which the broker does not have. A controller does not know the
@@ -224,6 +261,14 @@ impl<'a> Preprocess<'a> {
         let is_store =
             |(name, _): &(&str, _)| dynamic_protection::listener_of_store(name).is_some();
         if !is_own || !changes.iter().any(is_store) {
+            return Ok(());
+        }
+        // As in Apache Kafka, stores can be set before the restart that turns TLS on. On a node that has TLS, the name of
+        // a listener without it is more likely a mistake, after which a certificate would not be renewed.
+        if !uses_tls(fixed) {
+            tracing::warn!(
+                "a client changes the configs of keystores or truststores, which this node does not use without TLS"
+            );
             return Ok(());
         }
         let may_act_as_node = |it: &Principal| self.broker.authorizer.may_act_as_node(it);
@@ -301,6 +346,15 @@ impl<'a> Preprocess<'a> {
     }
 }
 
+/// Whether the node accepts or opens connections with TLS on any listener.
+fn uses_tls(config: &BrokerConfig) -> bool {
+    config.is_https()
+        || config.open_listeners().any(|it| it.protocol.uses_tls())
+        || config
+            .controller_listener()
+            .is_ok_and(|it| it.protocol.uses_tls())
+}
+
 fn invalid(message: String) -> ApiError {
     ApiError {
         error: ResponseError::InvalidRequest,
@@ -364,7 +418,6 @@ mod tests {
             }
         }
         for unapplied in [
-            per_broker,
             ("ssl.client.auth", 0, "required"),
             ("ssl.cipher.suites", 2, "TLS_AES_256_GCM_SHA384"),
             ("listener.security.protocol.map", 0, "PLAINTEXT:SSL"),
@@ -378,6 +431,40 @@ mod tests {
         }
         assert_eq!(answer(&broker, (4, ""), per_broker), Some(42));
         assert_eq!(answer(&broker, (4, "2"), per_broker), Some(42));
+    }
+
+    #[tokio::test]
+    async fn only_a_node_without_tls_takes_stores_that_it_does_not_use() {
+        let store = ("listener.name.a.ssl.keystore.location", 0, "/a");
+        for (setting, expected) in [
+            (("listeners", "PLAINTEXT://:1"), None),
+            (("listeners", "PLAINTEXT://:1,SSL://:2"), Some(42)),
+            (("ottla.http.listener", "https://127.0.0.1:1"), Some(42)),
+        ] {
+            let mut metadata = service(&[]);
+            metadata.config = BrokerConfig::with_overrides([setting]).unwrap().into();
+            assert_eq!(
+                answer(&broker(metadata), (4, "1"), store),
+                expected,
+                "{setting:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn each_thread_of_the_cleaner_keeps_more_than_a_mebibyte() {
+        let broker = broker(service(&[("log.cleaner.dedupe.buffer.size", "3145728")]));
+        for (change, expected) in [
+            (("log.cleaner.threads", 0, "0"), None),
+            (("log.cleaner.threads", 0, "2"), None),
+            (("log.cleaner.threads", 0, "3"), Some(42)),
+            (("log.cleaner.dedupe.buffer.size", 0, "1048576"), Some(42)),
+            (("log.cleaner.dedupe.buffer.size", 0, "1048577"), None),
+        ] {
+            for name in ["", "1"] {
+                assert_eq!(answer(&broker, (4, name), change), expected, "{change:?}");
+            }
+        }
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! DescribeCluster on a controller listener: the cluster id, the registered controllers and the active one (KIP-919).
 //!
-//! Versions 0-2, of which 0 cannot ask for controllers. Unlike on a broker, it needs Alter on the cluster.
+//! Versions 0-2, of which 0 cannot ask for controllers. Unlike on a broker, it needs Alter on the cluster. Below
+//! `metadata.version` 3.7 no controllers are registered, so only Ottla's nodes get an answer: they ask for the cluster id.
 
 use std::ops::RangeInclusive;
 
@@ -10,9 +11,11 @@ use ottla_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use ottla_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 
 use crate::broker::Broker;
+use crate::client::SOFTWARE_NAME;
 use crate::handlers::describe_cluster::{CONTROLLER, check_endpoint_type};
 use crate::handlers::{Errors, Handler, ThrottleTime, authorized_operations};
 use crate::metadata::controller::error_text;
+use crate::metadata::record::MetadataVersion;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -41,6 +44,18 @@ impl Handler for DescribeCluster {
                     "This controller has not joined its cluster yet.".into(),
                 ));
         };
+        let metadata = broker.metadata();
+        let image = metadata.image();
+        let software = context.connection.software.get();
+        let is_ottla = software.is_some_and(|it| it.split(' ').next() == Some(SOFTWARE_NAME));
+        if image.features.metadata_version() < MetadataVersion::IBP_3_7_IV0 && !is_ottla {
+            return DescribeClusterResponse::default()
+                .with_error_code(ResponseError::UnsupportedVersion.code())
+                .with_error_message(Some(
+                    "Clients can connect to controllers only from metadata.version 3.7-IV0 on."
+                        .into(),
+                ));
+        }
         let leader = server.leadership().borrow().leader;
         if !broker.authorize(context, Operation::Alter, Resource::Cluster) {
             let error = ResponseError::ClusterAuthorizationFailed;
@@ -51,8 +66,6 @@ impl Handler for DescribeCluster {
         if let Some(refusal) = check_endpoint_type(CONTROLLER, request.endpoint_type, version) {
             return refusal;
         }
-        let metadata = broker.metadata();
-        let image = metadata.image();
         let controllers = image.cluster.controllers().filter_map(|controller| {
             let mut endpoints = controller.end_points.iter();
             let endpoint = endpoints.find(|one| *one.name == *context.connection.listener)?;

@@ -5,6 +5,7 @@ use ottla_protocol::messages::incremental_alter_configs_request::{
 use ottla_protocol::messages::{CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName};
 
 use super::*;
+use crate::config::TOPIC_KEYS;
 use crate::handlers::testing::{broker, call};
 use crate::metadata::testing::service;
 
@@ -292,4 +293,36 @@ async fn configs_of_listeners_are_described_with_the_values_that_they_override()
             .iter()
             .all(|it| it.name.as_str() != "max.connections")
     );
+}
+
+#[tokio::test]
+async fn unknown_configs_of_brokers_are_described_without_their_values() {
+    let mut image = MetadataImage::default();
+    for (broker, name) in [
+        ("", "of.all"),
+        ("", "of.both"),
+        ("1", "of.both"),
+        ("2", "of.other"),
+    ] {
+        let record = crate::metadata::record::ConfigRecord {
+            resource_type: BROKER,
+            resource_name: broker.to_owned(),
+            name: name.to_owned(),
+            value: Some("s3cret".to_owned()),
+        };
+        image.replay(&record.into()).unwrap();
+    }
+    let broker = broker(crate::handlers::testing::fixed(image));
+    for (resource, sources) in [("", [3, 3]), ("1", [3, 2])] {
+        let keys = ["of.all", "of.both", "of.other"];
+        let described = only(&broker, &ask(BROKER, resource, Some(&keys))).await;
+        let found: Vec<_> = (described.configs.iter())
+            .map(|it| (it.name.as_str(), it.config_source, it.is_sensitive))
+            .collect();
+        assert_eq!(
+            found,
+            [("of.all", sources[0], true), ("of.both", sources[1], true)]
+        );
+        assert!(!format!("{described:?}").contains("s3cret"));
+    }
 }

@@ -322,9 +322,6 @@ impl Fetch<'_> {
                 read => read,
             };
         }
-        if self.version < 10 && partition.rules().is_zstd() {
-            return Err(ResponseError::UnsupportedCompressionType);
-        }
         let visible = partition.visible(self.broker.clock().as_ref()).await;
         let failed = |error| partition.report_read_failure(Offset(wanted.fetch_offset), &error);
         let Visible { offsets, next_due } = visible.map_err(failed)?;

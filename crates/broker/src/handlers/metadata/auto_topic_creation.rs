@@ -18,6 +18,12 @@ use crate::metadata::{tier_metadata, topic_name};
 /// How long a response waits for the controllers of a cluster to create topics.
 const CREATION_LIMIT: Duration = Duration::from_secs(1);
 
+/// Whether a response leaves out the partitions of the topics that its request has created, as that of Apache Kafka does.
+pub(super) fn hides_created(metadata: &MetadataService) -> bool {
+    let at_once = metadata.config.get("ottla.auto.create.topics.at.once");
+    at_once.is_some_and(|value| value == "false")
+}
+
 /// Create those of `topics` that do not exist. Returns the error codes of the creations.
 pub(super) async fn auto_create(
     metadata: &MetadataService,

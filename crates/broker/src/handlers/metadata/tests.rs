@@ -166,6 +166,21 @@ async fn a_partition_has_its_leader_and_offline_replicas() {
 }
 
 #[tokio::test]
+async fn version_0_names_only_replicas_whose_brokers_it_lists() {
+    let broker = broker(fixed(image()));
+    for (version, expected) in [
+        (0, [(9, 2), (9, 2), (5, 2), (5, 2)]),
+        (1, [(0, 3), (0, 3), (5, 3), (5, 3)]),
+    ] {
+        let response = respond(&broker, &here(), version, &asking(Some(vec![named("a")]))).await;
+        let partitions: Vec<_> = (response.topics[0].partitions.iter())
+            .map(|it| (it.error_code, it.replica_nodes.len()))
+            .collect();
+        assert_eq!(partitions, expected, "v{version}");
+    }
+}
+
+#[tokio::test]
 async fn topics_are_found_by_id_from_version_12_on() {
     let broker = broker(fixed(image()));
     let request = asking(Some(vec![by_id(101), by_id(999), named("b")]));
@@ -199,6 +214,11 @@ async fn clients_receive_an_address_that_they_can_reach() {
         (&[][..], "127.0.0.1:9092", "127.0.0.1:9092"),
         (&[], "[::ffff:192.0.2.1]:9092", "192.0.2.1:9092"),
         (&[], "[2001:db8::1]:9092", "2001:db8::1:9092"),
+        (
+            &[("listeners", "PLAINTEXT://localhost:0")],
+            "127.0.0.1:9092",
+            "localhost:9092",
+        ),
         (
             &[("advertised.listeners", "PLAINTEXT://kafka.example:1234")],
             "127.0.0.1:9092",
@@ -289,6 +309,20 @@ async fn an_unknown_topic_is_auto_created_before_the_response() {
     for (name, code) in table {
         let response = respond(&broker, &here(), 12, &create(name)).await;
         assert_eq!(names(&response.topics), [(name, code)]);
+    }
+}
+
+#[tokio::test]
+async fn with_the_behaviour_of_kafka_only_the_second_response_has_a_new_topic() {
+    let broker = broker(service(&[("ottla.auto.create.topics.at.once", "false")]));
+    for (wanted, expected) in [
+        (&["a"][..], &[("a", 3)][..]),
+        (&["a", "b"], &[("a", 0), ("b", 3)]),
+    ] {
+        let topics = wanted.iter().map(|name| named(name)).collect();
+        let request = asking(Some(topics)).with_allow_auto_topic_creation(true);
+        let response = respond(&broker, &here(), 12, &request).await;
+        assert_eq!(names(&response.topics), expected);
     }
 }
 

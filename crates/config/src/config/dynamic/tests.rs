@@ -243,3 +243,22 @@ fn a_directory_is_cordoned_by_its_relative_or_its_absolute_path() {
         assert!(!is_cordoned(&cordoned, Path::new("/data/other")));
     }
 }
+
+#[test]
+fn the_internal_segment_size_wins_and_is_shown_only_if_it_is_set() {
+    let fixed = BrokerConfig::default();
+    for (internal, expected) in [(None, 2_000_000), (Some("200"), 200)] {
+        let mut topic = map(&[("segment.bytes", "2000000")]);
+        topic.extend(internal.map(|text| (INTERNAL_SEGMENT_BYTES.to_owned(), text.to_owned())));
+        let layers = Layers {
+            topic: &topic,
+            ..Layers::of(&fixed)
+        };
+        assert_eq!(topic_config(&layers).segment_bytes, expected);
+        let mut shown = crate::config::topic::shown_keys(&topic);
+        assert_eq!(
+            shown.any(|key| key.name == INTERNAL_SEGMENT_BYTES),
+            internal.is_some()
+        );
+    }
+}

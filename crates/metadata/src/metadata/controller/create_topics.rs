@@ -15,7 +15,8 @@ use super::{
     ApiError, Controller, Decision, MAX_RECORDS_PER_REQUEST, MAX_TEXT_LEN, check_record_count, ids,
 };
 use crate::config::dynamic::{self, ConfigEntry};
-use crate::config::{TOPIC_KEYS, mirror_topic, tiered_topic};
+use crate::config::topic::shown_keys;
+use crate::config::{mirror_topic, tiered_topic};
 use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
 use crate::metadata::record::{ConfigRecord, MetadataRecord, TopicRecord};
 use crate::metadata::{tier_metadata, topic_name};
@@ -267,8 +268,7 @@ impl Controller<'_> {
                 .with_config_source(source as i8)
                 .with_is_sensitive(is_sensitive)
         };
-        let configs = TOPIC_KEYS
-            .iter()
+        let configs = shown_keys(&new.configs)
             .map(|key| config(dynamic::describe_topic(key, &layers), key.is_sensitive()));
         let factor = new
             .partitions
