@@ -35,6 +35,11 @@ def rounds(context: Context, default: range, is_slow: bool = False) -> Iterator[
         yield [generate(seed, is_slow) for seed in some]
 
 
+def skip_unless_wanted(context: Context, case: str) -> None:
+    if context.options.only and case not in context.options.only.split(","):
+        raise Skip("not among --only")
+
+
 def confirmed(versus: Versus, results: list[Result]) -> list[tuple[History, Finding]]:
     """A guarantee that Ottla has broken counts at once. A busy machine can change the order of events, and so cause a difference. That
     counts if a second play has it too."""
@@ -81,8 +86,7 @@ def fixed_seeds(context: Context) -> None:
 @LONG.case
 def many_seeds(context: Context) -> None:
     """Apache Kafka also plays the first round twice, and has to agree with itself."""
-    if context.options.only and "many_seeds" not in context.options.only.split(","):
-        raise Skip("not among --only")
+    skip_unless_wanted(context, "many_seeds")
     versus, found = Versus(context, 700, promotes=True), []
     for number, histories in enumerate(rounds(context, LONG_SEEDS)):
         results, lines = judge(versus, histories)
@@ -98,8 +102,7 @@ def many_seeds(context: Context) -> None:
 
 @LONG.case
 def tiers_and_expiring_offsets(context: Context) -> None:
-    if "tiers_and_expiring_offsets" not in context.options.only.split(","):
-        raise Skip("runs only with --only: on a busy machine, a broker of Apache Kafka with a tier may not start again in time")
+    skip_unless_wanted(context, "tiers_and_expiring_offsets")
     versus = Versus(context, 300, is_slow=True)
     found = [line for histories in rounds(context, LONG_SEEDS, is_slow=True) for line in judge(versus, histories)[1]]
     found += versus.complaints
