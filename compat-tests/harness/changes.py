@@ -25,7 +25,7 @@ RULES = {
     "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus* service-unit",
     "grafana/*": "scripts tests documentation prometheus*",
     "crates/broker/tests/*": f"{RUST} jar-tests prometheus",
-    "tests/* crates/bench/* crates/*/tests/* crates/*/tests.rs crates/*/benches/* crates/*/fuzz/*": RUST,
+    "tests/* crates/bench/* crates/*/tests/* crates/*/tests.rs crates/*/benches/*": RUST,
     "crates/schema/src/* crates/broker/src/schema_registry*": f"{RUST} documentation avro-oracle schema-registry schema-values",
     "crates/tiering/src/*": f"{RUST} documentation prometheus tiered-storage*",
     "crates/quorum/src/*": f"{RUST} documentation cluster* power-cuts quorum* replication",

@@ -99,6 +99,8 @@ pub use ottla_replication::{cluster, replica};
 pub use ottla_runtime::{clock, shutdown};
 pub use ottla_security::security;
 pub use ottla_telemetry::telemetry;
+#[doc(hidden)]
+pub use status_page::console::fuzzing as console_fuzzing;
 
 use ottla_metadata::cluster_health;
 use ottla_partition::error_code;

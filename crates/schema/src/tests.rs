@@ -8,6 +8,7 @@ mod protobuf;
 mod records;
 mod values;
 
+use ottla_protocol::testing::add_to_corpus;
 use serde_json::{Value, json};
 
 use crate::api::{Action, Host, Request, handle};
@@ -15,6 +16,7 @@ use crate::{Code, Format, Record, Schema, State};
 
 #[track_caller]
 fn parse(format: Format, text: &str) -> Schema {
+    add_to_corpus("schema", &[text.as_bytes()]);
     Schema::parse(format, text, &[]).unwrap_or_else(|error| panic!("{error} in {text}"))
 }
 
@@ -53,6 +55,12 @@ impl Registry {
             .apply(self.log.len() as i64, record.key.as_bytes(), value)
             .unwrap();
         self.log.push(record);
+        if self.log.len() <= 10 {
+            let lines =
+                |it: &Record| format!("{}\n{}\n", it.key, it.value.as_deref().unwrap_or(""));
+            let log: String = self.log.iter().map(lines).collect();
+            add_to_corpus("registry_record", &[log.as_bytes()]);
+        }
     }
 
     /// `line` has the method and the path.

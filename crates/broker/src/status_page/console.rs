@@ -11,6 +11,7 @@
 //! | `form.rs`, `tickets.rs` | shows a form, and carries it out at most once |
 //! | `lists.rs`, `download.rs` | what only reads |
 //! | `session.rs` | runs a command as the visitor |
+//! | `fuzzing.rs` | the forms for their fuzz target |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,7 @@ mod command_line;
 mod download;
 mod fields;
 mod form;
+pub mod fuzzing;
 mod lists;
 mod routes;
 mod session;

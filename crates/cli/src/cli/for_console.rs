@@ -1,10 +1,16 @@
 //! The commands that the console runs inside a broker. So a form does exactly what the command below it does.
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use super::client_command::ClientCommand;
 use super::exit::Exit;
 use super::surroundings::{self, Invocation, Printed};
+
+/// For the fuzz target of the forms: the parser that [`run`] uses.
+#[doc(hidden)]
+pub fn parser() -> clap::Command {
+    ClientCommand::command()
+}
 
 /// Blocks. The error is the reason that the command would have printed.
 pub fn run(words: &[String], invocation: Invocation) -> Result<Printed, String> {

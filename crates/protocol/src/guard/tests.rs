@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::legacy;
 use crate::schema::ApiMessage;
-use crate::testing::{Random, seeds};
+use crate::testing::{Random, add_to_corpus, seeds};
 
 /// Writes random messages according to their shapes. If a shape is wrong, the generated codec fails or reads something
 /// else.
@@ -185,12 +185,23 @@ fn decode(api_key: i16, version: i16, body: &[u8]) -> Result<(RequestKind, usize
         .map_err(|error| error.to_string())
 }
 
+/// Hand the first requests of each version to the fuzzer, behind a header without a client id.
+fn add_request_to_corpus(api_key: i16, version: i16, seed: u64, body: &[u8]) {
+    let prefix = [api_key, version, 0, 0, -1].map(i16::to_be_bytes).concat();
+    let has_tags = request_header_version(api_key, version) == Some(2);
+    let tags: &[u8] = if has_tags { &[0] } else { &[] };
+    if seed < 3 {
+        add_to_corpus("decode_request", &[&prefix, tags, body]);
+    }
+}
+
 #[test]
 fn shapes_match_the_generated_codec() {
     for (shape, version) in decodable() {
         for seed in seeds(20) {
             let name = ApiKey::try_from(shape.api_key).unwrap();
             let body = Author::write(shape, version, seed);
+            add_request_to_corpus(shape.api_key, version, seed, &body);
             assert_eq!(
                 check(shape.api_key, version, &body),
                 Ok(()),
@@ -228,6 +239,7 @@ fn declared_matches_codec<R: ApiMessage + Request + PartialEq + std::fmt::Debug>
             out: Vec::new(),
         };
         author.declared(schema.fields);
+        add_request_to_corpus(R::KEY, version, seed, &author.out);
         let context = format!("{} {version} seed {seed}", schema.name);
         assert_eq!(check(R::KEY, version, &author.out), Ok(()), "{context}");
         let mut walk = Walk::new(&author.out, version, author.flexible);
@@ -297,6 +309,7 @@ fn converted_requests_can_be_decoded() {
             let name = ApiKey::try_from(shape.api_key).unwrap();
             let body = Author::write(shape, version, seed);
             assert_eq!(check(shape.api_key, version, &body), Ok(()), "{name:?}");
+            add_request_to_corpus(shape.api_key, version, seed, &body);
             // These bytes follow the message and are not part of it.
             let mut body = Bytes::from([body, vec![0xee]].concat());
             let (whole, codec_version) =
@@ -455,6 +468,9 @@ fn a_response_passes_only_if_its_lists_are_there() {
         {
             let mut body = Author::write(shape, version, seed);
             assert_eq!(check_response(shape.api_key, version, &body), Ok(()));
+            let choice = [shape.api_key as u8, version as u8];
+            let header = vec![0; 4 + usize::from(key.response_header_version(version) > 0)];
+            add_to_corpus("decode_response", &[&choice, &header, &body]);
             let mut left = Bytes::from(body.clone());
             ResponseKind::decode(key, &mut left, version).unwrap();
             assert!(left.is_empty(), "{key:?} {version} seed {seed}");

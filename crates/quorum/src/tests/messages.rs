@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
-use ottla_protocol::testing::{Random, seeds};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 use uuid::Uuid;
 
 use super::cluster::Cluster;
@@ -229,6 +229,11 @@ fn the_fuzz_targets_hold_for_mutations_of_valid_input() {
     let (mut frame, mut snapshot) = (vec![3], vec![2]);
     entries().iter().for_each(|entry| entry.put(&mut frame));
     (Uuid::nil(), companion(2, 4)).put(&mut snapshot);
+    for sample in &messages {
+        add_to_corpus("quorum_message", &[sample]);
+    }
+    add_to_corpus("quorum_files", &[&frame]);
+    add_to_corpus("quorum_files", &[&snapshot]);
     for seed in seeds(300) {
         let mut random = Random(seed);
         for sample in &messages {

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_protocol::testing::{Random, seeds};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 
 use super::{avro, json_schema, parse, protobuf};
 use crate::{Format, Schema};
@@ -40,6 +40,8 @@ fn what_is_accepted_is_stored_as_a_text_that_parses_again() {
     ] {
         let intact = parse(format, text);
         let payload = intact.encode(value.as_bytes(), None).unwrap();
+        add_to_corpus("schema", &[text.as_bytes(), &[0], value.as_bytes()]);
+        add_to_corpus("schema", &[text.as_bytes(), &[0], &payload]);
         let descriptor = intact
             .formatted("serialized")
             .map(|it| STANDARD.decode(it).unwrap());

@@ -1,7 +1,7 @@
 //! A value is written exactly or refused, and shown as it is stored. `compat-tests/registry/values` has the comparison
 //! with the reference libraries.
 
-use ottla_protocol::testing::{Random, seeds};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 use serde_json::json;
 
 use super::parse;
@@ -10,6 +10,7 @@ use crate::number::{Number, float};
 
 /// What is shown after `given` has been written.
 fn through(format: Format, schema: &str, given: &str) -> Result<String, String> {
+    add_to_corpus("schema", &[schema.as_bytes(), &[0], given.as_bytes()]);
     let schema = parse(format, schema);
     schema.decode(&schema.encode(given.as_bytes(), None)?)
 }

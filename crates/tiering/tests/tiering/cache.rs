@@ -7,7 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::ids::Offset;
-use ottla_protocol::testing::Random;
+use ottla_protocol::testing::{Random, add_to_corpus};
 use ottla_storage::fs::crash::CrashFs;
 use ottla_tiering::Clock;
 use ottla_tiering::reader::RemoteRead;
@@ -195,6 +195,7 @@ fn chunks_that_the_plugin_has_compressed_are_read() {
             "originalFileSize": log.len(),
             "transformedChunks": base64::engine::general_purpose::STANDARD.encode(compress(&sizes)),
         });
+        add_to_corpus("manifest", &[manifest.to_string().as_bytes()]);
         outside
             .objects
             .insert(name, Arc::new(manifest.to_string().into()));

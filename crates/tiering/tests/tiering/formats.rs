@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use ottla_protocol::ids::{BrokerId, PartitionIndex, Timestamp, TopicId};
-use ottla_protocol::testing::{Random, seeds};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 use ottla_tiering::catalog::Catalog;
 use ottla_tiering::manifest::{Manifest, ManifestError, SegmentIndexes};
 use ottla_tiering::object_key::{ObjectKind, is_plain, object_key};
@@ -52,7 +52,11 @@ fn records_and_manifests_come_back_and_damaged_ones_do_no_harm() {
         assert_eq!(manifest.indexes, indexes());
         let finished = segment.update(SegmentState::CopyFinished, BrokerId(3), Timestamp(8));
         let mut catalog = Catalog::default();
-        for record in [segment.copy_started(Timestamp(7)), finished] {
+        let records = [segment.copy_started(Timestamp(7)), finished];
+        let [first, second] = records.each_ref().map(|it| it.encode().unwrap());
+        add_to_corpus("remote_log_metadata", &[&first, b"--", &second]);
+        add_to_corpus("manifest", &[text.as_bytes()]);
+        for record in records {
             let mut value = record.encode().unwrap();
             assert_eq!(MetadataRecord::decode(&value), Ok(Some(record)));
             assert!(MetadataRecord::decode(&value[..random.index(value.len())]).is_err());

@@ -5,10 +5,10 @@ use std::fmt::{self, Display, Write};
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
 pub(super) struct CommandLine {
     /// Such as `topic create`.
-    command: &'static str,
-    options: Vec<(&'static str, Option<String>)>,
+    pub(super) command: &'static str,
+    pub(super) options: Vec<(&'static str, Option<String>)>,
     /// The topic or the group.
-    name: Option<String>,
+    pub(super) name: Option<String>,
     pub(super) input: Input,
 }
 

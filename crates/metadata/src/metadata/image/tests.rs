@@ -1,5 +1,8 @@
 use std::collections::BTreeMap;
 
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::add_to_corpus;
 use proptest::prelude::*;
 use uuid::Uuid;
 
@@ -440,11 +443,16 @@ proptest! {
         let records = image.to_records();
         // Encode and decode the records, as in a snapshot file.
         let mut reloaded = MetadataImage::default();
+        let mut batch = BatchBuilder::new();
         for record in &records {
             let mut bytes = Vec::new();
             record.encode(record.version_at(MetadataVersion::MAXIMUM), &mut bytes).unwrap();
             let (decoded, _) = MetadataRecord::decode(&bytes).unwrap();
             reloaded.replay(&decoded).unwrap();
+            batch.append(Timestamp(0), None, Some(&bytes));
+        }
+        if let Ok(batch) = batch.build() {
+            add_to_corpus("metadata_log", &[&batch.to_bytes()]);
         }
         prop_assert_eq!(&reloaded, &image);
         prop_assert_eq!(reloaded.to_records(), records);

@@ -1,3 +1,6 @@
+use ottla_protocol::ids::Timestamp;
+use ottla_protocol::record::BatchBuilder;
+use ottla_protocol::testing::add_to_corpus;
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -57,6 +60,9 @@ fn records_are_encoded_and_decoded_as_in_kafka() {
         let (record, found) =
             MetadataRecord::decode(&bytes).unwrap_or_else(|e| panic!("{type_name} {version}: {e}"));
         assert_eq!(found, version, "{type_name}");
+        let mut batch = BatchBuilder::new();
+        batch.append(Timestamp(0), None, Some(&bytes));
+        add_to_corpus("metadata_log", &[&batch.build().unwrap().to_bytes()]);
         assert_eq!(
             encoded(&record, version),
             bytes,

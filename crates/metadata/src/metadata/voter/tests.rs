@@ -3,7 +3,7 @@ mod simulation;
 
 use bytes::Bytes;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use ottla_protocol::testing::{Random, seeds};
+use ottla_protocol::testing::{Random, add_to_corpus, seeds};
 use ottla_quorum::{Contact, MemberId};
 use uuid::Uuid;
 
@@ -82,6 +82,8 @@ fn any_change_of_the_voters_is_logged_one_voter_at_a_time() {
 #[test]
 fn a_log_without_voters_gets_them_with_the_level_that_has_them() {
     let records = Seats::new(&[member(1, 0), member(2, 0)]).control_records(0, &[]);
+    let batch = raft_batch::encode_control(&records, Timestamp(0)).unwrap();
+    add_to_corpus("metadata_log", &[&batch.to_bytes()]);
     let [
         ControlRecord::KRaftVersion(level),
         ControlRecord::Voters(all),
@@ -132,6 +134,8 @@ fn an_entry_of_a_later_release_or_with_damage_is_refused() {
     ));
     assert!(Entry::decode(valid.slice(..valid.len() - 1)).is_err());
     let details = member(1, 0).1.details;
+    add_to_corpus("voter", &[&valid]);
+    add_to_corpus("voter", &[&details]);
     for seed in seeds(2_000) {
         let mut random = Random(seed);
         let mut bytes = random.one_of(&[&valid, &details]).to_vec();

@@ -5,6 +5,7 @@ use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ottla_protocol::testing::add_to_corpus;
 use serde_json::{Value, json};
 
 /// A signing key.
@@ -98,6 +99,7 @@ impl Signer {
 
 /// Header and claims without a signature.
 pub(crate) fn unsigned(header: &Value, claims: &Value) -> String {
+    add_to_corpus("oauthbearer", &[format!("{header}\n{claims}").as_bytes()]);
     let part = |json: &Value| base64(json.to_string().as_bytes());
     format!("{}.{}", part(header), part(claims))
 }

@@ -1,8 +1,13 @@
+use ottla_protocol::testing::add_to_corpus;
 use proptest::prelude::*;
 
 use super::*;
 
 fn user(rules: &str, name: &str) -> Option<String> {
+    add_to_corpus(
+        "principal_rules",
+        &[rules.as_bytes(), b"\n", name.as_bytes()],
+    );
     PrincipalMapper::new(rules).unwrap().user(name).ok()
 }
 

@@ -1,3 +1,4 @@
+use ottla_protocol::testing::add_to_corpus;
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use proptest::prelude::*;
 use sha1::{Digest, Sha1};
@@ -163,6 +164,7 @@ proptest! {
     ) {
         let made = ca("ca");
         let mut bytes = if is_jks { jks(&made, &["k"], "", "") } else { pkcs12_of(&made, "") };
+        add_to_corpus("key_store", &[&bytes]);
         *at.get_mut(&mut bytes) = byte;
         let budget = &mut Budget(1000);
         let store = super::KeyStore::load(&bytes, has_password.then_some(""), budget);

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use ottla_protocol::testing::add_to_corpus;
 use proptest::prelude::*;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, GeneralSubtree,
@@ -24,12 +25,21 @@ fn ders(made: &[&Made]) -> Vec<CertificateDer<'static>> {
     made.iter().map(|made| made.der()).collect()
 }
 
+/// Hand the first trusted certificate and the chain to the fuzzer.
+fn add_chain_to_corpus(trusted: &[&Made], chain: &[&Made]) {
+    let all = trusted.iter().take(1).chain(chain);
+    let ders: Vec<_> = all.map(|made| made.der().to_vec()).collect();
+    add_to_corpus("certificates", &[&ders.join(&b"----"[..])]);
+}
+
 fn as_client(trusted: &[&Made], chain: &[&Made]) -> Result<(), Refusal> {
+    add_chain_to_corpus(trusted, chain);
     let trust = TrustManager::new(&ders(trusted)).unwrap();
     trust.check_client(&ders(chain), NOW)
 }
 
 fn as_server(trusted: &[&Made], chain: &[&Made], host: Option<&str>) -> Result<(), Refusal> {
+    add_chain_to_corpus(trusted, chain);
     let host = host.map(|host| ServerName::try_from(host).unwrap());
     let trust = TrustManager::new(&ders(trusted)).unwrap();
     trust.check_server(&ders(chain), host.as_ref(), NOW)

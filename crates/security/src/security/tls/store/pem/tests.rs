@@ -1,5 +1,6 @@
 use super::*;
 use crate::security::tls::testing::{ca, params, self_signed};
+use ottla_protocol::testing::add_to_corpus;
 use pkcs8::PrivateKeyInfoRef;
 use pkcs8::pkcs5::pbes2::Parameters;
 
@@ -55,6 +56,7 @@ fn encrypted_keys_need_their_password() {
     let info = PrivateKeyInfoRef::try_from(&der[..]).unwrap();
     let parameters = Parameters::generate_pbkdf2_sha256_aes256cbc(10, &[1; 16], [2; 16]).unwrap();
     let encrypted = info.encrypt_with_params(parameters, "s3cret").unwrap();
+    add_to_corpus("key_store", &[encrypted.as_bytes()]);
     let text = format!(
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\n{}\n-----END ENCRYPTED PRIVATE KEY-----",
         BASE64.encode(encrypted.as_bytes())

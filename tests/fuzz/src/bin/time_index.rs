@@ -1,0 +1,9 @@
+//! A log with arbitrary bytes in a time index.
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use ottla_fuzz::log_files::{add_files_to_corpus, with_file};
+
+fuzz_target!(init: add_files_to_corpus("time_index", ".timeindex"), |data: &[u8]| {
+    with_file("00000000000000000000.timeindex", data);
+});
