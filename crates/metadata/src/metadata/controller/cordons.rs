@@ -1,8 +1,8 @@
 //! Which brokers get no new replicas, because all their data directories are cordoned (KIP-1066).
 //!
 //! A broker reports its cordoned directories in its heartbeats. The controller does not wait for that where the
-//! configuration tells it: a single node sends no heartbeats, and a broker that has just registered again has not
-//! reported yet.
+//! configuration tells it: a single node sends no heartbeats, and the next request may come before the broker has
+//! reported.
 
 use super::Controller;
 use crate::config::dynamic::{cordoned_log_dirs, is_cordoned};
@@ -20,17 +20,24 @@ impl Controller<'_> {
 
     /// Whether the broker has a directory for new replicas.
     pub(super) fn takes_replicas(&self, broker: &BrokerRegistration) -> bool {
-        let is_closed = self.knows_cordons() && self.is_cordoned_by_config(broker);
-        !is_closed && broker.has_uncordoned_dirs()
+        let configured = self.is_cordoned_by_config(broker);
+        let configured = configured.filter(|_| self.knows_cordons());
+        configured.map_or_else(|| broker.has_uncordoned_dirs(), |is_cordoned| !is_cordoned)
     }
 
-    fn is_cordoned_by_config(&self, broker: &BrokerRegistration) -> bool {
+    /// `None` if only the broker can tell.
+    fn is_cordoned_by_config(&self, broker: &BrokerRegistration) -> Option<bool> {
         if self.config.is_single_node() && broker.id() == self.config.node_id() {
             let cordoned = cordoned_log_dirs(&self.layers(&()));
-            return !cordoned.is_empty()
+            let is_closed = !cordoned.is_empty()
                 && (self.config.log_dirs().iter()).all(|dir| is_cordoned(&cordoned, dir));
+            return Some(is_closed);
         }
         let configs = self.image.configs.broker(broker.id());
-        (configs.get(CORDONED_LOG_DIRS)).is_some_and(|value| value.trim() == "*")
+        match configs.get(CORDONED_LOG_DIRS)?.trim() {
+            "*" => Some(true),
+            "" => Some(false),
+            _ => None,
+        }
     }
 }

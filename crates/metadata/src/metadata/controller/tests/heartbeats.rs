@@ -674,19 +674,26 @@ fn leaders_are_fit_in_random_histories() {
 }
 
 #[test]
-fn a_cordon_of_all_directories_counts_before_the_broker_has_reported_it() {
+fn a_cordon_of_all_or_no_directories_counts_before_the_broker_has_reported_it() {
     let mut it = Controlled::new(true);
-    let cordon = crate::metadata::record::ConfigRecord {
-        resource_type: BROKER,
-        resource_name: "1".to_owned(),
-        name: "cordoned.log.dirs".to_owned(),
-        value: Some("*".to_owned()),
+    let configure = |it: &mut Controlled, value: &str| {
+        let cordon = crate::metadata::record::ConfigRecord {
+            resource_type: BROKER,
+            resource_name: "1".to_owned(),
+            name: "cordoned.log.dirs".to_owned(),
+            value: Some(value.to_owned()),
+        };
+        let records = vec![cordon.into()];
+        it.cluster.apply(Decision {
+            records,
+            response: (),
+        });
     };
-    it.cluster.apply(Decision {
-        records: vec![cordon.into()],
-        response: (),
-    });
+    configure(&mut it, "*");
     assert_eq!(it.create_topic("a", 1, 3, Vec::new()), 38);
     assert_eq!(it.create("a", &[&[2, 1]]), 39);
-    assert_eq!(it.create("a", &[&[2, 3]]), 0);
+    let all = vec![directory(1, 0), directory(1, 1)];
+    it.beat(1, |request| request.cordoned_log_dirs = Some(all));
+    configure(&mut it, "");
+    assert_eq!(it.create("a", &[&[2, 1]]), 0);
 }
