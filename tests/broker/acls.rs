@@ -11,6 +11,7 @@ use ottla_protocol::messages::{
 };
 use ottla_tests::TestBroker;
 use ottla_tests::client::Client;
+use ottla_tests::node::Node;
 use tokio::time::Instant;
 
 const AUTHORIZER: (&str, &str) = (
@@ -140,4 +141,39 @@ async fn the_pattern_of_a_consumer_follows_the_acls_of_topics() {
         );
         is_assigned(&mut client, &mut heartbeat, topics).await;
     }
+}
+
+#[tokio::test]
+async fn a_group_with_a_hidden_topic_keeps_no_other_from_being_described() {
+    let authorizer = format!("{}={}", AUTHORIZER.0, AUTHORIZER.1);
+    let node = Node::new(env!("CARGO_BIN_EXE_ottla-under-test"), 1).with(&[
+        &authorizer,
+        "allow.everyone.if.no.acl.found=true",
+        "offsets.topic.num.partitions=1",
+    ]);
+    let node = node.started();
+    node.ready();
+    let mut client = Client::connect(node.addr()).await;
+    let text = StrBytes::from_static_str;
+    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g")]);
+    assert_eq!(client.call(4, &find).await.coordinators[0].error_code, 0);
+    for name in ["closed", "open"] {
+        client.create_topic(name, 1, &[]).await;
+        let mut heartbeat = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(name).into())
+            .with_member_id(text("m"))
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![text(name).into()]))
+            .with_topic_partitions(Some(Vec::new()));
+        is_assigned(&mut client, &mut heartbeat, 1).await;
+    }
+    let acl = "acl add --principal owner --operation read --topic closed";
+    node.ask(acl, "").expect("anybody may add the first ACL");
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_ottla-under-test"))
+        .args(["group", "describe", "-b", &node.addr().to_string()])
+        .output()
+        .expect("the command runs");
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stdout).contains("open"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("group closed"));
 }

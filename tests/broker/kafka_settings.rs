@@ -7,10 +7,11 @@ use std::time::Duration;
 use ottla_protocol::messages::describe_producers_request::TopicRequest;
 use ottla_protocol::messages::metadata_request::MetadataRequestTopic;
 use ottla_protocol::messages::{
-    DescribeClusterRequest, DescribeProducersRequest, InitProducerIdRequest, MetadataRequest,
+    DescribeClusterRequest, DescribeProducersRequest, FindCoordinatorRequest,
+    InitProducerIdRequest, MetadataRequest,
 };
 use ottla_tests::client::{Client, topic_name};
-use ottla_tests::node::Node;
+use ottla_tests::node::{Node, eventually};
 use ottla_tests::{TestBroker, records};
 
 const OTTLA: &str = env!("CARGO_BIN_EXE_ottla-under-test");
@@ -83,4 +84,35 @@ async fn below_metadata_version_3_7_a_controller_describes_the_cluster_only_to_n
         client.call(1, &request).await.error_code,
         UNSUPPORTED_VERSION
     );
+}
+
+#[tokio::test]
+async fn the_status_names_a_cordon_that_keeps_groups_from_their_topic() {
+    for kind in [IN_CLUSTER, "ottla.controller.listener.enable=false"] {
+        let settings = [
+            kind,
+            "cordoned.log.dirs=*",
+            "offsets.topic.replication.factor=1",
+        ];
+        let node = Node::new(OTTLA, 1).with(&settings).started();
+        node.ready();
+        // In a cluster, the cordon counts once the broker has reported it.
+        if kind == IN_CLUSTER {
+            let cordoned = |status: &String| status.contains("cordoned");
+            eventually(|| {
+                node.ask("cluster status", "")
+                    .ok()
+                    .filter(cordoned)
+                    .ok_or(node.log())
+            });
+        }
+        let mut client = Client::connect(node.addr()).await;
+        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
+        assert_ne!(client.call(4, &find).await.coordinators[0].error_code, 0);
+        eventually(|| {
+            let page = node.get("/");
+            let is_named = page.contains("Remove a directory from cordoned.log.dirs");
+            is_named.then_some(()).ok_or(page)
+        });
+    }
 }

@@ -13,6 +13,7 @@ use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// How long a topic that could not be created stays in the list of problems. Clients that need it keep asking.
 const MISSING_LASTS: Duration = Duration::from_secs(15);
+const END_A_CORDON: &str = "Remove a directory from cordoned.log.dirs until the topic exists.";
 
 /// Start the group coordinator, and create its topic if necessary.
 ///
@@ -33,22 +34,31 @@ fn note_missing(broker: &Broker, topic: &str, key: &str) {
         .get(key)
         .and_then(|it| it.parse::<usize>().ok())
         .unwrap_or(0);
-    let running = image.cluster.brokers().filter(|it| it.is_active()).count();
-    if wanted > running && !config.is_single_node() {
-        let text = format!("clients wait for the topic {topic}, which cannot be created");
-        let problem = Problem::new(
-            Kind::CoordinatorTopicMissing,
-            Subject::Topic(topic.to_owned()),
-            text,
-        )
-        .with_detail(format!(
+    let active = || image.cluster.brokers().filter(|it| it.is_active());
+    let running = active().count();
+    let open = active().filter(|it| it.has_uncordoned_dirs()).count();
+    let text = format!("clients wait for the topic {topic}, which cannot be created");
+    let subject = Subject::Topic(topic.to_owned());
+    let problem = Problem::new(Kind::CoordinatorTopicMissing, subject, text);
+    let problem = if config.is_single_node() {
+        let mut dirs = 0..config.log_dirs().len();
+        if !dirs.all(|dir| broker.partitions().logs().is_cordoned(dir)) {
+            return;
+        }
+        (problem.with_detail("all data directories are cordoned")).with_advice(END_A_CORDON)
+    } else if wanted > running {
+        problem.with_detail(format!(
             "{key} is {wanted}, but the number of running brokers is {running}"
-        ));
-        broker
-            .telemetry()
-            .recent_problems
-            .note(problem, MISSING_LASTS);
-    }
+        ))
+    } else if wanted > open {
+        let detail =
+            format!("{key} is {wanted}, but the number of brokers without a cordon is {open}");
+        problem.with_detail(detail).with_advice(END_A_CORDON)
+    } else {
+        return;
+    };
+    let recent = &broker.telemetry().recent_problems;
+    recent.note(problem, MISSING_LASTS);
 }
 
 /// Start the transaction coordinator, and create its topic if necessary.

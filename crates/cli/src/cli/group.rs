@@ -319,7 +319,16 @@ async fn describe(client: &Client, named: Vec<String>, json: bool) -> Result<Exi
         let groups;
         (groups, gaps) = list(client).await?;
         for group in groups.keys() {
-            all.extend(rows(client, group).await?.unwrap_or_default());
+            match rows(client, group).await {
+                // The user may see the group, but not all of its topics.
+                Err(
+                    error @ ClientError::Refused {
+                        code: ResponseError::TopicAuthorizationFailed,
+                        ..
+                    },
+                ) => gaps.push(error.to_string()),
+                rows => all.extend(rows?.unwrap_or_default()),
+            }
         }
     }
     for group in &named {
@@ -455,8 +464,12 @@ async fn members(
             group_ids: vec![group.to_owned()],
             ..StreamsGroupDescribeRequest::default()
         };
-        // Other errors than an unknown group: the cluster does not serve streams groups, and has none.
         let found = coordinator.call(&request, 1).await?.groups;
+        let hidden_topic = ResponseError::TopicAuthorizationFailed.code();
+        if found.iter().any(|it| it.error_code == hidden_topic) {
+            check(hidden_topic, None, format!("group {group}"))?;
+        }
+        // Other errors than an unknown group: the cluster does not serve streams groups, and has none.
         if let Some(found) = found.iter().find(|found| found.error_code == 0) {
             for member in &found.members {
                 let reader = Member {

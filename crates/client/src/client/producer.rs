@@ -168,7 +168,7 @@ impl<'a> Producer<'a> {
             };
             let waiting = match is_new {
                 true => ClientError::NotAvailable(format!(
-                    "there is no topic {topic}, and the cluster creates none by itself; `ottla topic create {topic}` does"
+                    "there is no topic {topic}, and the cluster has not created it; `ottla topic create {topic}` does, or says why it cannot"
                 )),
                 false => error,
             };
