@@ -69,7 +69,8 @@ fn check(data: &[u8]) {
     let Ok(header) = api::decode_request_header(&mut frame) else {
         return;
     };
-    let (api_key, version) = (header.request_api_key, header.request_api_version);
+    let api_key = header.request_api_key;
+    let version = header.request_api_version;
     if DECLARED
         .iter()
         .any(|decode| decode(api_key, version, &frame))
