@@ -240,10 +240,14 @@ def several_disks(context: Context) -> None:
         return {partition["index"]: partition["leader_id"] for partition in found["partitions"]}
     assert_eventually(lambda: len(on(disks[0])) == 2 == len(on(disks[1])), "two partitions on each disk")
     moved = min(on(disks[0]))
-    with wire.Connection(broker.bootstrap) as connection:
-        answer = connection.call(schema.ALTER_REPLICA_LOG_DIRS, 2, {"dirs": [
-            {"path": str(disks[1]), "topics": [{"name": topic, "partitions": [moved]}]}]})
-        session.ok("AlterReplicaLogDirs", answer["results"][0]["partitions"][0]["error_code"])
+
+    def begins_move() -> bool:
+        with wire.Connection(broker.bootstrap) as connection:
+            answer = connection.call(schema.ALTER_REPLICA_LOG_DIRS, 2, {"dirs": [
+                {"path": str(disks[1]), "topics": [{"name": topic, "partitions": [moved]}]}]})
+        return not answer["results"][0]["partitions"][0]["error_code"]
+    # The broker creates the directories of a topic before it serves it.
+    wait_until(begins_move, "AlterReplicaLogDirs is accepted")
     wait_until(lambda: moved in on(disks[1]) - on(disks[0]), "the partition on the other disk")
     away = on(disks[1])
     broker.stop()
