@@ -23,7 +23,9 @@ import kafka.utils.Logging;
 import net.bytebuddy.ByteBuddy;
 import net.bytebuddy.asm.Advice;
 import net.bytebuddy.asm.AsmVisitorWrapper;
+import net.bytebuddy.asm.MemberAttributeExtension;
 import net.bytebuddy.asm.MemberSubstitution;
+import net.bytebuddy.description.annotation.AnnotationDescription;
 import net.bytebuddy.description.method.MethodDescription;
 import net.bytebuddy.description.modifier.Ownership;
 import net.bytebuddy.description.modifier.Visibility;
@@ -45,6 +47,7 @@ import net.bytebuddy.pool.TypePool;
 import org.apache.kafka.common.test.KafkaClusterTestKit;
 import org.apache.kafka.common.test.SslManager;
 import org.apache.kafka.server.common.MetadataVersion;
+import org.junit.jupiter.api.Timeout;
 
 /**
  * Every change of Kafka's classes, each with its reason. The program writes the changed classes to a folder, which then comes first on
@@ -74,6 +77,7 @@ public final class Changes {
         changes.useOnlyWhatIsReleased();
         changes.leaveOutWhatLooksIntoTheJvm();
         changes.saveTime();
+        changes.waitForSleepingClients();
     }
 
     private void putOttlaInPlaceOfTheServers() throws IOException, ReflectiveOperationException {
@@ -126,6 +130,14 @@ public final class Changes {
         visit(KIT + "KafkaClusterTestKit$Builder", named("build"), MemberSubstitution.strict().method(named("createSslConfig"))
             .replaceWith(Changes.class.getMethod("sslConfigWhenRead", SslManager.class)).failIfNoMatch(true).on(named("build")));
         replace("org.apache.kafka.test.TestSslUtils", named("generateKeyPair"), hook("keyPair"));
+    }
+
+    /** These tests close two producers, of which each may sleep for its request timeout of 30 s. JUnit gives them 60 s. */
+    private void waitForSleepingClients() throws IOException {
+        AnnotationDescription timeout = AnnotationDescription.Builder.ofType(Timeout.class).define("value", 120L).build();
+        ElementMatcher<MethodDescription> methods = nameContains("testFailureToFenceEpoch");
+        visit("org.apache.kafka.tiered.storage.integration.TransactionsTest", methods,
+            new MemberAttributeExtension.ForMethod().annotateMethod(timeout).on(methods));
     }
 
     private void replace(String type, ElementMatcher<? super MethodDescription> methods, Implementation body) throws IOException {
