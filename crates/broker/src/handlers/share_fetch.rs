@@ -231,12 +231,13 @@ async fn session(
             shares.close_outdated(&member.group).await;
             let connection = &context.connection.share_sessions;
             let connection = *connection.get_or_init(|| shares.new_connection());
-            let opened = sessions.open(member, connection, wanted);
-            if opened.is_err() {
-                // The client tries again at once, so that it must not be answered at once.
-                wait(broker, context, context.max_wait(request.max_wait_ms)).await;
+            if let Ok(opened) = sessions.open(member, connection, wanted.clone()) {
+                return Ok(opened);
             }
-            opened.map_err(refusal)
+            // The client tries again at once, so that it must not be answered at once. Meanwhile a session may end, for
+            // example because its connection has just been closed.
+            wait(broker, context, context.max_wait(request.max_wait_ms)).await;
+            sessions.open(member, connection, wanted).map_err(refusal)
         }
         epoch => {
             let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
