@@ -116,6 +116,11 @@ pub fn start(broker: &Arc<Broker>) {
     );
     job("replicas", DIRS_PERIOD, PartitionManager::check_replicas);
     job(
+        "late replicas",
+        DIRS_PERIOD,
+        PartitionManager::update_late_replicas,
+    );
+    job(
         "high watermarks",
         period(replication.replica_high_watermark_checkpoint_interval_ms),
         PartitionManager::checkpoint_high_watermarks,

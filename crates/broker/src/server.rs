@@ -413,6 +413,7 @@ impl RunningBroker {
         let closed = spawn::blocking(move || {
             // Nothing is written to a disk that has just been mounted over a directory. The close reports a failed one.
             let _ = partitions.check_dirs();
+            partitions.close_late_replicas();
             partitions.checkpoint_high_watermarks();
             partitions.checkpoint_retention_at(broker_epoch);
             partitions.logs().close(broker_epoch)

@@ -432,7 +432,8 @@ pub fn listed(numbers: &[i32]) -> String {
 }
 
 /// As in `broker 1` and `brokers 1,2`.
-fn named_brokers(ids: &[i32]) -> String {
+#[doc(hidden)]
+pub fn named_brokers(ids: &[i32]) -> String {
     let noun = if ids.len() == 1 { "broker" } else { "brokers" };
     format!("{noun} {}", listed(ids))
 }

@@ -35,6 +35,7 @@ use crate::telemetry::log::Repeats;
 use crate::telemetry::topic::OwnWrites;
 use crate::{computation, error_code};
 
+mod ahead_of_disk;
 pub mod batch_fetch;
 pub(crate) mod cluster_clock;
 mod commit;
@@ -104,7 +105,7 @@ pub struct Uncommitted {
     pub upto: Offset,
     /// Leader epoch in which the last of them was appended.
     pub leader_epoch: LeaderEpoch,
-    /// They have to be on the disk of this broker.
+    /// They have to be on the disk of this broker, or on a majority of the disks if that rule applies.
     pub must_flush: bool,
     /// All in-sync replicas have to have them, if there are others.
     pub must_replicate: bool,
@@ -265,7 +266,11 @@ impl Partition {
 
     /// Apply a changed topic configuration.
     pub fn set_rules(&self, rules: Arc<TopicRules>) {
-        rules.apply_to(&mut self.lock_log());
+        let mut log = self.lock_log();
+        rules.apply_to(&mut log);
+        // The manager permits it again if the new rules do.
+        self.forbid_being_ahead(&log);
+        drop(log);
         self.delivery_delay.set(rules.delivery_delay_ms);
         self.change_retention(&self.rules.swap(rules));
         self.waiters.wake_all();

@@ -20,6 +20,8 @@ pub mod produce_response;
 pub mod record;
 pub mod schema;
 pub mod share_fetch_frame;
+#[doc(hidden)]
+pub mod synced_offset;
 pub mod testing;
 mod untagged;
 pub mod varint;

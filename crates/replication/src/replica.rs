@@ -12,6 +12,7 @@ pub mod fetcher;
 pub mod fetcher_manager;
 mod fetcher_task;
 pub mod health_exchange;
+mod patience;
 pub mod repair;
 
 #[cfg(test)]

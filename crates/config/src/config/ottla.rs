@@ -98,6 +98,9 @@ config_keys! {
         /// Whether the Metadata response that creates a topic already has its partitions. With `false`, the client gets
         /// UNKNOWN_TOPIC_OR_PARTITION and has to ask again, as with Apache Kafka.
         Boolean "ottla.auto.create.topics.at.once" = true, ReadOnly, Any, Applied;
+        /// Which disks must have a record before it is committed, while all of three or more replicas are in sync: a
+        /// `majority`, or `all`. With `all`, each stall of any disk delays the producers.
+        String "ottla.commit.disks" = "majority", ReadOnly, OneOf(&["majority", "all"]), Applied;
         /// Memory that the node may use, in bytes. The default is the limit of its control group, such as that of its
         /// container. Buffers get shares of it, and all kinds of state share one budget, unless their keys are set. 0
         /// means no limit.

@@ -59,7 +59,10 @@ pub use alter_user_scram_credentials::failed_credentials;
 pub use error_text::error_text;
 pub use heartbeat_manager::BrokerHeartbeatManager;
 #[doc(hidden)]
-pub use presence::{FLUSH_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL};
+pub use presence::{
+    FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL,
+    controllers_have_majority_commits, has_majority_commits,
+};
 pub(crate) use presence::{SILENCE_LIMIT, has_feature};
 pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};
 pub use undelete_topic::Undeleted;

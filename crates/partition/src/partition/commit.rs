@@ -1,5 +1,5 @@
 //! Commits appended records: once they are on disk, if they have to be, and once all in-sync replicas have them, if there
-//! are other replicas.
+//! are other replicas. The disks of other replicas can stand in for a late one (`ahead_of_disk.rs`).
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Partition {
     /// As [`Self::commit_upto`], if more partitions may follow. If the records need a flush, the caller
     /// must then wake the flusher.
     pub(super) fn queue_commit(self: &Arc<Self>, records: Uncommitted, wait: &CommitWait) {
-        if records.must_flush && self.flushed_offset.wait_for(records.upto, wait) {
+        if records.must_flush && self.flushed_offset.wait_until_safe(records.upto, wait) {
             self.flusher.queue(Arc::clone(self));
         }
         if records.must_replicate && self.has_followers() {
@@ -32,7 +32,14 @@ impl Partition {
 
     /// Request that `records` are committed, for a producer that does not wait for it.
     pub fn commit_soon(self: &Arc<Self>, records: Uncommitted) {
-        if records.must_flush && self.flushed_offset.request(records.upto) {
+        if records.must_flush {
+            self.flush_soon(records.upto);
+        }
+    }
+
+    /// Have the records below `upto` flushed, without waiting for it or for the log's lock.
+    pub(super) fn flush_soon(self: &Arc<Self>, upto: Offset) {
+        if self.flushed_offset.request(upto) {
             self.flusher.queue(Arc::clone(self));
             self.flusher.wake();
         }
@@ -51,7 +58,7 @@ impl Partition {
                 || self.offsets().high_watermark >= records.upto
         };
         // The role comes last: a broker that has just lost the leadership has no followers either.
-        (!records.must_flush || self.is_flushed(records.upto))
+        (!records.must_flush || self.flushed_offset.is_safe(records.upto))
             && is_replicated()
             && self.is_leader_since(records.leader_epoch)
     }
@@ -64,7 +71,7 @@ impl Partition {
     /// in-sync replicas than required, KAFKA_STORAGE_ERROR if they could not be written to disk. They may be committed
     /// nevertheless.
     pub(super) fn check_committed(&self, records: Uncommitted) -> Result<(), ResponseError> {
-        let is_flushed = !records.must_flush || self.is_flushed(records.upto);
+        let is_flushed = !records.must_flush || self.flushed_offset.is_safe(records.upto);
         let replicated = match records.must_replicate && self.has_followers() {
             true => self.check_replicated(records.upto),
             false => Ok(()),

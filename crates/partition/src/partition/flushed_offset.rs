@@ -3,7 +3,7 @@
 //! The offset changes only while the log's lock is held, because the log may be truncated at any time.
 //!
 //! All requests that arrive during a flush share the next one. The first waiting request queues a flush; further ones
-//! are queued as long as requests are left waiting. The [`flusher`](super::flusher) runs the flushes.
+//! are queued as long as requested records are left. The [`flusher`](super::flusher) runs the flushes.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -98,6 +98,8 @@ impl Wake for Unpark {
 #[derive(Debug)]
 pub struct FlushedOffset {
     flushed: AtomicI64,
+    /// Producers need not wait for the flush of the records below this offset, because enough other disks have them.
+    elsewhere: AtomicI64,
     state: Mutex<State>,
 }
 
@@ -106,6 +108,21 @@ struct State {
     /// A flush is queued or running.
     queued: bool,
     waiting: Vec<(Offset, CommitWait)>,
+    /// The records below this offset are to be flushed, whether a request waits for that or not.
+    requested: Offset,
+}
+
+impl State {
+    /// Complete the requests for records below `upto`.
+    fn complete(&mut self, upto: Offset) {
+        self.waiting.retain(|(wanted, wait)| {
+            let is_done = *wanted <= upto;
+            if is_done {
+                wait.finish_step();
+            }
+            !is_done
+        });
+    }
 }
 
 impl FlushedOffset {
@@ -113,6 +130,7 @@ impl FlushedOffset {
     pub fn new(flushed: Offset) -> Self {
         Self {
             flushed: AtomicI64::new(flushed.0),
+            elsewhere: AtomicI64::new(flushed.0),
             state: Mutex::default(),
         }
     }
@@ -122,23 +140,56 @@ impl FlushedOffset {
         self.flushed.load(Ordering::Acquire) >= upto.0
     }
 
+    /// Everything below this offset is on disk.
+    pub(super) fn get(&self) -> Offset {
+        Offset(self.flushed.load(Ordering::Acquire))
+    }
+
+    /// Whether everything below `upto` is on this disk, or on enough others.
+    pub(super) fn is_safe(&self, upto: Offset) -> bool {
+        self.is_flushed(upto) || self.elsewhere.load(Ordering::Acquire) >= upto.0
+    }
+
+    /// Enough other disks have everything below `upto`. The requests for it complete, and their flush goes on without them.
+    /// True if a flush is queued or running. The caller holds the log's lock.
+    pub(super) fn excuse(&self, upto: Offset) -> bool {
+        let mut state = self.lock();
+        self.elsewhere.fetch_max(upto.0, Ordering::AcqRel);
+        state.complete(upto);
+        state.queued
+    }
+
     /// Unless everything below `upto` is already on disk, add the flush that writes it to `wait`. True if the caller
     /// must queue a flush, which must end with [`Self::flush_done`].
     #[must_use = "without a flush, `wait` never completes"]
     pub fn wait_for(&self, upto: Offset, wait: &CommitWait) -> bool {
+        self.add(upto, || Some(wait))
+    }
+
+    /// As [`Self::wait_for`], for a producer, which does not wait for records that [are safe](Self::is_safe).
+    #[must_use = "without a flush, `wait` never completes"]
+    pub(super) fn wait_until_safe(&self, upto: Offset, wait: &CommitWait) -> bool {
+        self.add(upto, || (!self.is_safe(upto)).then_some(wait))
+    }
+
+    /// `waiter` is asked with the lock held, so that it misses no change.
+    fn add<'a>(&self, upto: Offset, waiter: impl FnOnce() -> Option<&'a CommitWait>) -> bool {
         let mut state = self.lock();
         if self.is_flushed(upto) {
             return false;
         }
-        wait.add_step();
-        state.waiting.push((upto, wait.clone()));
+        state.requested = state.requested.max(upto);
+        if let Some(wait) = waiter() {
+            wait.add_step();
+            state.waiting.push((upto, wait.clone()));
+        }
         !std::mem::replace(&mut state.queued, true)
     }
 
     /// As [`Self::wait_for`], if no request waits for the flush. It must not be forgotten if another flush is running.
     #[must_use = "without a flush, nothing is written to disk"]
     pub fn request(&self, upto: Offset) -> bool {
-        self.wait_for(upto, &CommitWait::default())
+        self.add(upto, || None)
     }
 
     /// Everything below `flushed` is on disk. The caller holds the log's lock, and calls [`Self::flush_done`] without it.
@@ -149,6 +200,7 @@ impl FlushedOffset {
     /// The log was truncated, and only what is below `flushed` is still on disk. The caller holds the log's lock.
     pub fn truncate(&self, flushed: Offset) {
         self.flushed.fetch_min(flushed.0, Ordering::AcqRel);
+        self.elsewhere.fetch_min(flushed.0, Ordering::AcqRel);
     }
 
     /// Complete the queued flush: everything below `flushed` is on disk, or the flush failed if `None`, which completes
@@ -158,21 +210,19 @@ impl FlushedOffset {
     pub fn flush_done(&self, flushed: Option<Offset>) -> bool {
         let mut state = self.lock();
         let upto = flushed.unwrap_or(Offset(i64::MAX));
-        state.waiting.retain(|(wanted, wait)| {
-            let is_done = *wanted <= upto;
-            if is_done {
-                wait.finish_step();
-            }
-            !is_done
-        });
-        state.queued = !state.waiting.is_empty();
+        state.complete(upto);
+        if flushed.is_none() {
+            state.requested = Offset(0);
+        }
+        state.queued = state.requested > upto;
         state.queued
     }
 
     /// Complete all waiting requests at once, although their records may not be on disk.
     pub fn release(&self) {
-        let waiting = std::mem::take(&mut self.lock().waiting);
-        waiting.iter().for_each(|(_, wait)| wait.finish_step());
+        let mut state = self.lock();
+        state.complete(Offset(i64::MAX));
+        state.requested = Offset(0);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -209,6 +259,21 @@ mod tests {
         assert!(waits.iter().all(CommitWait::is_done));
         assert!(commit.is_flushed(Offset(7)) && !commit.is_flushed(Offset(8)));
         assert!(commit.request(Offset(8)), "no flush is queued");
+    }
+
+    #[test]
+    fn the_flush_of_an_excused_request_goes_on() {
+        let commit = FlushedOffset::new(Offset(0));
+        let waits = [CommitWait::default(), CommitWait::default()];
+        assert!(commit.wait_for(Offset(2), &waits[0]));
+        assert!(!commit.wait_for(Offset(3), &waits[1]));
+        assert!(commit.excuse(Offset(2)));
+        assert!(waits[0].is_done() && !waits[1].is_done());
+        assert!(commit.excuse(Offset(3)));
+        assert!(commit.is_safe(Offset(3)) && !commit.is_flushed(Offset(1)));
+        assert!(flush(&commit, 2), "the last record came too late for it");
+        commit.truncate(Offset(2));
+        assert!(!commit.is_safe(Offset(3)));
     }
 
     #[test]

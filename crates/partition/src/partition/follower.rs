@@ -7,7 +7,8 @@
 //! A fetch tells the leader what the follower has, and the leader answers clients on that ground. So what they must find
 //! after a power failure is on disk before it is reported (`flush_followers`, `save_starts`): the log start offset,
 //! and with `ottla.flush.on.acks.all` all records, because a follower cannot know which of them a producer waits for.
-//! Fetching goes on while a log start offset is checkpointed, and reports the earlier one until then.
+//! Fetching goes on while a log start offset is checkpointed, and reports the earlier one until then. It can also go on
+//! while the disk is late (`ahead_of_disk.rs`), and then reports how much is on disk.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -83,13 +84,39 @@ impl Partition {
     /// has no records that must be flushed first.
     pub fn position_as_follower(&self, epoch: LeaderEpoch) -> Option<LogPosition> {
         let log = self.lock_log();
+        (self.can_follow(epoch) && !self.must_flush_to_report(&log)).then(|| self.position(&log))
+    }
+
+    /// As [`Self::position_as_follower`], for a follower that does not wait for its disk. If the log has records that must
+    /// be flushed, this requests the flush, and also returns the offset below which they are on disk.
+    #[doc(hidden)]
+    pub fn position_ahead_of_disk(
+        self: &Arc<Self>,
+        epoch: LeaderEpoch,
+    ) -> Option<(LogPosition, Option<Offset>)> {
+        let log = self.lock_log();
+        if !self.can_follow(epoch) {
+            return None;
+        }
+        let position = self.position(&log);
+        if !self.must_flush_to_report(&log) {
+            return Some((position, None));
+        }
+        self.flush_soon(position.end);
+        self.can_go_ahead(&log).then(|| {
+            self.note_going_ahead(&log, true);
+            (position, Some(log.durable_offset()))
+        })
+    }
+
+    fn position(&self, log: &Log) -> LogPosition {
         let start = log.log_start_offset();
-        (self.can_follow(epoch) && !self.must_flush_to_report(&log)).then(|| LogPosition {
+        LogPosition {
             start: lock(&self.replication.reported_start)
                 .map_or(start, |earlier| earlier.min(start)),
             end: log.log_end_offset(),
             latest_epoch: (log.epochs().latest()).map_or(LeaderEpoch::NONE, |latest| latest.epoch),
-        })
+        }
     }
 
     /// Whether there is something that the leader of epoch `epoch` is told only after [`PartitionManager::sync_followers`].
@@ -243,6 +270,8 @@ impl Partition {
         self.replication.truncations.fetch_add(1, Ordering::Relaxed);
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         self.flushed_offset.truncate(log.durable_offset());
+        // A flush of the removed records would never be done.
+        self.flushed_offset.release();
         let before = Offset(self.high_watermark.load(Ordering::Acquire));
         let high_watermark = before.clamp(start, end.max(start));
         self.high_watermark

@@ -1,8 +1,8 @@
 //! What the leader of a partition decides about its replicas: who is in sync, and up to where records are committed
 //! (`Partition.scala`). Pure: everything else that a decision depends on is in [`DecisionInputs`].
 //!
-//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `expand_isr`, `shrink_isr`,
-//! `slow_followers` and `min_insync_replicas`.
+//! This file keeps the state current. Each rule has a file of its own: `high_watermark`, `majority`, `expand_isr`,
+//! `shrink_isr`, `slow_followers`, `min_insync_replicas` and `fewer_replicas`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use ottla_protocol::ResponseError;
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
+use self::fewer_replicas::FewerReplicas;
 use crate::metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
 use crate::partition::in_sync_replicas::{
     InSyncReplicas, IsrAnswer, IsrChange, ProposalId, Refusal,
@@ -17,7 +18,9 @@ use crate::partition::in_sync_replicas::{
 use crate::partition::replica::{Replica, ReplicaFetch};
 
 mod expand_isr;
+mod fewer_replicas;
 mod high_watermark;
+pub(super) mod majority;
 mod min_insync_replicas;
 mod shrink_isr;
 pub(super) mod slow_followers;
@@ -40,6 +43,8 @@ pub struct LeaderState {
     locally_durable_end: Offset,
     /// It is decided here, together with the ISR: a replica must not join while the high watermark passes its end.
     high_watermark: Offset,
+    /// Set while a reassignment that leaves fewer replicas waits for this leader.
+    fewer_replicas: Option<FewerReplicas>,
 }
 
 /// What decisions depend on, besides the state of the leader.
@@ -115,6 +120,7 @@ impl LeaderState {
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
             locally_durable_end: offsets.locally_durable_end,
             high_watermark: offsets.high_watermark,
+            fewer_replicas: None,
         };
         state.set_followers(registration, now);
         state.assert_leader_in_isr();
@@ -181,6 +187,7 @@ impl LeaderState {
         let followers = self.followers.keys().copied();
         self.unwritable =
             (followers.filter(|broker| registration.is_directory_lost(*broker))).collect();
+        self.note_reassignment(registration);
     }
 
     /// The ISR.
@@ -243,6 +250,13 @@ impl LeaderState {
         Ok(())
     }
 
+    /// The follower whose fetch was just recorded has appended records up to `end`, which are not on its disk yet.
+    pub(super) fn note_appended(&mut self, follower: BrokerId, end: Offset) {
+        if let Some(replica) = self.followers.get_mut(&follower) {
+            replica.appended = end;
+        }
+    }
+
     fn propose(&mut self, change: IsrChange, cluster: &ClusterImage) -> IsrProposal {
         debug_assert!(
             !self.isr.is_changing(),
@@ -281,6 +295,10 @@ impl LeaderState {
             } => {
                 if leader_epoch != self.leader_epoch || partition_epoch < self.partition_epoch {
                     return Answered::Settled;
+                }
+                if partition_epoch == self.partition_epoch {
+                    // This controller does not wait for a confirmation.
+                    self.fewer_replicas = None;
                 }
                 self.isr.commit(isr);
                 self.partition_epoch = partition_epoch;

@@ -53,6 +53,7 @@ mod directories;
 mod health;
 mod kept_markers;
 mod kept_tails;
+mod late_replicas;
 mod losses;
 mod lost_metadata;
 mod missing_dirs;
@@ -70,6 +71,7 @@ use deleted_topics::DeletedTopics;
 pub use directories::ReplicaDirectory;
 use directories::UncheckedTopics;
 pub use health::describe_clock;
+use late_replicas::LateReplicas;
 use losses::Losses;
 use missing_dirs::MissingDirs;
 pub use moves::{AssignReplica, PaceMove};
@@ -105,6 +107,7 @@ pub struct PartitionManager {
     offline: OfflinePartitions,
     unchecked: UncheckedTopics,
     losses: Losses,
+    late: LateReplicas,
     missing: MissingDirs,
     covered: CoveredDirs,
     strays: Strays,
@@ -228,6 +231,7 @@ impl PartitionManager {
             offline: OfflinePartitions::default(),
             unchecked: UncheckedTopics::default(),
             losses: Losses::default(),
+            late: LateReplicas::default(),
             missing: MissingDirs::default(),
             covered: CoveredDirs::default(),
             strays: Strays::default(),
@@ -241,6 +245,7 @@ impl PartitionManager {
         }
         manager.cordon(image);
         manager.limit_replication(image);
+        manager.allow_majority_commits(image);
         let in_trash = manager.logs.notes().into_iter().map(|(id, _)| id);
         manager.find_deletions(image, in_trash.collect());
         manager.find_trash(image);
@@ -448,6 +453,7 @@ impl PartitionManager {
         if !changed.is_empty() || !configs.is_empty() {
             // A replica that cannot be written may be new, or may have other replicas now.
             self.replicas.request_check();
+            self.late.request_update();
         }
         // A lower `min.insync.replicas` may commit records for which no follower is going to ask.
         for topic in self.reconfigured(delta) {
@@ -620,6 +626,7 @@ impl MetadataPublisher for PartitionManager {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         self.replicas.set_cluster(&image.cluster);
+        self.allow_majority_commits(image);
         self.apply(delta);
     }
 }

@@ -28,8 +28,10 @@ pub struct ReplicaFetch {
 /// The progress of one follower, as of its last fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// The log end offset; -1 until the first fetch.
+    /// The end of its log, as far as that is on its disk if it has to be; -1 until the first fetch.
     pub end: Offset,
+    /// The log end offset. It is above `end` while the follower's disk is late.
+    pub(super) appended: Offset,
     /// The log start offset; -1 until the first fetch.
     pub log_start: Offset,
     /// The broker epoch of the last fetch.
@@ -45,6 +47,7 @@ impl Replica {
     pub(super) fn new(is_in_sync: bool, now: Duration) -> Self {
         Self {
             end: Offset(-1),
+            appended: Offset(-1),
             log_start: Offset(-1),
             broker_epoch: None,
             caught_up_at: is_in_sync.then_some(now),
@@ -80,6 +83,7 @@ impl Replica {
             .map_or(Offset(0), |(_, leader_end)| leader_end);
         *self = Self {
             end: fetch.offset,
+            appended: fetch.offset,
             log_start: fetch.log_start,
             broker_epoch: Some(fetch.broker_epoch),
             caught_up_at: self.caught_up_at.max(caught_up_at),

@@ -45,6 +45,8 @@ pub struct ReplicaContext {
     corrupt_fetches: Mutex<CorruptFetches>,
     pub mended_segments: AtomicU64,
     pub slow_brokers: SlowBrokers,
+    /// This broker's setting and all controllers allow commits by a majority of the disks.
+    has_majority_commits: AtomicBool,
     /// How often the leader of a replica on this broker was seen to delete records.
     pub deletions: AtomicU64,
     /// A replica may be one that cannot be written.
@@ -101,6 +103,7 @@ impl ReplicaContext {
             corrupt_fetches: Mutex::default(),
             mended_segments: AtomicU64::new(0),
             slow_brokers: SlowBrokers::default(),
+            has_majority_commits: AtomicBool::new(false),
             deletions: AtomicU64::new(0),
             needs_check: AtomicBool::new(true),
             checked_failures: AtomicU64::new(0),
@@ -111,6 +114,17 @@ impl ReplicaContext {
     /// The brokers of the cluster have changed.
     pub(super) fn set_cluster(&self, cluster: &ClusterImage) {
         self.cluster.store(Arc::new(cluster.clone()));
+    }
+
+    pub(super) fn has_majority_commits(&self) -> bool {
+        self.has_majority_commits.load(Ordering::Acquire)
+    }
+
+    /// True if that is a change.
+    pub(super) fn set_majority_commits(&self, are_allowed: bool) -> bool {
+        self.has_majority_commits
+            .swap(are_allowed, Ordering::AcqRel)
+            != are_allowed
     }
 
     /// This broker.

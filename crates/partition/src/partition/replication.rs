@@ -14,8 +14,10 @@ use ottla_storage::Log;
 use crate::lock::lock;
 use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::metadata::lease::Lease;
+use crate::partition::ahead_of_disk::AheadOfDisk;
 use crate::partition::flushed_offset::CommitWait;
 use crate::partition::in_sync_replicas::{IsrAnswer, ProposalId};
+use crate::partition::leader_state::majority::OwnDisk;
 use crate::partition::leader_state::{
     Answered, DecisionInputs, IsrProposal, LeaderOffsets, LeaderState,
 };
@@ -65,6 +67,7 @@ pub(super) struct Replication {
     pub(super) follows_kafka: AtomicBool,
     /// Only for followers of compacted topics.
     pub(super) catch_up: Mutex<CatchUp>,
+    pub(super) ahead: AheadOfDisk,
     context: Option<Arc<ReplicaContext>>,
 }
 
@@ -224,13 +227,45 @@ impl Partition {
     fn advance_high_watermark(&self, log: &mut Log) -> bool {
         let cluster = self.context().cluster();
         let inputs = self.decision_inputs(&cluster);
-        let committed = (self.lock_leader().as_mut()).map(|leader| leader.advance(&inputs));
+        let committed = self.lock_leader().as_mut().map(|leader| {
+            if self.may_be_ahead() {
+                self.commit_by_majority(leader, &inputs, log);
+            }
+            leader.advance(&inputs)
+        });
         let Some(committed) = committed.filter(|to| *to > self.offsets().high_watermark) else {
             return false;
         };
         let is_raised = self.raise_high_watermark(log, committed);
         self.complete_waits(committed);
         is_raised
+    }
+
+    /// Commit what a majority of the disks has. Its producers do not wait for this broker's disk any more.
+    fn commit_by_majority(&self, leader: &mut LeaderState, inputs: &DecisionInputs<'_>, log: &Log) {
+        let synced = log.durable_offset();
+        let own = OwnDisk {
+            synced,
+            may_be_late: synced < inputs.leader_end && self.can_go_ahead(log),
+        };
+        let Some(end) = leader.majority_end(inputs, own) else {
+            return;
+        };
+        leader.commit_by_majority(end);
+        if own.may_be_late && end > synced {
+            let is_flushing = self.flushed_offset.excuse(end);
+            self.note_going_ahead(log, is_flushing);
+        }
+    }
+
+    /// Whether [`Self::commit_by_majority`] may commit more. This does not wait for the log's lock.
+    fn has_new_majority(&self, leader: &LeaderState, inputs: &DecisionInputs<'_>) -> bool {
+        let own = OwnDisk {
+            synced: self.flushed_offset.get(),
+            may_be_late: true,
+        };
+        self.may_be_ahead()
+            && leader.majority_end(inputs, own) > Some(self.offsets().high_watermark)
     }
 
     /// Check that there are enough in-sync replicas for records with acks=all.
@@ -302,19 +337,46 @@ impl Partition {
         follower: BrokerId,
         fetch: &ReplicaFetch,
     ) -> Result<(), ResponseError> {
+        self.late_follower_fetched(follower, fetch, None)
+    }
+
+    /// As [`Self::follower_fetched`]. If the follower's disk is late, it has only the records below `synced`.
+    ///
+    /// # Errors
+    /// As [`Self::follower_fetched`].
+    #[doc(hidden)]
+    pub fn late_follower_fetched(
+        self: &Arc<Self>,
+        follower: BrokerId,
+        fetch: &ReplicaFetch,
+        synced: Option<Offset>,
+    ) -> Result<(), ResponseError> {
         let cluster = self.context().cluster();
+        let on_disk = ReplicaFetch {
+            offset: synced.map_or(fetch.offset, |synced| synced.min(fetch.offset)),
+            ..*fetch
+        };
         let (proposal, can_advance) = {
             let mut leader = self.lock_leader();
             let leader = leader.as_mut();
             let leader = leader.ok_or(ResponseError::NotLeaderOrFollower)?;
-            leader.fetched(follower, fetch, &cluster)?;
+            leader.fetched(follower, &on_disk, &cluster)?;
+            if synced.is_some() {
+                leader.note_appended(follower, fetch.offset);
+            }
             self.spare_slow_followers(leader);
-            let proposal = leader.expand(follower, &cluster);
+            let proposal = (leader.expand(follower, &cluster))
+                .or_else(|| leader.confirm_fewer_replicas(self.flushed_offset.get(), &cluster));
+            let inputs = self.decision_inputs(&cluster);
             (
                 proposal,
-                leader.can_advance(&self.decision_inputs(&cluster)),
+                leader.can_advance(&inputs) || self.has_new_majority(leader, &inputs),
             )
         };
+        if synced.is_some() && self.may_be_ahead() {
+            // The majority needs this broker's disk now, also for records with acks=1.
+            self.flush_soon(fetch.offset);
+        }
         if can_advance {
             self.commit_replicated();
         }
@@ -348,6 +410,22 @@ impl Partition {
             ottla_runtime::info!(partition = %self.id, isr = ?proposal.isr, "removing replicas from the ISR that are not caught up, or have a slow disk");
         }
         self.submit(proposal);
+    }
+
+    /// Let a reassignment end that leaves fewer replicas, once their disks have all committed records. True while there is one.
+    pub(super) fn confirm_fewer_replicas(self: &Arc<Self>) -> bool {
+        let mut leader = self.lock_leader();
+        let Some((upto, state)) =
+            (leader.as_mut()).and_then(|state| Some((state.awaited_on_disks()?, state)))
+        else {
+            return false;
+        };
+        let cluster = self.context().cluster();
+        let proposal = state.confirm_fewer_replicas(self.flushed_offset.get(), &cluster);
+        drop(leader);
+        self.flush_soon(upto.min(self.reader().log_end_offset()));
+        self.submit(proposal);
+        true
     }
 
     fn spare_slow_followers(&self, leader: &mut LeaderState) {

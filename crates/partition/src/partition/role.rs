@@ -97,6 +97,9 @@ impl Partition {
             Role::Follower | Role::None => self.lock_verifications().clear(),
         }
         self.assignment.store(new);
+        if self.may_be_ahead() && !registration.is_some_and(|it| self.can_spare_a_disk(it)) {
+            self.forbid_being_ahead(&log);
+        }
         let had_followers = self.has_followers();
         let replicas = registration.filter(|_| new.is_leader());
         let mut is_raised = self.set_replicas(&mut log, old, replicas.map(|known| &**known));
@@ -134,6 +137,9 @@ impl Partition {
                 must_flush: true,
                 must_replicate: false,
             });
+        }
+        if replicas.is_some_and(|it| it.is_reassigning()) {
+            self.confirm_fewer_replicas();
         }
         self.follow(old, new, registration);
         if old != new {

@@ -25,8 +25,8 @@ messages! {
         partition: PartitionIndex [0+],
         /// The leader epoch in which the partition has no leader.
         leader_epoch: LeaderEpoch [0+],
-        /// What has happened to the log since it was last in sync: [`UNINTERRUPTED`], [`RESTARTED`], [`INCOMPLETE`] or
-        /// [`UNREADABLE`].
+        /// What has happened to the log since it was last in sync: [`UNINTERRUPTED`], [`RESTARTED`], [`INCOMPLETE`],
+        /// [`UNREADABLE`] or [`UNSYNCED`].
         history: i8 [0+],
         /// Log end offset.
         end_offset: Offset [0+],
@@ -65,6 +65,9 @@ pub const RESTARTED: i8 = 1;
 pub const INCOMPLETE: i8 = 2;
 /// The log cannot be opened, so its offsets are unknown.
 pub const UNREADABLE: i8 = 3;
+/// Its broker has crashed while the replica could be ahead of its disk, so it may lack committed records. A controller of
+/// 0.2.0 does not elect a replica whose state it does not know.
+pub const UNSYNCED: i8 = 4;
 
 apis! {
     OttlaPresenceRequest => OttlaPresenceResponse: key 20080, versions 0-0, flexible 0+;

@@ -21,7 +21,9 @@ use crate::clock::Clock;
 use crate::computation::spawn;
 use crate::config::Endpoint;
 use crate::metadata::broker_epoch::BrokerEpoch;
-use crate::metadata::controller::{FLUSH_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL};
+use crate::metadata::controller::{
+    FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL,
+};
 use crate::shutdown::Shutdown;
 
 /// How long a voter may take to accept a connection, or to answer. After that another connection is tried.
@@ -203,14 +205,16 @@ pub(super) fn registration_for(
 ) -> BrokerRegistrationRequest {
     let mut request = request.clone();
     if is_of_ottla(connection) {
-        let names = [Some(PRESENCE_FEATURE), is_flushing.then_some(FLUSH_FEATURE)];
-        request
-            .features
-            .extend(names.into_iter().flatten().map(|name| {
-                Feature::default()
-                    .with_name(StrBytes::from_static_str(name))
-                    .with_max_supported_version(1)
-            }));
+        let names: &[&str] = if is_flushing {
+            &[PRESENCE_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE]
+        } else {
+            &[PRESENCE_FEATURE]
+        };
+        request.features.extend(names.iter().map(|name| {
+            Feature::default()
+                .with_name(StrBytes::from_static_str(name))
+                .with_max_supported_version(1)
+        }));
     }
     request
 }

@@ -371,5 +371,6 @@ fn position(cursor: &Cursor) -> Option<FetchPosition> {
     Some(FetchPosition {
         leader_epoch: cursor.source_epoch,
         position,
+        synced: None,
     })
 }

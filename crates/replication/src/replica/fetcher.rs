@@ -7,7 +7,8 @@
 //!
 //! The requests are those of a fetch session, so that they have only partitions that have changed. Between a response and
 //! the next request, [`Fetcher::sync`] writes to disk what that request is going to report. The task of a fetcher waits only for
-//! the records, and has log start offsets written in the background (`unsaved_starts.rs`).
+//! the records, and has log start offsets written in the background (`unsaved_starts.rs`). If the records take too long, the
+//! fetcher [goes ahead](Fetcher::go_ahead) of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use ottla_protocol::messages::fetch_request::{
     FetchPartition, FetchTopic, ForgottenTopic, ReplicaState,
 };
 use ottla_protocol::messages::{BrokerId as WireId, FetchRequest};
+use ottla_protocol::synced_offset;
 
 use self::unsaved_starts::UnsavedStarts;
 use crate::config::ReplicationSettings;
@@ -36,6 +38,10 @@ mod unsaved_starts;
 const REPLICA_STATE_FROM: i16 = 15;
 /// How soon the leader learns of a log start offset that has changed while nothing was fetched.
 const COMPARE_ALL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// While the disk is late, a request waits at most this long for records. The next one can report that the disk is done,
+/// for which commits wait if another disk is late too.
+const LOOK_AT_DISK: Duration = Duration::from_millis(5);
 
 /// Replicates partitions from one leader. It does no network I/O itself.
 pub struct Fetcher {
@@ -56,6 +62,7 @@ pub struct Fetcher {
     throttled: BTreeSet<PartitionKey>,
     /// Partitions that cannot be part of a request before [`Self::sync`].
     unsynced: BTreeSet<PartitionKey>,
+    flush: Flush,
     starts: UnsavedStarts,
     /// Topics that were reported to use tiered storage.
     tiered: BTreeSet<TopicId>,
@@ -99,6 +106,16 @@ impl FetchSettings {
             ),
         }
     }
+}
+
+/// Whether a thread waits for the flush of the records that the next request reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Flush {
+    None,
+    /// The next request waits for it.
+    Awaited,
+    /// Requests go on without it.
+    Late,
 }
 
 /// A partition that is followed.
@@ -156,6 +173,7 @@ impl Fetcher {
             behind: BTreeSet::new(),
             throttled: BTreeSet::new(),
             unsynced: BTreeSet::new(),
+            flush: Flush::None,
             starts: UnsavedStarts::default(),
             tiered: BTreeSet::new(),
             moved: BTreeSet::new(),
@@ -219,14 +237,17 @@ impl Fetcher {
         self.needs_flush() || !self.starts.is_empty()
     }
 
-    /// Whether some partitions are left out of requests until [`Self::flush`] is called.
+    /// Whether some partitions are left out of requests until [`Self::begin_flush`] is called.
     pub(super) fn needs_flush(&self) -> bool {
-        !self.unsynced.is_empty()
+        !self.unsynced.is_empty() && self.flush == Flush::None
     }
 
     /// Write to disk what the next request reports, for all partitions together. This waits for the disk.
     pub fn sync(&mut self, now: Duration) {
-        self.flush(now);
+        if let Some(flush) = self.begin_flush() {
+            flush();
+            self.end_flush(now);
+        }
         self.starts.stop_gathering();
         if let Some(save) = self.next_checkpoint(now) {
             save();
@@ -248,20 +269,41 @@ impl Fetcher {
         self.changed.extend(saved);
     }
 
-    /// The part of [`Self::sync`] for the records.
-    pub(super) fn flush(&mut self, now: Duration) {
-        let unsynced = std::mem::take(&mut self.unsynced);
-        let followed = unsynced.iter().filter_map(|key| self.partitions.get(key));
+    /// The part of [`Self::sync`] for the records, if it is due. It waits for the disk, and [`Self::end_flush`] follows it.
+    pub(super) fn begin_flush(&mut self) -> Option<impl FnOnce() + Send + use<>> {
+        if !self.needs_flush() {
+            return None;
+        }
+        self.flush = Flush::Awaited;
+        let followed = (self.unsynced.iter()).filter_map(|key| self.partitions.get(key));
         let partitions: Vec<_> = followed
             .map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
             .collect();
-        flush_followers(&partitions);
-        for (partition, leader_epoch) in partitions {
-            let key = key(&partition);
+        Some(move || flush_followers(&partitions))
+    }
+
+    /// Let requests go on until [`Self::end_flush`]. False if no flush is running, or no partition may be ahead of its disk.
+    pub(super) fn go_ahead(&mut self) -> bool {
+        let can = self.flush == Flush::Awaited
+            && (self.partitions.values()).any(|followed| followed.partition.may_be_ahead());
+        if can {
+            self.flush = Flush::Late;
+        }
+        can
+    }
+
+    /// The work of [`Self::begin_flush`] has ended.
+    pub(super) fn end_flush(&mut self, now: Duration) {
+        if std::mem::replace(&mut self.flush, Flush::None) == Flush::Late {
+            // More records have come since, for which the next request waits.
+            return;
+        }
+        for key in std::mem::take(&mut self.unsynced) {
             self.changed.insert(key);
-            if self.partitions[&key].state == FetchState::Ready
-                && partition.needs_flush(leader_epoch)
-            {
+            if self.partitions.get(&key).is_some_and(|followed| {
+                followed.state == FetchState::Ready
+                    && followed.partition.needs_flush(followed.leader_epoch)
+            }) {
                 self.set_state(key, FetchState::Delayed(now + self.settings.backoff));
             }
         }
@@ -301,14 +343,26 @@ impl Fetcher {
             return None;
         }
         let leader_epoch = followed.leader_epoch;
-        let Some(position) = followed.partition.position_as_follower(leader_epoch) else {
+        let position = if self.flush == Flush::Late {
+            followed.partition.position_ahead_of_disk(leader_epoch)
+        } else {
+            let position = followed.partition.position_as_follower(leader_epoch);
+            position.map(|position| (position, None))
+        };
+        let Some((position, synced)) = position else {
             // Unless it needs a sync, the log has failed, or `follow` or `stop_following` will be called for a new role.
             self.check_synced(key);
             return None;
         };
+        if synced.is_none() {
+            self.unsynced.remove(&key);
+        } else {
+            self.unsynced.insert(key);
+        }
         Some(FetchPosition {
             leader_epoch,
             position,
+            synced,
         })
     }
 
@@ -320,6 +374,9 @@ impl Fetcher {
             self.set_state(key, FetchState::Ready);
         }
         self.changed.append(&mut self.throttled);
+        if self.flush == Flush::Late {
+            self.changed.extend(&self.unsynced);
+        }
         self.note_saved_starts(now);
         if self.compare_all_at <= now {
             self.compare_all_at = now + COMPARE_ALL_INTERVAL;
@@ -356,7 +413,7 @@ impl Fetcher {
         let changes = self.session.next(wanted)?;
         let mut topics: Vec<FetchTopic> = Vec::new();
         for ((topic, index), wanted) in changes.wanted {
-            let partition = FetchPartition::default()
+            let partition = synced_offset::with(FetchPartition::default(), wanted.synced)
                 .with_partition(index.0)
                 .with_current_leader_epoch(wanted.leader_epoch.0)
                 .with_fetch_offset(wanted.position.end.0)
@@ -406,10 +463,12 @@ impl Fetcher {
         })
     }
 
-    /// When a delay ends, or there may be a log start offset to report.
+    /// When a delay ends, or there may be a log start offset or a flush to report.
     fn next_due(&self, now: Duration) -> Option<Duration> {
         let delayed = self.delayed.first().map(|(until, _)| *until);
-        delayed.into_iter().chain(self.starts.next_look(now)).min()
+        let flushed = (!self.unsynced.is_empty()).then(|| now + LOOK_AT_DISK);
+        let looks = self.starts.next_look(now).into_iter().chain(flushed);
+        looks.chain(delayed).min()
     }
 
     /// When a partition can be fetched again that cannot be at `now`.

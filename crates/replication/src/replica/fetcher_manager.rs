@@ -19,6 +19,7 @@ use crate::partition::replication::ReplicaEvent;
 use crate::replica::alter_partition_manager::AlterPartitionManager;
 use crate::replica::fetcher::{FetchSettings, Fetcher};
 use crate::replica::fetcher_task::{Command, FetcherTask};
+use crate::replica::patience::Patience;
 use crate::shutdown::Shutdown;
 use crate::telemetry::log::Repeats;
 
@@ -151,6 +152,7 @@ fn start_fetcher(from: &Dependencies, leader: BrokerId) -> mpsc::UnboundedSender
         connection: None,
         failures: Repeats::new(FAILURES_EVERY_MS),
         failing_since: None,
+        patience: Patience::default(),
         shutdown: from.shutdown.clone(),
     };
     let busy = from.shutdown.busy();

@@ -2,6 +2,7 @@
 //! records, or after `replica.fetch.wait.max.ms`.
 
 use std::collections::{HashMap, HashSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::metadata::record::MetadataVersion;
 use crate::metadata::service::MetadataService;
 use crate::partition::Partition;
 use crate::replica::fetcher::{Fetcher, LeaderLog, OutOfRange};
+use crate::replica::patience::Patience;
 use crate::shutdown::Shutdown;
 use crate::telemetry::log::Repeats;
 
@@ -51,7 +53,7 @@ pub(super) struct FetcherTask {
     pub(super) leader: BrokerId,
     pub(super) metadata: MetadataService,
     pub(super) brokers: Arc<Brokers>,
-    /// Locked on blocking threads, because appends may wait for the disk. There is no contention.
+    /// Locked on blocking threads, because appends may wait for the disk. It is not held during a flush.
     pub(super) fetcher: Arc<Mutex<Fetcher>>,
     pub(super) commands: mpsc::UnboundedReceiver<Command>,
     /// For the work that this task starts in the background.
@@ -63,6 +65,7 @@ pub(super) struct FetcherTask {
     pub(super) failures: Repeats,
     /// Since when every request has failed.
     pub(super) failing_since: Option<Duration>,
+    pub(super) patience: Patience,
     pub(super) shutdown: Shutdown,
 }
 
@@ -87,7 +90,7 @@ impl FetcherTask {
                 Box::pin(self.start_from_tier(moved, &starting)).await;
             }
             if lock(&self.fetcher).needs_flush() {
-                self.flush().await;
+                self.write(None).await;
             }
             self.checkpoint_starts();
             let version = fetch_version(self.metadata_version());
@@ -140,27 +143,15 @@ impl FetcherTask {
             answered = self.call(request, version) => answered,
             () = shutdown.requested() => return,
         };
-        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
         match answered {
             // Nothing to write, so no thread is needed that may wait for the disk.
             Ok(response) if is_quiet(&response) => {
-                lock(&fetcher).handle_response(&response, clock.monotonic());
+                lock(&self.fetcher).handle_response(&response, self.clock.monotonic());
             }
-            Ok(response) => {
-                let work = move || {
-                    let mut fetcher = lock(&fetcher);
-                    fetcher.handle_response(&response, clock.monotonic());
-                    drop(response);
-                    fetcher.flush(clock.monotonic());
-                };
-                if let Err(error) = spawn::blocking(work).await {
-                    ottla_runtime::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                }
-            }
+            Ok(response) => self.write(Some(response)).await,
             Err(error) => {
                 self.report(&error);
-                lock(&fetcher).handle_failure(clock.monotonic());
+                lock(&self.fetcher).handle_failure(self.clock.monotonic());
             }
         }
     }
@@ -176,12 +167,40 @@ impl FetcherTask {
         }
     }
 
-    /// Write the records to disk that the next request reports.
-    async fn flush(&mut self) {
-        let (fetcher, clock) = (Arc::clone(&self.fetcher), Arc::clone(&self.clock));
-        let work = move || lock(&fetcher).flush(clock.monotonic());
-        if let Err(error) = spawn::blocking(work).await {
-            ottla_runtime::error!(leader = %self.leader, %error, "cannot flush the records of the leader");
+    /// Append the records of a response, and write to disk what the next request reports. If the disk is late, this returns
+    /// before it is done.
+    async fn write(&mut self, response: Option<FetchResponse>) {
+        let fetcher = Arc::clone(&self.fetcher);
+        let clock = Arc::clone(&self.clock);
+        let mut work = spawn::blocking(move || {
+            let mut locked = lock(&fetcher);
+            if let Some(response) = response {
+                locked.handle_response(&response, clock.monotonic());
+            }
+            let flush = locked.begin_flush()?;
+            drop(locked);
+            let started = clock.monotonic();
+            // After a panic, the partitions that are not on disk are tried again.
+            let _logged_by_the_hook = catch_unwind(AssertUnwindSafe(flush));
+            let now = clock.monotonic();
+            lock(&fetcher).end_flush(now);
+            Some(now.saturating_sub(started))
+        });
+        let waited = loop {
+            let limit = self.patience.limit();
+            match tokio::time::timeout(limit, &mut work).await {
+                Ok(waited) => break waited,
+                // While the fetcher is locked, the records are still being appended.
+                Err(_) if self.fetcher.try_lock().is_ok_and(|mut it| it.go_ahead()) => {
+                    break Ok(Some(limit));
+                }
+                Err(_) => {}
+            }
+        };
+        if let Ok(Some(time)) = waited {
+            self.patience.waited(time);
+        } else if let Err(error) = waited {
+            ottla_runtime::error!(leader = %self.leader, %error, "cannot handle the records of the leader");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }

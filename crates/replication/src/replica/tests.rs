@@ -4,7 +4,7 @@
 //! the seeds have, also all at once. Each seed is another history.
 //!
 //! The controller is the real one: brokers send heartbeats, are fenced when these are missing, also while they run, and shut
-//! down in steps.
+//! down in steps. `simulation/late_disks.rs` has the histories in which a majority of the disks commits.
 //!
 //! Checked all the time: what one replica considers committed is committed, with the same bytes, on all of them and in all
 //! later leaders. Records that were acknowledged with acks=all are among these. After each start, the leader epochs of a

@@ -188,10 +188,15 @@ impl Log {
         self.flushed(&plan, outcome)
     }
 
+    /// A count that grows with each appended byte.
+    #[doc(hidden)]
+    pub fn appended_bytes(&self) -> i64 {
+        self.active.appended_before + i64::from(self.active.size())
+    }
+
     /// Number of bytes that this process has appended since the segments were last synced.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
-        let appended = self.active.appended_before + i64::from(self.active.size());
-        u64::try_from(appended - self.disk.synced_bytes).unwrap_or(0)
+        u64::try_from(self.appended_bytes() - self.disk.synced_bytes).unwrap_or(0)
     }
 
     /// Whether the number of unflushed records has reached `flush.messages`. The caller of an append must then flush

@@ -36,7 +36,7 @@ impl Follower {
 }
 
 impl PartitionRead {
-    /// Read a partition for a follower.
+    /// Read a partition for a follower. If its disk is late, that has only the records below `synced`.
     ///
     /// # Errors
     /// Those of [`Partition::fetch_for_follower`] and [`Partition::follower_fetched`].
@@ -44,6 +44,7 @@ impl PartitionRead {
         partition: &Arc<Partition>,
         index: i32,
         query: FollowerQuery,
+        synced: Option<Offset>,
     ) -> Result<Self, ResponseError> {
         let read = partition.fetch_for_follower(query).await?;
         let mut status = PartitionStatus::new(index, read.offsets);
@@ -51,7 +52,7 @@ impl PartitionRead {
             status.diverging_epoch = read.diverging;
             return Ok(Self::new(status, FetchedRecords::default()));
         }
-        partition.follower_fetched(query.follower, &read.fetch)?;
+        partition.late_follower_fetched(query.follower, &read.fetch, synced)?;
         // What it has may have committed more.
         let high_watermark = partition.offsets().high_watermark;
         let is_held_back = read.records.is_some() && partition.holds_back(query.follower);

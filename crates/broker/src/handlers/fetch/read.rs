@@ -312,7 +312,9 @@ impl Fetch<'_> {
         let limit = room.min(u32::try_from(wanted.partition_max_bytes).unwrap_or(0));
         if let Fetcher::Follower(follower) = self.fetcher {
             let query = follower.query(wanted, limit, is_response_empty);
-            return match PartitionRead::for_follower(partition, wanted.partition, query).await {
+            let synced = ottla_protocol::synced_offset::of(wanted);
+            let read = PartitionRead::for_follower(partition, wanted.partition, query, synced);
+            return match read.await {
                 // A follower of Apache Kafka takes its new log start offset from this answer.
                 Err(moved @ ResponseError::OffsetMovedToTieredStorage) => {
                     let mut status = PartitionStatus::new(wanted.partition, partition.offsets());

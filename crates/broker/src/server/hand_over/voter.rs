@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ottla_protocol::ids::Timestamp;
 use ottla_quorum::{DIR_NAME, Summary};
 use ottla_storage::fs::{Fs, remove_if_exists};
+use ottla_storage::own_files::LATE_REPLICAS;
 
 use super::{HandOverError, StoppedNode, io_failed, lock_dirs, refused};
 use crate::config::BrokerConfig;
@@ -73,6 +74,7 @@ pub(crate) fn recover_quorum(
     if inspect()?.is_some_and(|files| files.last_entry.is_some()) {
         let _locked = lock_dirs(fs, config)?;
         if execute {
+            give_up_witnesses(&**fs, config)?;
             recovered.write(&**fs, &dir).map_err(io)?;
             let before = ottla_quorum::recover(Arc::clone(fs), &dir).map_err(failed)?;
             return Ok(Survivor::Voter(before));
@@ -87,6 +89,7 @@ pub(crate) fn recover_quorum(
     }
     let end = node.image.provenance.last_contained_offset.0 + 1;
     if execute {
+        give_up_witnesses(&**fs, config)?;
         let records = node.records();
         let log = node.log.hand_over(node.dirs.identity().voters(), records);
         // The mark comes first: without it, the snapshot would be that of a single node which has lost nothing.
@@ -96,6 +99,15 @@ pub(crate) fn recover_quorum(
             .map_err(failed)?;
     }
     Ok(Survivor::Copy(end))
+}
+
+/// Let the survivor lead with the logs that it has. If it has crashed, it would otherwise wait for the lost nodes, to compare
+/// its logs with theirs.
+fn give_up_witnesses(fs: &dyn Fs, config: &BrokerConfig) -> Result<(), HandOverError> {
+    config.log_dirs().iter().try_for_each(|dir| {
+        let list = dir.join(LATE_REPLICAS);
+        remove_if_exists(fs, &list).map_err(|error| io_failed(&list, error))
+    })
 }
 
 /// Delete the Raft files in `dir`, all at once as far as a start can tell.

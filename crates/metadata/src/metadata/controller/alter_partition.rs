@@ -88,7 +88,10 @@ impl Controller<'_> {
             ..Target::of(partition)
         };
         let id = (topic.id(), index);
-        let mut record = self.reassigned_change(id, partition, target, self.rules(topic));
+        let is_unchanged = target.isr.len() == partition.isr.len()
+            && target.isr.iter().all(|it| partition.isr.contains(it));
+        let rules = self.rules(topic).with_confirmed_disks(is_unchanged);
+        let mut record = self.reassigned_change(id, partition, target, rules);
         let has_recovered = partition.leader_recovery_state == LeaderRecoveryState::Recovering
             && data.leader_recovery_state == RECOVERED;
         if has_recovered {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 
 use super::heartbeat_manager::BrokerHeartbeatManager;
-use super::log_comparison::{Candidate, Choice, LogKnowledge, choose, choose_on_request};
+use super::log_comparison::{
+    Candidate, Choice, LogKnowledge, choose, choose_on_request, needed_witnesses,
+};
 use super::partition_change::{ElectionRules, sole_leader_change};
 use super::presence::{PRESENCE_FEATURE, Presence, has_feature};
 use super::{Controller, Decision};
@@ -27,7 +29,8 @@ impl Controller<'_> {
     }
 
     /// Hold the elections that the reports allow. Returns the names of the partitions whose leaders may lack records.
-    pub(crate) fn elect_by_logs(
+    #[doc(hidden)]
+    pub fn elect_by_logs(
         &self,
         heartbeats: &BrokerHeartbeatManager,
         now: Duration,
@@ -50,7 +53,8 @@ impl Controller<'_> {
                     continue;
                 };
                 let candidates = self.candidates(*id, partition, &presence, &running);
-                if let Some(choice) = choose(&candidates, rules.allows_unclean(), now) {
+                let witnesses = needed_witnesses(partition);
+                if let Some(choice) = choose(&candidates, witnesses, rules.allows_unclean(), now) {
                     unclean.extend(
                         choice
                             .is_unclean

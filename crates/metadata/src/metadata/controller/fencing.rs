@@ -20,7 +20,8 @@ use crate::metadata::image::{BrokerRegistration, ClusterImage};
 
 /// Why a broker counts as failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+#[doc(hidden)]
+pub enum Failure {
     SessionExpired,
     Closed,
     Silent,
@@ -116,7 +117,8 @@ impl Controller<'_> {
     }
 
     /// Fence brokers that have failed, and return them. The caller asks again until there is none.
-    pub(crate) fn fence_failed_brokers(
+    #[doc(hidden)]
+    pub fn fence_failed_brokers(
         &self,
         heartbeats: &BrokerHeartbeatManager,
         now: Duration,

@@ -99,7 +99,8 @@ impl BrokerHeartbeatManager {
     }
 
     /// A sign of life has arrived on the connection from `peer`.
-    pub(crate) fn heard(&self, request: OttlaPresenceRequest, peer: SocketAddr, now: Duration) {
+    #[doc(hidden)]
+    pub fn heard(&self, request: OttlaPresenceRequest, peer: SocketAddr, now: Duration) {
         self.presence().heard(request, peer, now);
     }
 

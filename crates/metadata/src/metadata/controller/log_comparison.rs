@@ -7,19 +7,24 @@
 //! | The replicas that the metadata trust | Leader |
 //! |---|---|
 //! | one is back with its log | that one, or any replica whose log is shown to supersede it |
+//! | those that are back have crashed while their disks could be late | the same, once enough replicas are back as *witnesses* |
 //! | all are away | none, unless unclean elections are allowed |
 //! | all have lost records, or there are none | the longest log, once the last leader is back; if that has lost records too, once all replicas are |
+//!
+//! A record can be committed when only a majority of the disks has it. One of these is among the witnesses, if they are more
+//! than a minority. A replica that has lost its log is no witness. `tests/model` checks these rules.
 //!
 //! An election waits a little for replicas that are on their way, unless a trusted one has run all the time.
 
 use std::time::Duration;
 
 use ottla_protocol::declared::ottla_presence::{
-    INCOMPLETE, OttlaReplicaLog, RESTARTED, UNINTERRUPTED,
+    INCOMPLETE, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED,
 };
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 
 use super::presence::Report;
+use crate::metadata::image::PartitionRegistration;
 
 /// How long an election waits for a broker that runs, but is still opening its logs.
 const WAIT_FOR_STARTING: Duration = Duration::from_secs(20);
@@ -77,11 +82,21 @@ impl Candidate<'_> {
         self.has_history(INCOMPLETE)
     }
 
+    /// Whether it has all committed records, as far as anybody knows.
+    fn has_all_records(&self) -> bool {
+        self.is_trusted && !self.has_lost_records() && !self.has_history(UNSYNCED)
+    }
+
+    /// Whether its log shows all that was on its disk.
+    fn is_witness(&self) -> bool {
+        self.report().is_some() && !self.has_lost_records()
+    }
+
     /// Whether it can lead, and all that will be known of its log is known.
     fn is_ready(&self) -> bool {
         let is_known = match self.log {
             LogKnowledge::Reported(report) => {
-                [UNINTERRUPTED, RESTARTED, INCOMPLETE].contains(&report.log.history)
+                [UNINTERRUPTED, RESTARTED, INCOMPLETE, UNSYNCED].contains(&report.log.history)
             }
             LogKnowledge::Awaited => false,
             LogKnowledge::Unknown => true,
@@ -108,15 +123,33 @@ impl Candidate<'_> {
     }
 }
 
+/// How many witnesses include one with any committed record on its disk. The logs that a reassignment has added look like
+/// those of witnesses, so it needs all replicas.
+pub(super) fn needed_witnesses(partition: &PartitionRegistration) -> usize {
+    let replicas = partition.replicas.len();
+    if partition.is_reassigning() {
+        replicas
+    } else {
+        replicas - replicas / 2
+    }
+}
+
 /// The new leader, or `None` if the partition has to wait. `candidates` are in the order of preference.
 pub(super) fn choose(
     candidates: &[Candidate<'_>],
+    needed_witnesses: usize,
     allows_unclean: bool,
     now: Duration,
 ) -> Option<Choice> {
     let ready = || candidates.iter().filter(|it| it.is_ready());
     let is_trusted = |it: &Candidate<'_>| it.is_trusted && !it.has_lost_records();
+    let are_all_back = (candidates.iter()).all(|it| it.is_ready() || !it.is_registered);
     if let Some(trusted) = best(ready().filter(|it| is_trusted(it))) {
+        let is_unclean = !ready().any(Candidate::has_all_records)
+            && ready().filter(|it| it.is_witness()).count() < needed_witnesses;
+        if is_unclean && !are_all_back && !allows_unclean {
+            return None;
+        }
         let leader = match trusted.report() {
             Some(_) if trusted.has_history(UNINTERRUPTED) => trusted,
             Some(_) if must_wait(trusted, candidates, now) => return None,
@@ -127,12 +160,12 @@ pub(super) fn choose(
             }))?,
             None => trusted,
         };
-        let (leader, is_unclean) = (leader.broker, false);
+        let leader = leader.broker;
         return Some(Choice { leader, is_unclean });
     }
     let longest = best(ready())?;
-    let are_all_back = (candidates.iter()).all(|it| it.is_ready() || !it.is_registered);
-    let last_leader = (candidates.iter()).find(|it| it.has_led_last && !it.has_lost_records());
+    let last_leader = (candidates.iter())
+        .find(|it| it.has_led_last && !it.has_lost_records() && !it.has_history(UNSYNCED));
     let is_last_resort =
         !candidates.iter().any(is_trusted) && last_leader.map_or(are_all_back, Candidate::is_ready);
     // Availability is no reason to make all other replicas give up everything.
@@ -146,7 +179,7 @@ pub(super) fn choose(
 /// The leader for an operator who has asked for an unclean election: the best of those that can lead now.
 pub(super) fn choose_on_request(candidates: &[Candidate<'_>]) -> Option<Choice> {
     let available = || (candidates.iter()).filter(|it| it.is_active && it.is_in_online_directory);
-    let trusted = best(available().filter(|it| it.is_trusted && !it.has_lost_records()));
+    let trusted = best(available().filter(|it| it.has_all_records()));
     let (leader, is_unclean) = (trusted.or(best(available()))?.broker, trusted.is_none());
     Some(Choice { leader, is_unclean })
 }

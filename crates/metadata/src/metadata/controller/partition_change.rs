@@ -9,6 +9,7 @@ use self::eligible_leader_replicas::{eligible_leader_replicas, last_known_leader
 use self::leader_election::elect;
 use super::Controller;
 use super::log_comparison::Choice;
+use super::presence::has_majority_commits;
 use crate::config::dynamic;
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
 use crate::metadata::record::{
@@ -63,6 +64,8 @@ pub(super) struct ElectionRules {
     /// Brokers that report their logs are left to `elect_by_logs.rs`, unless they are in sync with a leader.
     waits_for_logs: bool,
     bumps_epoch_on_isr_shrink: bool,
+    /// The leader confirms that the replicas which stay after a reassignment have all committed records on disk.
+    are_disks_confirmed: bool,
 }
 
 /// The replicas that a partition should have, before any election.
@@ -90,9 +93,10 @@ impl Target {
     }
 
     /// Complete a reassignment once the added replicas are in sync. One that lowers the number of replicas waits for all
-    /// that remain (`maybeCompleteReassignment`).
-    fn complete_reassignment(&mut self) {
-        if self.removing.is_empty() && self.adding.is_empty() {
+    /// that remain (`maybeCompleteReassignment`), and for `may_shrink`.
+    fn complete_reassignment(&mut self, may_shrink: impl FnOnce() -> bool) {
+        let is_shrinking = self.adding.len() < self.removing.len();
+        if self.removing.is_empty() && self.adding.is_empty() || is_shrinking && !may_shrink() {
             return;
         }
         let remaining = |brokers: &[BrokerId]| -> Vec<BrokerId> {
@@ -103,7 +107,6 @@ impl Target {
         };
         let (replicas, isr) = (remaining(&self.replicas), remaining(&self.isr));
         let are_in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
-        let is_shrinking = self.adding.len() < self.removing.len();
         // A reassignment that replaces another one can remove what that one was adding. Apache Kafka then waits for ever.
         let is_complete = are_in_sync(&replicas) || (!is_shrinking && are_in_sync(&self.adding));
         if !isr.is_empty() && is_complete {
@@ -129,6 +132,14 @@ impl ElectionRules {
             allows_unclean: election == Election::Unclean,
             elects_preferred: election == Election::Preferred,
             waits_for_logs: election == Election::Preferred,
+            ..self
+        }
+    }
+
+    /// The rules for a request of the leader, which may be its confirmation (`partition/leader_state/fewer_replicas.rs`).
+    pub(super) fn with_confirmed_disks(self, are_disks_confirmed: bool) -> Self {
+        Self {
+            are_disks_confirmed,
             ..self
         }
     }
@@ -207,6 +218,7 @@ impl Controller<'_> {
             elects_preferred: false,
             waits_for_logs: true,
             bumps_epoch_on_isr_shrink: version < MetadataVersion(12),
+            are_disks_confirmed: false,
         }
     }
 
@@ -268,7 +280,9 @@ impl Controller<'_> {
                 && self.is_in_online_directory(partition, broker)
         };
         target.isr.retain(|broker| Some(*broker) != stopped);
-        target.complete_reassignment();
+        target.complete_reassignment(|| {
+            rules.are_disks_confirmed || !self.awaits_confirmed_disks(partition)
+        });
         let mut isr = target.isr.clone();
         let mut elr = eligible_leader_replicas(partition, &isr, event, rules);
         let mut elected = elect(partition, &target.replicas, &isr, &elr, rules, is_available);
@@ -332,6 +346,16 @@ impl Controller<'_> {
             ..Default::default()
         };
         (record != unchanged).then_some(record)
+    }
+
+    /// Whether the partition's leader, or the next one, will confirm that it can do with fewer replicas.
+    fn awaits_confirmed_disks(&self, partition: &PartitionRegistration) -> bool {
+        let confirms = |broker: &BrokerId| has_majority_commits(&self.image.cluster, *broker);
+        if partition.has_leader() {
+            confirms(&partition.leader)
+        } else {
+            partition.replicas.iter().all(confirms)
+        }
     }
 
     fn set_replicas(

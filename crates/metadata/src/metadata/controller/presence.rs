@@ -14,12 +14,14 @@ use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplic
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use crate::metadata::image::BrokerRegistration;
+use crate::metadata::image::{BrokerRegistration, ClusterImage};
 
 /// The feature of a broker that sends signs of life, and reports the logs of partitions without a leader.
 pub const PRESENCE_FEATURE: &str = "ottla.presence";
-/// The feature of a broker whose replicas have on disk all that they have acknowledged.
+/// The feature of a broker whose replicas have on disk all that they have acknowledged, unless it reports otherwise.
 pub const FLUSH_FEATURE: &str = "ottla.flush.on.acks.all";
+/// The feature of such a broker, and of a voter, that knows the rules for commits by a majority of the disks.
+pub const MAJORITY_FEATURE: &str = "ottla.majority.commits";
 
 /// The time between two signs of life.
 pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -37,6 +39,18 @@ const MAX_PROCESSES: usize = 20_000;
 /// Whether a registration has one of the features above.
 pub(crate) fn has_feature(broker: &BrokerRegistration, name: &str) -> bool {
     broker.record().features.iter().any(|it| it.name == name)
+}
+
+/// Whether a broker is registered with [`MAJORITY_FEATURE`].
+pub fn has_majority_commits(cluster: &ClusterImage, broker: BrokerId) -> bool {
+    (cluster.broker(broker)).is_some_and(|it| has_feature(it, MAJORITY_FEATURE))
+}
+
+/// Whether the cluster has controllers, and all of them are registered with [`MAJORITY_FEATURE`].
+pub fn controllers_have_majority_commits(cluster: &ClusterImage) -> bool {
+    let mut controllers = cluster.controllers();
+    controllers.len() > 0
+        && controllers.all(|it| it.features.iter().any(|it| it.name == MAJORITY_FEATURE))
 }
 
 /// The processes that have sent signs of life, by broker id and incarnation id.

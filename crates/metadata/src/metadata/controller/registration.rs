@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::node_limits::{NodeListener, check_node};
 use super::partition_change::{BrokerEvent, ELR_FEATURE};
-use super::presence::{FLUSH_FEATURE, PRESENCE_FEATURE, has_feature};
+use super::presence::{FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, has_feature};
 use super::{ApiError, BrokerHeartbeatManager, Controller, Decision, KRAFT_VERSION_FEATURE};
 use crate::computation::in_order::InOrder;
 use crate::metadata::image::{BrokerRegistration, LeaderRecoveryState};
@@ -53,7 +53,8 @@ pub fn supported_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
 /// How the previous process of a broker ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ShutdownKind {
-    /// All acknowledged records are on disk: it has stopped cleanly, or has flushed each before it acknowledged it.
+    /// All acknowledged records are on disk: it has stopped cleanly, or has flushed each before it acknowledged it. Or
+    /// else the broker reports which replicas may lack some.
     Clean,
     /// Acknowledged records may be lost.
     Unclean,
@@ -187,11 +188,7 @@ impl Controller<'_> {
                 Some(known) if known.epoch() == request.previous_broker_epoch => {
                     ShutdownKind::Clean
                 }
-                Some(known)
-                    if has_feature(known, FLUSH_FEATURE) && is_same_node(known, request) =>
-                {
-                    ShutdownKind::Clean
-                }
+                Some(known) if knows_its_losses(known, request) => ShutdownKind::Clean,
                 _ => ShutdownKind::Unclean,
             };
             records = self.end_incarnation(broker_id, kind);
@@ -419,8 +416,20 @@ fn check_cluster_id(request: &BrokerRegistrationRequest, cluster_id: &str) -> Re
     Err(ApiError::new(ResponseError::InconsistentClusterId, message))
 }
 
+fn announces(request: &BrokerRegistrationRequest, name: &str) -> bool {
+    (request.features.iter()).any(|feature| &*feature.name == name)
+}
+
 fn reports_logs(request: &BrokerRegistrationRequest) -> bool {
-    (request.features.iter()).any(|feature| &*feature.name == PRESENCE_FEATURE)
+    announces(request, PRESENCE_FEATURE)
+}
+
+/// Whether the process of the request knows which acknowledged records the crash of the registered one may have cost.
+fn knows_its_losses(known: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
+    has_feature(known, FLUSH_FEATURE)
+        && is_same_node(known, request)
+        // An earlier release does not read which replicas were ahead of their disks.
+        && (!has_feature(known, MAJORITY_FEATURE) || announces(request, MAJORITY_FEATURE))
 }
 
 /// Whether the request is from a broker of Ottla with the same directories as the registered one.

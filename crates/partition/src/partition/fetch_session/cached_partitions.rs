@@ -7,10 +7,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use ottla_protocol::ids::TopicId;
+use ottla_protocol::ids::{Offset, TopicId};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::TopicName;
 use ottla_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ottla_protocol::synced_offset;
 use slab::Slab;
 use uuid::Uuid;
 
@@ -76,6 +77,8 @@ struct CachedPartition {
 #[derive(Clone, Copy, Debug)]
 struct PartitionData {
     fetch_offset: i64,
+    /// How much of its log a follower has on disk. It is the fetch offset, unless the disk is late.
+    synced_offset: i64,
     log_start_offset: i64,
     current_leader_epoch: i32,
     last_fetched_epoch: i32,
@@ -485,6 +488,7 @@ impl From<&FetchPartition> for PartitionData {
     fn from(wanted: &FetchPartition) -> Self {
         Self {
             fetch_offset: wanted.fetch_offset,
+            synced_offset: synced_offset::of(wanted).map_or(wanted.fetch_offset, |it| it.0),
             log_start_offset: wanted.log_start_offset,
             current_leader_epoch: wanted.current_leader_epoch,
             last_fetched_epoch: wanted.last_fetched_epoch,
@@ -495,7 +499,9 @@ impl From<&FetchPartition> for PartitionData {
 
 impl PartitionData {
     fn in_request(self, index: i32) -> FetchPartition {
-        FetchPartition::default()
+        let synced =
+            (self.synced_offset != self.fetch_offset).then_some(Offset(self.synced_offset));
+        synced_offset::with(FetchPartition::default(), synced)
             .with_partition(index)
             .with_fetch_offset(self.fetch_offset)
             .with_log_start_offset(self.log_start_offset)

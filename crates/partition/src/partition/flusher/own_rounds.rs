@@ -51,15 +51,17 @@ impl OwnRounds {
     }
 
     /// Runs the queued round, and returns how long it took. The pool gets all other jobs, and also the round if one of its
-    /// threads is writing the journal.
+    /// threads is writing the journal, or if the answers may come before the disk is done.
     pub fn run(&mut self) -> Option<Duration> {
         self.requests = 0;
         let shared = &self.flusher.0;
         let (mut queue, started) = (shared.lock(), shared.clock.monotonic());
-        let is_only_job = !queue.held && queue.jobs.len() == 1;
+        let mut waiting = queue.rounds.iter().flat_map(|round| &round.partitions);
+        let may_overtake = waiting.any(|partition| partition.may_be_ahead());
+        let is_own = !queue.held && queue.jobs.len() == 1 && !may_overtake;
         let Some(round) = queue
             .jobs
-            .pop_front_if(|job| is_only_job && matches!(job, Job::Round(_)))
+            .pop_front_if(|job| is_own && matches!(job, Job::Round(_)))
         else {
             shared.wake(queue);
             return None;

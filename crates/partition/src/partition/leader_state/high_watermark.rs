@@ -3,6 +3,8 @@
 //! A record is committed once every in-sync replica has it. The high watermark is therefore the lowest log end offset of
 //! the maximal ISR, and of the replicas that are about to join it. It does not advance while the ISR is smaller than
 //! `min.insync.replicas`: a replica that was in the ISR at that size stays eligible as leader (KIP-966).
+//!
+//! Ottla's replicas count only what is on their disks here. `majority.rs` can commit a record sooner.
 
 use ottla_protocol::ids::{BrokerId, Offset};
 

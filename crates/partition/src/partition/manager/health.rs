@@ -22,7 +22,7 @@ use crate::telemetry::events::words::first_of;
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 
 /// Number of replicas that are named.
-const LISTED: usize = 10;
+pub(super) const LISTED: usize = 10;
 
 /// The state of this broker's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,6 +105,7 @@ impl PartitionManager {
             ));
         }
         found.extend(self.missing_dirs_problem());
+        found.extend(self.waiting_for_witnesses());
         found.extend(self.stray_problems());
         found.extend(self.removed_records().iter().map(KeptTails::problem));
         found.extend(self.damaged_replicas());

@@ -4,9 +4,10 @@
 //! | Finding | If the replica | Then |
 //! |---|---|---|
 //! | the start finds its log | has others | `RESTARTED` |
+//! | the same, but the replica could be ahead of its disk (`late_replicas.rs`) | has others | `UNSYNCED` |
 //! | the start finds none or an empty directory, or it was `INCOMPLETE` | has others | `INCOMPLETE` |
 //! | it stops waiting for a missing data directory (`missing_dirs.rs`) | has others | `INCOMPLETE` |
-//! | its data directory has lost records, or its log is set aside | is `RESTARTED` | `INCOMPLETE` |
+//! | its data directory has lost records, or its log is set aside | is `RESTARTED` or `UNSYNCED` | `INCOMPLETE` |
 //! | the metadata change | is in sync with a leader, or is removed | `UNINTERRUPTED` |
 //! | a log with records is gone at the start | is the only one | an empty log, and a report |
 //! | the directory of an open log disappears | has given way, and the controller knows | a new copy |
@@ -19,18 +20,22 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use ottla_protocol::declared::ottla_presence::{
-    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE,
+    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNREADABLE, UNSYNCED,
 };
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 
 use super::PartitionManager;
+use super::health::LISTED;
+use crate::cluster_health::named_brokers;
 use crate::lock::lock;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
 use crate::partition::offline::Cause;
 use crate::partition::role::{Assignment, Role};
 use crate::partition::topic::{Slot, Topic};
+use crate::telemetry::events::words::first_of;
 use crate::telemetry::log::Repeats;
+use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// The number of leader epochs in a report.
 const REPORTED_EPOCHS: usize = 8;
@@ -40,7 +45,7 @@ static FAILED_SAVES: Repeats = Repeats::new(60_000);
 
 #[derive(Clone, Copy, Debug)]
 enum Finding {
-    Start { is_complete: bool },
+    Start { history: i8 },
     Metadata,
     Gone,
     Vanished,
@@ -63,7 +68,7 @@ fn decide(finding: Finding, known: &PartitionRegistration, broker: BrokerId) -> 
         Metadata if known.has_leader() && known.isr.contains(&broker) => Become(UNINTERRUPTED),
         Gone if known.replicas.len() == 1 => Report,
         _ if known.replicas.len() == 1 => Nothing,
-        Start { is_complete } => Become(if is_complete { RESTARTED } else { INCOMPLETE }),
+        Start { history } => Become(history),
         // The mark has raised the partition epoch, so that no earlier request of the leader can add it to the ISR.
         Vanished if has_given_way(known, broker) && known.is_directory_lost(broker) => Replace,
         // The replica has never fetched with this broker epoch, which has the same effect. A leader that is alone in the
@@ -125,6 +130,10 @@ impl PartitionManager {
         let listed = self.logs.incomplete_replicas().inspect_err(|error| {
             ottla_runtime::warn!(%error, "cannot read which replicas are incomplete, so all count as that until they are in sync");
         });
+        let late = self.logs.late_replicas().inspect_err(|error| {
+            ottla_runtime::warn!(%error, "cannot read which replicas were ahead of their disks, so all count as that until they are in sync");
+        });
+        late.iter().flatten().for_each(|id| self.late.keep(id));
         let (mut replicated, mut once_tiered) = (HashSet::new(), HashSet::new());
         for topic in image.topics.iter() {
             let mut keys = image.configs.topic(topic.name()).keys();
@@ -140,8 +149,18 @@ impl PartitionManager {
                 // The log that a replica waits for has lost nothing.
                 let is_complete = (is_found || self.missing.is_awaited_by(&id))
                     && listed.as_ref().is_ok_and(|listed| !listed.contains(&id));
-                let verdict = self.decide(Finding::Start { is_complete }, Some(known));
-                if let Verdict::Become(history @ (RESTARTED | INCOMPLETE)) = verdict {
+                let history = if !is_complete {
+                    INCOMPLETE
+                } else if late.as_ref().is_ok_and(|late| !late.contains(&id)) {
+                    RESTARTED
+                } else {
+                    UNSYNCED
+                };
+                let verdict = self.decide(Finding::Start { history }, Some(known));
+                if verdict == Verdict::Become(history) {
+                    if history == UNSYNCED {
+                        self.late.keep(&id);
+                    }
                     replicated.insert(id.clone());
                     lock(&self.losses.histories).insert(id, history);
                 }
@@ -204,6 +223,39 @@ impl PartitionManager {
             let topic = topic.to_owned();
             histories.remove(&TopicPartition { topic, partition });
         }
+    }
+
+    /// Whether the replica has not been in sync since the start.
+    pub(super) fn was_interrupted(&self, id: &TopicPartition) -> bool {
+        lock(&self.losses.histories).contains_key(id)
+    }
+
+    /// The problem of replicas that may not lead after a crash, because too few others are there to be compared with.
+    pub(super) fn waiting_for_witnesses(&self) -> Option<Problem> {
+        let cluster = self.replicas.cluster();
+        let mut names = Vec::new();
+        let mut absent = BTreeSet::new();
+        for log in self.leaderless_logs() {
+            let topic = self.topic_by_id(log.topic_id);
+            let Some(topic) = topic.filter(|_| log.history == UNSYNCED) else {
+                continue;
+            };
+            let known = topic.slot(log.partition).and_then(|it| it.registration());
+            let replicas = known.iter().flat_map(|it| &it.replicas);
+            let mut away = (replicas.filter(|id| !cluster.is_active(**id))).peekable();
+            if away.peek().is_some() && cluster.is_active(self.config.node_id()) {
+                names.push(format!("{}-{}", topic.name, log.partition));
+                absent.extend(away.map(|id| id.0));
+            }
+        }
+        names.sort();
+        let text = "it has crashed and may lack the last records of partitions, which therefore have no leader";
+        let advice = format!(
+            "They wait for their replicas on {}. If these are lost for good, docs/troubleshooting.md says how to elect a leader without them.",
+            named_brokers(&Vec::from_iter(absent))
+        );
+        let problem = Problem::new(Kind::NoLeader, Subject::Node, text).with_advice(advice);
+        (!names.is_empty()).then(|| problem.with_detail(first_of(&names, LISTED)))
     }
 
     /// Have a new log created for a failed one whose directory has disappeared.
@@ -307,6 +359,23 @@ impl PartitionManager {
         }
         let (reader, histories) = (partition.reader(), &self.losses.histories);
         let (end_offset, epochs) = (reader.log_end_offset(), reader.leader_epochs());
+        let history = lock(histories).get(&partition.id).copied();
+        let mut history = history.unwrap_or(UNINTERRUPTED);
+        if partition.rules().flush_on_acks_all && !partition.is_flushed(end_offset) {
+            if partition.log().failure().is_none() {
+                partition.flush_soon(end_offset);
+                let own = self.config.node_id();
+                let is_eligible = registration.isr.contains(&own)
+                    || registration.eligible_leader_replicas.contains(&own);
+                // After its election it would be trusted, so it must have on disk what it is elected for.
+                if !is_eligible || history == INCOMPLETE {
+                    return None;
+                }
+            } else if history != INCOMPLETE && partition.was_ahead() {
+                // A sync that fails can drop the records from the page cache.
+                history = UNSYNCED;
+            }
+        }
         let entries = epochs.entries();
         // An epoch without records says nothing about the others, unless all records are deleted.
         let count = entries.partition_point(|it| it.start_offset < end_offset);
@@ -316,9 +385,8 @@ impl PartitionManager {
             epoch: it.epoch,
             start_offset: it.start_offset,
         });
-        let history = lock(histories).get(&partition.id).copied();
         Some(OttlaReplicaLog {
-            history: history.unwrap_or(UNINTERRUPTED),
+            history,
             end_offset,
             high_watermark: partition.offsets().high_watermark,
             epochs: epochs.collect(),
@@ -338,7 +406,9 @@ mod tests {
     fn a_log_is_replaced_only_if_nothing_depends_on_it() {
         let ids = |ids: &[i32]| Vec::from_iter(ids.iter().copied().map(BrokerId));
         let (all, settled) = (&[1, 2, 3][..], Become(UNINTERRUPTED));
-        let start = |is_complete| Start { is_complete };
+        let start = |is_complete| Start {
+            history: if is_complete { RESTARTED } else { INCOMPLETE },
+        };
         for (finding, replicas, isr, eligible, is_marked, verdict) in [
             (start(true), all, all, false, false, Become(RESTARTED)),
             (start(false), all, all, false, false, Become(INCOMPLETE)),

@@ -273,6 +273,7 @@ impl PartitionManager {
             }
         }
         self.replicas.request_check();
+        self.late.request_update();
     }
 }
 

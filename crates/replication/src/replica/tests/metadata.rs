@@ -1,26 +1,37 @@
 //! The controller of the simulation: the real decisions, and the log of their records.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_protocol::declared::broker_heartbeat::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplicaLog};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use ottla_protocol::kafka_protocol::protocol::StrBytes;
+use ottla_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use ottla_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
+use ottla_protocol::messages::broker_registration_request::Feature;
 use ottla_protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, AssignReplicasToDirsRequest, BrokerId as WireId,
+    AlterPartitionReassignmentsRequest, AlterPartitionRequest, AlterPartitionResponse,
+    AssignReplicasToDirsRequest, BrokerId as WireId, TopicName,
 };
 use uuid::Uuid;
 
 use crate::config::BrokerConfig;
-use crate::metadata::controller::{BrokerHeartbeatManager, Controller, Decision};
+use crate::metadata::controller::{
+    BrokerHeartbeatManager, Controller, Decision, FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE,
+};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, PartitionRegistration};
 use crate::metadata::record::{
-    ConfigRecord, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord, MetadataVersion,
-    PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
+    ConfigRecord, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataRecord,
+    MetadataVersion, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 use crate::metadata::testing::{CLUSTER_ID, registration};
 use crate::partition::manager::ReplicaDirectory;
@@ -44,11 +55,32 @@ pub(super) struct Metadata {
     heartbeats: Arc<BrokerHeartbeatManager>,
     last_id: Cell<u128>,
     incarnations: i32,
+    /// The nodes have the features of Ottla's own. Otherwise they are like those of Apache Kafka.
+    pub(super) has_majority_commits: bool,
 }
 
 impl Metadata {
     /// A cluster in which `brokers` run. Each has a replica of the only partition.
     pub(super) fn new(brokers: &[BrokerId], min_isr: u64) -> Self {
+        Self::start(brokers, min_isr, false)
+    }
+
+    pub(super) fn with_majority_commits(brokers: &[BrokerId], min_isr: u64) -> Self {
+        let mut metadata = Self::start(brokers, min_isr, true);
+        let feature = ControllerFeature {
+            name: MAJORITY_FEATURE.to_owned(),
+            ..Default::default()
+        };
+        let controller = RegisterControllerRecord {
+            controller_id: 100,
+            features: vec![feature],
+            ..Default::default()
+        };
+        metadata.append(vec![controller.into()]);
+        metadata
+    }
+
+    fn start(brokers: &[BrokerId], min_isr: u64, has_majority_commits: bool) -> Self {
         let config = BrokerConfig::with_overrides([
             ("process.roles", "controller"),
             ("node.id", "100"),
@@ -62,6 +94,7 @@ impl Metadata {
             heartbeats: Arc::new(BrokerHeartbeatManager::new(SESSION)),
             last_id: Cell::new(1_000),
             incarnations: 0,
+            has_majority_commits,
         };
         let features = [
             ("metadata.version", MetadataVersion::MAXIMUM.0),
@@ -192,10 +225,15 @@ impl Metadata {
         now: Duration,
     ) -> Option<i64> {
         self.incarnations += 1;
-        let request = registration(self.incarnations)
+        let mut request = registration(self.incarnations)
             .with_broker_id(WireId(broker.0))
             .with_log_dirs(vec![directory_of(broker)])
             .with_previous_broker_epoch(previous_epoch);
+        if self.has_majority_commits {
+            let names = [PRESENCE_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE];
+            let feature = |name| Feature::default().with_name(StrBytes::from_static_str(name));
+            request.features.extend(names.map(feature));
+        }
         let heartbeats = Arc::clone(&self.heartbeats);
         let admitted =
             self.run(|controller| controller.admit_broker(&request, CLUSTER_ID, &heartbeats, now));
@@ -221,6 +259,42 @@ impl Metadata {
         self.run(|controller| controller.broker_heartbeat(&request, &heartbeats, now))
     }
 
+    /// A broker reports its logs without a leader, and the controller holds the elections that it can.
+    pub(super) fn report(&mut self, broker: BrokerId, logs: Vec<OttlaReplicaLog>, now: Duration) {
+        let registered = self.image.cluster.broker(broker).unwrap();
+        let request = OttlaPresenceRequest {
+            broker_id: broker,
+            incarnation_id: registered.record().incarnation_id,
+            replicas: logs,
+        };
+        let heartbeats = Arc::clone(&self.heartbeats);
+        heartbeats.heard(request, SocketAddr::from(([127, 0, 0, 1], 0)), now);
+        self.run(|controller| controller.elect_by_logs(&heartbeats, now));
+    }
+
+    /// Leave the partition without a leader and an ISR, and with these eligible replicas.
+    pub(super) fn make_eligible(&mut self, replicas: &[BrokerId]) {
+        let change = PartitionChangeRecord {
+            topic_id: TOPIC_ID,
+            partition_id: ONLY,
+            leader: crate::metadata::record::NO_LEADER,
+            isr: Some(Vec::new()),
+            eligible_leader_replicas: Some(replicas.to_vec()),
+            ..Default::default()
+        };
+        self.append(vec![change.into()]);
+    }
+
+    pub(super) fn reassign(&mut self, replicas: &[BrokerId]) {
+        let replicas = replicas.iter().map(|id| WireId(id.0)).collect();
+        let partition = ReassignablePartition::default().with_replicas(Some(replicas));
+        let topic = ReassignableTopic::default()
+            .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+            .with_partitions(vec![partition]);
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        self.run(|controller| controller.alter_partition_reassignments(&request));
+    }
+
     /// The heartbeat of a broker that steps aside.
     pub(super) fn ask_to_be_fenced(&mut self, broker: BrokerId, applied: usize, now: Duration) {
         let request = BrokerHeartbeatRequest {
@@ -241,6 +315,12 @@ impl Metadata {
             .run(|controller| controller.fence_stale_broker(&heartbeats, now))
             .is_some()
         {}
+    }
+
+    /// As [`Self::fence_stale_brokers`], but in one step, so that they all stay eligible.
+    pub(super) fn fence_together(&mut self, now: Duration) {
+        let heartbeats = Arc::clone(&self.heartbeats);
+        self.run(|controller| controller.fence_failed_brokers(&heartbeats, now));
     }
 
     pub(super) fn alter_partition(

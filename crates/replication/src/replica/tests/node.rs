@@ -65,6 +65,10 @@ pub(super) struct Node {
     pub(super) fetchers: BTreeMap<BrokerId, (Fetcher, Option<u64>)>,
     /// Checkpoints of log start offsets that run beside the requests, until the next [`Self::sync`].
     slow_checkpoints: Vec<Box<dyn FnOnce() + Send>>,
+    /// Its disk completes no flush.
+    pub(super) is_stalled: bool,
+    /// The flushes for which fetchers do not get an end during the stall, by leader.
+    stalled_flushes: Vec<(BrokerId, Box<dyn FnOnce() + Send>)>,
     /// The sessions of followers.
     pub(super) sessions: FetchSessionCache,
     pub(super) isr_changes: AlterPartitionManager,
@@ -96,11 +100,19 @@ impl Node {
         let (image, applied) = (Arc::new(metadata.image.clone()), metadata.records.len());
         let (node_id, flushes) = (id.to_string(), setup.flushes.to_string());
         let journal_bytes = if setup.has_journal { "65536" } else { "0" };
-        let overrides = [
+        let mut overrides = vec![
             ("ottla.journal.bytes", journal_bytes),
             ("node.id", &*node_id),
             ("ottla.flush.on.acks.all", &*flushes),
         ];
+        if metadata.has_majority_commits {
+            // Only a node of a cluster keeps track of what its replicas may have lost.
+            overrides.extend([
+                ("process.roles", "broker"),
+                ("controller.quorum.voters", "100@localhost:9093"),
+                ("controller.listener.names", "CONTROLLER"),
+            ]);
+        }
         let config = Arc::new(BrokerConfig::with_overrides(overrides).unwrap());
         let fs: Arc<dyn Fs> = Arc::new(disk.clone());
         let mut dir = LogDir::open(Arc::clone(&fs), Path::new("/data")).unwrap();
@@ -130,6 +142,8 @@ impl Node {
             clock,
             fetchers: BTreeMap::new(),
             slow_checkpoints: Vec::new(),
+            is_stalled: false,
+            stalled_flushes: Vec::new(),
             sessions: FetchSessionCache::new(&BrokerConfig::default().network),
             isr_changes: AlterPartitionManager::default(),
             pending_isr_changes: None,
@@ -159,8 +173,28 @@ impl Node {
         }
     }
 
-    /// Let the fetchers write to disk what they are going to report.
+    pub(super) fn set_stalled(&mut self, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_stalled, is_stalled) && !is_stalled {
+            self.run_flushes();
+            let now = self.now();
+            for (leader, flush) in std::mem::take(&mut self.stalled_flushes) {
+                flush();
+                self.fetchers.get_mut(&leader).unwrap().0.end_flush(now);
+            }
+        }
+    }
+
+    /// Let the fetchers write to disk what they are going to report, or go ahead of a disk that stalls.
     pub(super) fn sync(&mut self) {
+        if self.is_stalled {
+            for (leader, (fetcher, _)) in &mut self.fetchers {
+                if let Some(flush) = fetcher.begin_flush() {
+                    self.stalled_flushes.push((*leader, Box::new(flush)));
+                }
+                fetcher.go_ahead();
+            }
+            return;
+        }
         self.slow_checkpoints.drain(..).for_each(|save| save());
         let now = self.now();
         if (self.fetchers.values()).any(|(fetcher, _)| fetcher.needs_sync()) {
@@ -176,6 +210,9 @@ impl Node {
         self.manager.assert_no_replica_is_missed();
         self.manager.check_replicas();
         self.manager.retry_offline();
+        if !self.is_stalled {
+            self.manager.update_late_replicas();
+        }
         self.handle_events();
         self.manager.misplaced_replicas(&self.image)
     }
@@ -343,6 +380,7 @@ impl Node {
         let topic = topic.ok_or(ResponseError::UnknownTopicId)?;
         let epoch = LeaderEpoch(query.current_leader_epoch);
         let partition = topic.partition_in(epoch, PartitionIndex(query.partition))?;
+        let synced = ottla_protocol::synced_offset::of(query);
         let query = FollowerQuery {
             follower: BrokerId(request.replica_state.replica_id.0),
             broker_epoch: request.replica_state.replica_epoch,
@@ -363,7 +401,7 @@ impl Node {
                 .with_end_offset(end.0);
             return Ok((data, Vec::new()));
         }
-        partition.follower_fetched(query.follower, &read.fetch)?;
+        partition.late_follower_fetched(query.follower, &read.fetch, synced)?;
         let ranges = read.records.map_or_else(Vec::new, |slice| slice.ranges);
         Ok((data, ranges))
     }

@@ -21,6 +21,7 @@ use crate::partition::pending_commits::PendingCommits;
 
 mod damage;
 mod failures;
+mod late_disks;
 mod scenarios;
 
 const BROKERS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
@@ -41,6 +42,8 @@ pub(crate) enum Fault {
     EarlyFetchOffset,
     /// Brokers that are relied on to flush what they acknowledge do not.
     NoFlush,
+    /// A replica that has crashed while its disk was late is elected like any other.
+    NoWitnesses,
 }
 
 impl Fault {
@@ -351,7 +354,7 @@ impl Simulation {
 
     /// Run the flushes that a leader has queued.
     fn flush(&mut self, id: BrokerId) {
-        if let Some(node) = self.node(id) {
+        if let Some(node) = self.node(id).filter(|node| !node.is_stalled) {
             node.run_flushes();
         }
     }
@@ -621,6 +624,7 @@ impl Simulation {
             self.checker.check_leader(&partition);
         }
         self.heartbeat(id, false);
+        self.report_logs(id);
     }
 
     fn shrink(&mut self, id: BrokerId) {
@@ -632,7 +636,7 @@ impl Simulation {
 
     fn checkpoint(&mut self, id: BrokerId) {
         let with_logs = self.random.chance(50);
-        if let Some(node) = self.node(id) {
+        if let Some(node) = self.node(id).filter(|node| !node.is_stalled) {
             node.manager.checkpoint_high_watermarks();
             if with_logs {
                 node.manager.checkpoint();
@@ -713,7 +717,10 @@ impl Simulation {
     /// Let everything recover. All replicas must then be in sync and equal.
     pub(crate) fn heal(&mut self) {
         self.is_healing = true;
-        BROKERS.into_iter().for_each(|id| self.set_disk(id, false));
+        for id in BROKERS {
+            self.set_disk(id, false);
+            self.set_stalled(id, false);
+        }
         for round in 0.. {
             if round >= 10 && self.is_settled() {
                 break;

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | a damaged journal, or a log that ends below what was durable | the data directory | `ottla.records-lost` |
 //! | a recovery point without a directory, not even a renamed one | the log | `ottla.incomplete-replicas` |
+//! | a crash while commits did not wait for this disk | the log | `ottla.late-replicas` |
 //! | leader epochs and a log start below the first segment | these offsets | an empty first segment |
 //! | a listed segment without a file (`segment_list.rs`) | these offsets | `ottla.segments` |
 
@@ -32,6 +33,8 @@ use crate::segment::{LOG_SUFFIX, create_empty_files, file_name, parse_offset};
 /// A checkpoint with the offset 0 in each line. Without it, the empty log that takes the place of a missing one would count
 /// as complete at the next start.
 const INCOMPLETE_FILE: &str = crate::own_files::INCOMPLETE_REPLICAS;
+/// It has the same format.
+const LATE_FILE: &str = crate::own_files::LATE_REPLICAS;
 /// The name of a renamed directory has at least this much of a long topic name.
 const KEPT_OF_TOPIC: usize = 190;
 
@@ -299,19 +302,42 @@ impl LogManager {
 
     /// The partitions that any data directory lists.
     pub fn incomplete_replicas(&self) -> io::Result<BTreeSet<TopicPartition>> {
+        self.read_list(INCOMPLETE_FILE)
+    }
+
+    /// The partitions that any data directory lists as possibly ahead of their disks.
+    #[doc(hidden)]
+    pub fn late_replicas(&self) -> io::Result<BTreeSet<TopicPartition>> {
+        self.read_list(LATE_FILE)
+    }
+
+    fn read_list(&self, file: &str) -> io::Result<BTreeSet<TopicPartition>> {
         let mut listed = BTreeSet::new();
         for dir in self.online_dirs() {
-            listed.extend(dir.log_dir.read_checkpoint(INCOMPLETE_FILE)?.into_keys());
+            listed.extend(dir.log_dir.read_checkpoint(file)?.into_keys());
         }
         Ok(listed)
     }
 
-    /// Replace the list in all data directories that work. It is on disk when this returns, unless it is empty.
+    /// Replace the list in all data directories that work. It is on disk when this returns.
     pub fn save_incomplete_replicas(&self, listed: &BTreeSet<TopicPartition>) -> io::Result<()> {
+        self.save_list(INCOMPLETE_FILE, listed)
+    }
+
+    /// As [`Self::save_incomplete_replicas`], for [`Self::late_replicas`].
+    #[doc(hidden)]
+    pub fn save_late_replicas(&self, listed: &BTreeSet<TopicPartition>) -> io::Result<()> {
+        self.save_list(LATE_FILE, listed)
+    }
+
+    fn save_list(&self, file: &str, listed: &BTreeSet<TopicPartition>) -> io::Result<()> {
         let lines: Offsets = listed.iter().map(|id| (id.clone(), Offset(0))).collect();
-        let save = |dir: &Dir| match lines.is_empty() {
-            true => remove_if_exists(&*self.fs, &dir.log_dir.path().join(INCOMPLETE_FILE)),
-            false => dir.log_dir.write_checkpoint(INCOMPLETE_FILE, &lines),
+        let save = |dir: &Dir| {
+            if !lines.is_empty() {
+                return dir.log_dir.write_checkpoint(file, &lines);
+            }
+            remove_if_exists(&*self.fs, &dir.log_dir.path().join(file))?;
+            self.fs.sync_dir(dir.log_dir.path())
         };
         // A full disk must not keep the list from the others.
         let saved: Vec<_> = self.online_dirs().map(save).collect();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ottla_protocol::declared::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::declared::ottla_presence::{
     INCOMPLETE, OttlaEpochStart, OttlaPresenceRequest, OttlaReplicaLog, RESTARTED, UNINTERRUPTED,
+    UNSYNCED,
 };
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::messages::ElectLeadersRequest;
@@ -329,6 +330,59 @@ fn a_replica_that_is_not_eligible_leads_only_on_request_and_then_before_an_empty
     let (request, heartbeats) = (request.with_topic_partitions(None), &world.heartbeats);
     (world.cluster).run(|it| it.elect_leaders_with(&request, Some(heartbeats)));
     assert_eq!(world.partition().leader, BrokerId(2));
+}
+
+/// All have crashed while their disks could be late.
+fn after_a_power_cut() -> World {
+    let mut world = World::new(
+        true,
+        2,
+        &[PRESENCE_FEATURE, FLUSH_FEATURE, MAJORITY_FEATURE],
+    );
+    world.crash();
+    world.start(3, Disk::Older);
+    world.process(3).history = UNSYNCED;
+    world.pass(30_000);
+    assert_eq!(world.partition().leader, NO_LEADER);
+    world
+}
+
+#[test]
+fn a_replica_that_may_lack_records_leads_without_a_witness_only_uncleanly() {
+    let on_request = |world: &mut World| {
+        let request = ElectLeadersRequest::default().with_election_type(1);
+        let (request, heartbeats) = (request.with_topic_partitions(None), &world.heartbeats);
+        (world.cluster).run(|it| it.elect_leaders_with(&request, Some(heartbeats)));
+    };
+    let by_config = |world: &mut World| world.configure("unclean.leader.election.enable", "true");
+    let as_the_last_one = |world: &mut World| {
+        [1, 2]
+            .into_iter()
+            .for_each(|id| world.start(id, Disk::Empty))
+    };
+    for allow in [on_request, by_config, as_the_last_one] {
+        let mut world = after_a_power_cut();
+        allow(&mut world);
+        world.pass(3000);
+        let partition = world.partition();
+        assert_eq!(partition.leader, BrokerId(3));
+        assert_ne!(partition.leader_recovery_state, Default::default());
+    }
+}
+
+#[test]
+fn a_broker_that_crashes_and_returns_with_an_earlier_release_is_not_eligible() {
+    let mut world = after_a_power_cut();
+    world.features.pop();
+    world.start(1, Disk::Older);
+    world.pass(3000);
+    assert!(
+        !world
+            .partition()
+            .eligible_leader_replicas
+            .contains(&BrokerId(1))
+    );
+    assert_ne!(world.partition().leader, NO_LEADER, "but it is a witness");
 }
 
 #[test]

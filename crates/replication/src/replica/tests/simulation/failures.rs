@@ -73,7 +73,8 @@ impl Simulation {
     }
 
     /// A controlled shutdown. The broker does not always wait until the others know the new leader.
-    fn stop(&mut self, id: BrokerId) {
+    pub(super) fn stop(&mut self, id: BrokerId) {
+        self.set_stalled(id, false);
         let waits = self.running(id).is_some() && self.random.chance(50);
         for attempt in 0.. {
             if self.heartbeat(id, true) || !waits {
@@ -91,6 +92,7 @@ impl Simulation {
         }
         let Some(node) = self.node(id) else { return };
         let epoch = node.epoch;
+        node.manager.close_late_replicas();
         node.manager.checkpoint_high_watermarks();
         node.manager.logs().close(epoch).unwrap();
         let disk = node.disk.kill();
