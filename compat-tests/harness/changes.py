@@ -20,7 +20,7 @@ RULES = {
     "docs/delay-topics.md docs/testing.md": "documentation in-tests testcontainers-manual",
     "docs/helm.md": "documentation helm",
     "*.md docs/*": "documentation",
-    ".github/* tests/ktls/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
+    ".github/* tests/ktls/* tests/model/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
     "deploy/python/* deploy/java/* deploy/node/* examples/*": "scripts in-tests",
     "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus* service-unit",
     "grafana/*": "scripts tests documentation prometheus*",

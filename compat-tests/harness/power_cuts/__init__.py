@@ -10,4 +10,5 @@
 | `streams.py`, `transactions.py` | the parts of the load, each with its checks |
 | `load.py` | runs these parts side by side |
 | `rounds.py` | the story of one seed: load, cut, start, check |
+| `stalls.py` | the same, with cuts while one of three disks stalls |
 """

@@ -31,7 +31,7 @@ class Order(bytes, enum.Enum):
     DRAIN = b"d"
     # The power is back as soon as the loop device has closed the file.
     RESTORE = b"r"
-    # Each flush takes 0.3 s, or the drive answers nothing, until it is told to work again.
+    # Each flush takes 0.3 s, or the drive answers nothing, until it is told to work again. A cut ends a hang.
     SLOW, HANG, WORK = b"s", b"h", b"w"
     # The block whose number follows in eight bytes cannot be read until it is written.
     SPOIL = b"b"
@@ -154,6 +154,8 @@ class Server:
 
     def cut(self) -> None:
         self.cut_at = None
+        if self.behaviour is Order.HANG:
+            self.behaviour = Order.WORK
         print(*self.medium.power_off(), flush=True)
         assert next_order() is Order.DRAIN
 

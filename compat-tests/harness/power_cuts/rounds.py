@@ -29,11 +29,11 @@ class Round:
     """`size` nodes. Even seeds put node 1 on ext4 and odd ones on XFS, and the other nodes alternate."""
 
     def __init__(self, context: Context, size: int, seed: int, *, properties: dict[str, str] | None = None,
-                 streams: Sequence[type[Stream]] = MIXED) -> None:
+                 streams: Sequence[type[Stream]] = MIXED, has_controller: bool = False) -> None:
         self.context, self.name = context, f"seed {seed} on {size} node{'s' * (size > 1)}"
         self.chance = random.Random(f"{size} {seed}")
         file_systems = [FILE_SYSTEMS[(seed + index) % len(FILE_SYSTEMS)] for index in range(size)]
-        self.site = Site(context, file_systems, self.chance, properties or {})
+        self.site = Site(context, file_systems, self.chance, properties or {}, has_controller=has_controller)
         self.load = Load(streams, self.site.addresses, self.chance, self.site.check_running)
         self.observer = Client(self.site.addresses, threading.Event())
         # In a cluster, an answer may come from a leader that has just been deposed.
@@ -142,6 +142,7 @@ class Round:
     def verify(self) -> None:
         self.story.append("clean stop")
         if len(self.site.nodes) > 1:
-            for partition in COMPLETE:
+            topics = tuple(f"{stream.topic}-" for stream in self.load.streams)
+            for partition in (name for name in COMPLETE if name.startswith(topics)):
                 equal_replicas([node.broker for node in self.site.nodes], partition, PATIENCE_S)
         self.site.stop_and_verify()

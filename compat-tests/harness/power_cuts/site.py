@@ -1,4 +1,4 @@
-"""A single node, or three nodes with both roles. Each node has a disk of its own, whose power can be cut."""
+"""A single node, or three nodes with both roles or with a separate controller. Each node has a disk of its own, whose power can be cut."""
 
 import contextlib
 import json
@@ -17,6 +17,7 @@ from ..suite import Skip
 from .disk import PATIENCE_S, Disk
 from .ledger import Wrong
 
+CONTROLLER = 100
 # The background work comes often, so that cuts hit it.
 BUSY = {"log.cleaner.backoff.ms": "200", "log.cleaner.dedupe.buffer.size": "1048576", "log.retention.check.interval.ms": "300",
         "log.segment.delete.delay.ms": "100", "log.index.interval.bytes": "512", "auto.create.topics.enable": "false"}
@@ -72,29 +73,39 @@ class Node:
 
 
 class Site:
-    """Nodes that are not started yet, one for each of `file_systems`."""
+    """Nodes that are not started yet, one for each of `file_systems`. A separate controller runs all the time."""
 
-    def __init__(self, context: Context, file_systems: list[str], chance: random.Random, properties: dict[str, str]) -> None:
+    def __init__(self, context: Context, file_systems: list[str], chance: random.Random, properties: dict[str, str], *,
+                 has_controller: bool = False) -> None:
         if context.brokers.external or context.options.broker == "kafka":
             raise Skip("is about Ottla's flushes")
         self.chance = chance
         self.counts: Counter[str] = Counter()
         self.nodes: list[Node] = []
         size = len(file_systems)
-        voters = {node: f"127.0.0.1:{free_port()}" for node in range(1, size + 1)}
+        voters = {node: f"127.0.0.1:{free_port()}" for node in ([CONTROLLER] if has_controller else range(1, size + 1))}
+        clustered = {**HASTY, "ottla.cluster.id": CLUSTER_ID, "controller.listener.names": "CONTROLLER",
+                     "controller.quorum.voters": ",".join(f"{voter}@{address}" for voter, address in voters.items())}
+        self.controller: Ottla | None = None
         shared = {**BUSY, "default.replication.factor": size, "min.insync.replicas": min(size, 2),
                   "offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": size,
                   "transaction.state.log.num.partitions": size, "transaction.state.log.replication.factor": size,
                   "transaction.state.log.min.isr": min(size, 2), **properties}
         with contextlib.ExitStack() as undo:
             folder = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="power-cuts-")))
+            if has_controller:
+                settings = {**shared, **clustered, "node.id": CONTROLLER, "process.roles": "controller",
+                            "listeners": f"CONTROLLER://{voters[CONTROLLER]}"}
+                self.controller = context.brokers.make({key: str(value) for key, value in settings.items()})
+                undo.callback(self.controller.close)
+                launch(self.controller)
             for node, file_system in enumerate(file_systems, 1):
                 settings = {**shared, "node.id": node, "listeners": f"PLAINTEXT://127.0.0.1:{free_port()}"}
-                if size > 1:
-                    settings |= {**HASTY, "process.roles": "broker,controller", "ottla.cluster.id": CLUSTER_ID,
-                                 "controller.listener.names": "CONTROLLER",
-                                 "listeners": f"{settings['listeners']},CONTROLLER://{voters[node]}",
-                                 "controller.quorum.voters": ",".join(f"{voter}@{address}" for voter, address in voters.items())}
+                if has_controller:
+                    settings |= {**clustered, "process.roles": "broker"}
+                elif size > 1:
+                    settings |= {**clustered, "process.roles": "broker,controller",
+                                 "listeners": f"{settings['listeners']},CONTROLLER://{voters[node]}"}
                 disk = Disk(file_system, folder / str(node), str(chance.random()))
                 self.nodes.append(Node(context.brokers.make({key: str(value) for key, value in settings.items()}), disk))
                 undo.callback(self.nodes[-1].close)
@@ -139,7 +150,9 @@ class Site:
         for node in self.nodes:
             if code := node.broker.process.wait(PATIENCE_S):
                 raise Wrong(f"node {node.id} exits with {code} after SIGTERM:\n{node.broker.tail()}")
-            node.verify()
+            # `ottla log verify` takes the metadata of a node that is only a broker for a fault.
+            if not self.controller:
+                node.verify()
         self.counts["clean stops verified"] += 1
 
     def keep(self, folder: Path) -> None:
