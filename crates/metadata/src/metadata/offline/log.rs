@@ -177,7 +177,7 @@ impl<'a> OfflineLog<'a> {
         base: Offset,
         next: Offset,
     ) -> Result<(), String> {
-        for (offset, record) in (base.0..).map(Offset).zip(records) {
+        for (offset, record) in (0..).map(|index| base.plus(index)).zip(records) {
             if offset >= next {
                 self.has_records = true;
                 self.loader
