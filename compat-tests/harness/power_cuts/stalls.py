@@ -4,6 +4,7 @@ Every other cut also destroys a disk. The nodes return one by one, in each order
 their quorum anyway, so odd seeds have a separate controller. There, the first broker could be elected alone.
 """
 
+import functools
 import itertools
 import shutil
 import subprocess
@@ -65,7 +66,7 @@ class StalledRound(Round):
                 # Any two nodes that have their disks are enough.
                 self.await_health(list(order[:2]))
             elif count < 3 and site.controller:
-                wait_until(lambda started=node: self.has_joined(started), f"node {node.id} joins", PATIENCE_S, check=self.load.watch)
+                wait_until(functools.partial(self.has_joined, node), f"node {node.id} joins", PATIENCE_S, check=self.load.watch)
                 time.sleep(ELECTION_S)
 
     def is_ready(self) -> bool:
