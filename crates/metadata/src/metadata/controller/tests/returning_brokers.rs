@@ -239,6 +239,14 @@ impl World {
         }
     }
 
+    /// An operator asks for unclean elections.
+    fn elect_on_request(&mut self) {
+        let request = ElectLeadersRequest::default()
+            .with_election_type(1)
+            .with_topic_partitions(None);
+        (self.cluster).run(|it| it.elect_leaders_with(&request, Some(&self.heartbeats)));
+    }
+
     /// The disk of the leader, unless there is none or it has not been fenced yet.
     fn leading(&self, disks: [Disk; 3]) -> Option<Disk> {
         let leader = usize::try_from(self.partition().leader.0).ok()?;
@@ -326,9 +334,7 @@ fn a_replica_that_is_not_eligible_leads_only_on_request_and_then_before_an_empty
     world.start(2, Disk::Older);
     world.pass(30_000);
     assert_eq!(world.partition().leader, NO_LEADER);
-    let request = ElectLeadersRequest::default().with_election_type(1);
-    let (request, heartbeats) = (request.with_topic_partitions(None), &world.heartbeats);
-    (world.cluster).run(|it| it.elect_leaders_with(&request, Some(heartbeats)));
+    world.elect_on_request();
     assert_eq!(world.partition().leader, BrokerId(2));
 }
 
@@ -349,18 +355,13 @@ fn after_a_power_cut() -> World {
 
 #[test]
 fn a_replica_that_may_lack_records_leads_without_a_witness_only_uncleanly() {
-    let on_request = |world: &mut World| {
-        let request = ElectLeadersRequest::default().with_election_type(1);
-        let (request, heartbeats) = (request.with_topic_partitions(None), &world.heartbeats);
-        (world.cluster).run(|it| it.elect_leaders_with(&request, Some(heartbeats)));
-    };
     let by_config = |world: &mut World| world.configure("unclean.leader.election.enable", "true");
     let as_the_last_one = |world: &mut World| {
         [1, 2]
             .into_iter()
             .for_each(|id| world.start(id, Disk::Empty))
     };
-    for allow in [on_request, by_config, as_the_last_one] {
+    for allow in [World::elect_on_request, by_config, as_the_last_one] {
         let mut world = after_a_power_cut();
         allow(&mut world);
         world.pass(3000);
