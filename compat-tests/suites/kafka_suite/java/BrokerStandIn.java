@@ -1,12 +1,17 @@
 import java.io.IOException;
+import java.lang.reflect.Field;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import kafka.server.BrokerServer;
 import kafka.server.KafkaApis;
 import kafka.server.ReplicaManager;
-import org.apache.kafka.common.security.scram.internals.ScramMechanism;
+import org.apache.kafka.clients.admin.ScramMechanism;
+import org.apache.kafka.common.security.authenticator.CredentialCache;
+import org.apache.kafka.common.security.scram.ScramCredential;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.metadata.BrokerState;
+import org.apache.kafka.metadata.ScramCredentialData;
 import org.apache.kafka.security.CredentialProvider;
 import org.apache.kafka.server.BrokerLifecycleManager;
 import org.apache.kafka.storage.internals.log.LogManager;
@@ -72,10 +77,25 @@ final class BrokerStandIn extends ServerStandIn {
         });
     }
 
-    public CredentialProvider credentialProvider() throws IOException, InterruptedException {
-        CredentialProvider provider = new CredentialProvider(ScramMechanism.mechanismNames(), null);
-        node.image().scram().mechanisms().forEach((mechanism, users) ->
-            users.forEach((user, credential) -> provider.updateCredential(mechanism, user, credential.toCredential())));
+    /** Tests keep the cache of a mechanism while they wait for a user, so each lookup gets the latest image. */
+    public CredentialProvider credentialProvider() throws ReflectiveOperationException {
+        CredentialProvider provider = new CredentialProvider(List.of(), null);
+        Field cache = CredentialProvider.class.getField("credentialCache");
+        cache.setAccessible(true);
+        cache.set(provider, StandIn.of(CredentialCache.class, new Object() {
+            public CredentialCache.Cache<?> cache(String mechanism, Class<?> type) {
+                return credentials(ScramMechanism.fromMechanismName(mechanism));
+            }
+        }));
         return provider;
+    }
+
+    private CredentialCache.Cache<?> credentials(ScramMechanism mechanism) {
+        return StandIn.of(CredentialCache.Cache.class, new Object() {
+            public ScramCredential get(String user) throws IOException, InterruptedException {
+                ScramCredentialData found = node.image().scram().mechanisms().getOrDefault(mechanism, Map.of()).get(user);
+                return found == null ? null : found.toCredential();
+            }
+        });
     }
 }

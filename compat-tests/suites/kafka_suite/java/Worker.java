@@ -98,7 +98,7 @@ public final class Worker implements TestExecutionListener {
             runFolder = classFolder.resolve(methodOf(test) + "-" + ++runs);
             Nodes.writeTo(runFolder);
             KeyPairs.rewind();
-            NotApplicable.take();
+            NotApplicable.begin();
         }
     }
 
