@@ -115,7 +115,8 @@ final class Settings {
     private void choosePorts(KafkaPrincipalBuilder builder) throws IOException {
         for (Endpoint endpoint : endpoints()) {
             String host = endpoint.host() == null ? "localhost" : endpoint.host();
-            InetSocketAddress address = new InetSocketAddress(host, endpoint.port());
+            // The system could give out one of its own ports again before the node has bound it.
+            InetSocketAddress address = new InetSocketAddress(host, endpoint.port() == 0 ? freePort() : endpoint.port());
             try (ServerSocketChannel socket = server.socketFactory().openServerSocket(endpoint.listener(), address, -1, -1)) {
                 int port = socket.socket().getLocalPort();
                 listeners.add(builder == null ? new Listener(endpoint.listener(), host, port, port, null)
