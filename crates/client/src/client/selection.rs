@@ -10,29 +10,33 @@ use crate::computation::in_order::InOrder;
 #[derive(Clone, Debug)]
 pub struct Selection {
     pub(super) topics: Vec<String>,
-    /// `None` for all partitions.
-    only: Option<BTreeSet<TopicPartition>>,
+    whole: BTreeSet<String>,
+    partitions: BTreeSet<TopicPartition>,
 }
 
 impl Selection {
+    /// All partitions of the topics `whole`, and `partitions` of others.
+    pub fn new(whole: &[String], partitions: BTreeSet<TopicPartition>) -> Self {
+        let others = partitions.iter().map(|one| &one.topic);
+        Self {
+            topics: whole.iter().chain(others).cloned().distinct(),
+            whole: whole.iter().cloned().collect(),
+            partitions,
+        }
+    }
+
     /// All partitions of `topics`.
     pub fn of_topics(topics: &[String]) -> Self {
-        Self {
-            topics: topics.to_vec(),
-            only: None,
-        }
+        Self::new(topics, BTreeSet::new())
     }
 
     /// Only these partitions.
     pub fn of_partitions(partitions: BTreeSet<TopicPartition>) -> Self {
-        Self {
-            topics: partitions.iter().map(|one| one.topic.clone()).distinct(),
-            only: Some(partitions),
-        }
+        Self::new(&[], partitions)
     }
 
-    /// Whether it has this partition of one of its topics.
+    /// Whether it has this partition.
     pub(super) fn has(&self, partition: &TopicPartition) -> bool {
-        (self.only.as_ref()).is_none_or(|only| only.contains(partition))
+        self.whole.contains(&partition.topic) || self.partitions.contains(partition)
     }
 }

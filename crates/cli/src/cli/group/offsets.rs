@@ -1,6 +1,6 @@
 //! `ottla group reset-offsets` and `delete-offsets`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use ottla_protocol::ResponseError;
@@ -72,6 +72,18 @@ impl Selected {
         Ok(Self(selected))
     }
 
+    fn selection(&self) -> Selection {
+        let mut whole = Vec::new();
+        let mut partitions = BTreeSet::new();
+        for (topic, only) in &self.0 {
+            match only {
+                None => whole.push(topic.clone()),
+                Some(only) => partitions.extend(only.iter().map(|it| topic_partition(topic, *it))),
+            }
+        }
+        Selection::new(&whole, partitions)
+    }
+
     fn has(&self, partition: &TopicPartition) -> bool {
         let selected = self.0.get(&partition.topic);
         selected.is_some_and(|only| {
@@ -141,11 +153,9 @@ pub(super) async fn reset(
             None => none_committed(group, "any topic"),
         });
     }
-    let names: Vec<_> = wanted.0.keys().cloned().collect();
     let to = target.to.unwrap_or(Place::End);
-    let all = Selection::of_topics(&names);
-    let located =
-        place::locate_for(to, client, &all, Readers::Unknown, &|it| wanted.has(it)).await?;
+    let selection = wanted.selection();
+    let located = place::locate_for(to, client, &selection, Readers::Unknown, &|_| true).await?;
     let mut table = Table::new(
         json,
         &[
@@ -157,7 +167,7 @@ pub(super) async fn reset(
         ],
     );
     let mut offsets = BTreeMap::new();
-    for (partition, located) in located.into_iter().filter(|(it, _)| wanted.has(it)) {
+    for (partition, located) in located {
         let old = committed.get(&partition).map(|offset| offset.0);
         let new = match (target.shift_by, old) {
             (None, _) => exact

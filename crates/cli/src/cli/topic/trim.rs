@@ -34,13 +34,20 @@ pub(super) async fn run(
     execute: bool,
     json: bool,
 ) -> Result<Exit, CommandError> {
-    let is_wanted =
-        |one: &TopicPartition| partitions.is_empty() || partitions.contains(&one.partition.0);
-    let all = Selection::of_topics(&[topic.to_owned()]);
-    let located = place::locate_for(before, client, &all, Readers::Any, &is_wanted).await?;
+    let topics = [topic.to_owned()];
+    let named = partitions
+        .iter()
+        .map(|index| topic_partition(topic, *index));
+    let wanted = if partitions.is_empty() {
+        Selection::of_topics(&topics)
+    } else {
+        Selection::of_partitions(named.collect())
+    };
+    let located = place::locate_for(before, client, &wanted, Readers::Any, &|_| true).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {
-        let count = located.len();
+        let metadata = client.metadata(Some(&topics), false).await?;
+        let count = metadata.topics.first().map_or(0, |it| it.partitions.len());
         let what = format!("topic {topic} has no partition {index}, but {count} from 0");
         return Err(CommandError::Failed(what));
     }
@@ -53,9 +60,6 @@ pub(super) async fn run(
     ];
     let (mut table, mut offsets) = (Table::new(json, columns), BTreeMap::new());
     for (partition, located) in located {
-        if !is_wanted(&partition) {
-            continue;
-        }
         if matches!(before, Place::Offset(offset) if offset > located.end) {
             return Err(CommandError::Failed(format!(
                 "{partition} ends at offset {}: write `end` for all records, or @MILLISECONDS for a time",
