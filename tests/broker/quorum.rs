@@ -174,9 +174,13 @@ fn three_nodes_found_a_cluster_in_any_order_and_outlive_the_kill_of_each() {
     let common = &second.1[..second.1.len().min(third.1.len()) / 2];
     assert!(common.len() > 500 && second.0 == third.0 && third.1.starts_with(common));
     assert!(logs[0][0].1.windows(common.len()).any(|it| it == common));
+    is_verified(&nodes[1]);
+}
+
+fn is_verified(stopped: &Node) {
     let verified = Command::new(OTTLA)
         .args(["log", "verify"])
-        .arg(nodes[1].data_dir())
+        .arg(stopped.data_dir())
         .output()
         .unwrap();
     assert!(verified.status.success(), "{verified:?}");
@@ -283,6 +287,8 @@ fn five_controllers_serve_a_broker_while_two_of_them_are_down() {
     voters[leader].start();
     create(&broker, "u", 1);
     has(&broker, &["a"]);
+    broker.stop();
+    is_verified(&broker);
 }
 
 #[test]

@@ -150,9 +150,7 @@ class Site:
         for node in self.nodes:
             if code := node.broker.process.wait(PATIENCE_S):
                 raise Wrong(f"node {node.id} exits with {code} after SIGTERM:\n{node.broker.tail()}")
-            # `ottla log verify` takes the metadata of a node that is only a broker for a fault.
-            if not self.controller:
-                node.verify()
+            node.verify()
         self.counts["clean stops verified"] += 1
 
     def keep(self, folder: Path) -> None:

@@ -166,6 +166,23 @@ async fn a_new_directory_is_repaired_when_its_first_records_are_damaged() {
 }
 
 #[tokio::test]
+async fn the_highest_base_offset_in_the_metadata_log_is_a_finding() {
+    let dir = data_dir().await;
+    let segment = dir
+        .path()
+        .join("__cluster_metadata-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    let mut at = 0;
+    while at < bytes.len() {
+        bytes[at..at + 8].copy_from_slice(&i64::MAX.to_be_bytes());
+        at += 12 + u32::from_be_bytes(bytes[at + 8..at + 12].try_into().unwrap()) as usize;
+    }
+    fs::write(&segment, bytes).unwrap();
+    let (is_sound, said) = ottla(&["verify"], dir.path());
+    assert!(!is_sound && said.contains("__cluster_metadata-0"), "{said}");
+}
+
+#[tokio::test]
 async fn a_metadata_log_that_is_gone_is_not_begun_anew() {
     let dir = data_dir().await;
     let metadata = dir.path().join("__cluster_metadata-0");

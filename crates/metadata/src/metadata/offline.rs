@@ -13,7 +13,7 @@ use ottla_storage::partition_metadata;
 
 use super::format::{BOOTSTRAP_FILE, METADATA_DIR, read_bootstrap};
 use super::image::MetadataImage;
-use super::quorum::Identity;
+use super::quorum::{Identity, is_led_by};
 use super::random_id::new_id;
 use super::record::is_directory_id;
 use super::topic_name::CLUSTER_METADATA;
@@ -117,8 +117,8 @@ fn check_bootstrap(fs: &dyn Fs, dir: &Path, is_needed: bool, report: &mut DirRep
     });
 }
 
-/// Check that this node is the only voter. If not, and `meta.properties` is the cause, returns corrected content for
-/// it.
+/// Check that this node is the only voter, or only a broker. If not, and `meta.properties` is the cause, returns
+/// corrected content for it.
 fn check_identity(
     fs: &dyn Fs,
     dir: &Path,
@@ -133,9 +133,13 @@ fn check_identity(
             directory_id: meta.directory_id.unwrap_or_default(),
             endpoints: Vec::new(),
         };
-        let voters = found
-            .quorum
-            .check_sole_voter(found.state.as_ref(), &identity);
+        let state = found.state.as_ref();
+        let cluster = found.image().map(|image| &image.cluster);
+        let is_broker = cluster.is_some_and(|it| it.broker(meta.node_id).is_some());
+        if is_broker && !is_led_by(&found.quorum, state, &identity) {
+            return None;
+        }
+        let voters = found.quorum.check_sole_voter(state, &identity);
         report.add(error(&path, voters.err()?.to_string(), None));
     }
     let in_log = found
