@@ -82,6 +82,11 @@ def upgraded_under_load(context: Context) -> Iterator[tuple[Voters, RawLoad, Pat
     voters.check_no_panic()
 
 
+def may_be_late(node: Ottla) -> bool:
+    listed = node.data / "ottla.late-replicas"
+    return listed.exists() and f"{COUNTED} " in listed.read_text()
+
+
 def check_versions(voters: Voters, upgraded: Ottla) -> None:
     """`cluster status` tells which nodes are still to be upgraded."""
     done = subprocess.run([upgraded.binary, "cluster", "status", "--json", "-b", upgraded.bootstrap], capture_output=True, check=False)
@@ -102,9 +107,12 @@ def node_by_node(context: Context) -> None:
             launch(node)
             voters.wait_until_whole()
             check_versions(voters, node)
+            if number != VOTERS[0]:
+                assert not any(map(may_be_late, voters.nodes.values())), "commits do without a disk beside an old node"
             with faults.ended([voters.nodes[voters.leader()]], signal.SIGKILL):
                 load.goes_on(f"without the leader, after the upgrade of node {number}")
             voters.wait_until_whole()
+        wait_until(lambda: all(map(may_be_late, voters.nodes.values())), "commits can do without a disk", PATIENCE_S)
         load.goes_on("at last")
 
 

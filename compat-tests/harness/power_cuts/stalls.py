@@ -25,6 +25,11 @@ LIST = "ottla.late-replicas"
 ELECTION_S = 2
 
 
+def status(node: Node) -> subprocess.CompletedProcess[str]:
+    command = [str(node.broker.binary), "cluster", "status", "--bootstrap-server", node.broker.bootstrap]
+    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+
+
 class StalledRound(Round):
     """With `forgets`, no replica knows after a cut that it was ahead of its disk, and the elections are those of 0.2.0."""
 
@@ -68,6 +73,8 @@ class StalledRound(Round):
             elif count < 3 and site.controller:
                 wait_until(functools.partial(self.has_joined, node), f"node {node.id} joins", PATIENCE_S, check=self.load.watch)
                 time.sleep(ELECTION_S)
+                if count == 1 and node is not lost and not self.forgets:
+                    wait_until(functools.partial(self.names_others, node), "the status names the awaited brokers", PATIENCE_S, pause_s=0.2)
 
     def is_ready(self) -> bool:
         def is_listed(node: Node) -> bool:
@@ -75,10 +82,11 @@ class StalledRound(Round):
                 return all(f"plain {partition} " in (node.broker.data / LIST).read_text() for partition in range(Plain.partitions))
             except FileNotFoundError:
                 return False
-        first = self.site.nodes[0].broker
-        status = [first.binary, "cluster", "status", "--bootstrap-server", first.bootstrap]
-        return (all(map(is_listed, self.site.nodes))
-                and subprocess.run(status, capture_output=True, timeout=PATIENCE_S, check=False).returncode == 0)
+        return all(map(is_listed, self.site.nodes)) and status(self.site.nodes[0]).returncode == 0
+
+    def names_others(self, node: Node) -> bool:
+        others = ",".join(str(other.id) for other in self.site.nodes if other is not node)
+        return f"They wait for their replicas on brokers {others}." in " ".join(status(node).stdout.split())
 
     def has_joined(self, node: Node) -> bool:
         try:
