@@ -308,6 +308,22 @@ fn long_runs_and_topics_with_flush_messages_and_logs_on_other_disks_are_flushed(
 }
 
 #[test]
+fn a_large_round_flushes_shorter_runs_too() {
+    let broker = Broker::warm(CrashFs::default(), Path::new(DIR), 20, 64 << 20);
+    assert_eq!(broker.round(80 << 10), 20);
+    assert_eq!(broker.round(128 << 10), 4);
+}
+
+#[test]
+fn long_runs_create_no_journal() {
+    let broker = Broker::start(CrashFs::default(), Path::new(DIR), 1, SIZE);
+    for (size, is_needed) in [(1 << 20, false), (10, true)] {
+        broker.round(size);
+        assert_eq!(broker.journal().take_due(), is_needed);
+    }
+}
+
+#[test]
 fn a_clean_stop_leaves_no_marks_and_a_kill_leaves_complete_segments() {
     for partitions in [1, 20] {
         let disk = CrashFs::default();

@@ -31,11 +31,11 @@ use crate::lock::{lock, try_lock};
 use crate::log::Log;
 use crate::log::journal_mark::{Mark, Run, Stretch};
 use crate::log::log_dir_failure::LogDirFailure;
+use long_runs::LongRuns;
 
+mod long_runs;
 mod recovery;
 
-/// A longer run of batches is flushed. At this size a second copy takes as much time and CPU as the sync of its segment.
-const MAX_RUN: usize = 256 << 10;
 /// The journal is needed after one flush for each of this many bytes of it, so that a broker with little to do has none.
 const BYTES_PER_FLUSH: u64 = 1 << 20;
 /// The journal takes at most the size of the file system divided by this.
@@ -61,6 +61,7 @@ pub struct Journal {
     is_due: AtomicBool,
     /// Flushes that a journal could have saved.
     flushes: AtomicU64,
+    long_runs: LongRuns,
     /// Held during a commit. Logs are locked after it.
     open: Mutex<Option<Open>>,
     /// Held while the file is created or segments are synced, and locked before `open`.
@@ -119,6 +120,7 @@ impl Journal {
             is_ready: AtomicBool::new(false),
             is_due: AtomicBool::new(false),
             flushes: AtomicU64::new(0),
+            long_runs: LongRuns::default(),
             open: Mutex::default(),
             maintenance: Mutex::default(),
             shared: SharedSync::new(fs, dir),
@@ -217,6 +219,7 @@ impl Journal {
     /// Write one frame with the logs after those in `done`, as many as fit, and add them to `done`.
     fn write_frame(&self, open: &mut Open, logs: &[Arc<PartitionLog>], done: &mut Vec<bool>) {
         let mut runs = Vec::with_capacity(logs.len() - done.len());
+        let mut taken = 0;
         open.ring.begin_frame();
         for log in &logs[done.len()..] {
             let Some((run, topic_id)) = self.run_of(log) else {
@@ -225,7 +228,8 @@ impl Journal {
             };
             let entry = |stretch| entry_for(log.topic_partition(), topic_id, &run, stretch);
             let size: usize = run.stretches().map(|it| entry(it).size()).sum();
-            if size == 0 || run.size() > MAX_RUN || size > open.ring.max_entry() {
+            let is_short = self.long_runs.is_short(run.size() as u64, taken);
+            if size == 0 || !is_short || size > open.ring.max_entry() {
                 done.push(size == 0);
                 continue;
             }
@@ -240,6 +244,7 @@ impl Journal {
             });
             if is_copied {
                 open.ring.keep_entry(size);
+                taken += size as u64;
                 // Without its files, because a frame can have thousands of runs.
                 runs.push((done.len(), run.generation, run.end, run.has_rolled));
             }
@@ -556,16 +561,26 @@ impl PartitionLog {
     /// As [`Self::flush`], for a log that [`Journal::commit`] has not taken, so that it can from now on.
     pub fn flush_for_journal(&self) -> Result<Offset, AppendError> {
         let _one_at_a_time = lock(&self.flushing);
-        let plan = self.lock().flush_plan()?;
+        let mut log = self.lock();
+        let plan = log.flush_plan()?;
+        let size = log.unsynced_bytes();
+        drop(log);
+        let journal = self.journal();
+        let is_short = journal.long_runs.is_short(size, 0);
+        let flushing = journal.long_runs.begin_flush(size);
         let flushed = self.run_flush(&plan)?;
-        let (journal, log) = (self.journal(), self.lock());
+        drop(flushing);
+        let log = self.lock();
         if !log.allows_journal() || log.has_mark() {
             return Ok(flushed);
         }
         let dir = log.dir();
         drop(log);
         if !journal.is_ready() {
-            journal.count_flush();
+            // Creating the journal writes all of it, which would only slow down long runs.
+            if is_short {
+                journal.count_flush();
+            }
         } else if journal.shared.covers(&dir) {
             // Another disk may be missing when the journal is replayed.
             match Mark::create(&*journal.fs, &dir, plan.end().clone()) {
