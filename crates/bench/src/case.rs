@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::clock::now;
+use crate::disk_watch;
 use crate::error::Result;
 use crate::sample::{Sample, Target};
 use crate::stats::Shuffler;
@@ -12,6 +13,9 @@ use crate::stats::Shuffler;
 pub(crate) enum Path {
     /// Fetch requests against a `sendfile` loop.
     Consume,
+    /// 1, 8 and 64 consumers of one topic against a `sendfile` loop and a loop that copies, and with `--kafka` against
+    /// Apache Kafka; without `--kafka` only if it is named.
+    ManyConsumers,
     /// Produce requests against a loop that receives, checks the CRC and writes.
     Produce,
     /// acks=all, which waits for the disk, against a loop of group-committed writes, and against acks=1.
@@ -120,7 +124,7 @@ pub(crate) fn run(
         eprintln!("repeat {} of {repeats}, {} cases", repeat + 1, cases.len());
         for case in shuffler.order(cases.len()) {
             for side in shuffler.order(cases[case].sides.len()) {
-                let sample = (cases[case].sides[side].1)()?;
+                let sample = disk_watch::repeat_stalled(&mut cases[case].sides[side].1)?;
                 outcomes[case].samples[side].push(sample);
             }
         }

@@ -72,12 +72,7 @@ fn case<'a>(
     consumers: usize,
     broker: &'static str,
 ) -> Case<'a> {
-    let reading = Reading {
-        set,
-        fetch_len,
-        consumers,
-        security: Security::Plaintext,
-    };
+    let reading = Reading::batch_by_batch(set, consumers).in_fetches_of(fetch_len);
     let mut sides: Vec<(&'static str, crate::case::Measure<'a>)> = vec![
         (
             "raw sendfile",
@@ -126,7 +121,8 @@ pub(crate) fn label(
 }
 
 impl DataSet {
-    fn create(testbed: &Testbed, batch_len: usize, partitions: usize) -> Result<Self> {
+    /// Creates a topic and fills its partitions with batches of this size.
+    pub(crate) fn create(testbed: &Testbed, batch_len: usize, partitions: usize) -> Result<Self> {
         let topic = testbed.create_topic(
             &format!("bench-consume-{batch_len}-{partitions}"),
             partitions,
@@ -222,6 +218,8 @@ pub(crate) struct Reading<'a> {
     fetch_len: usize,
     consumers: usize,
     security: Security,
+    /// The duration, in slices.
+    slices: u32,
 }
 
 impl<'a> Reading<'a> {
@@ -232,7 +230,18 @@ impl<'a> Reading<'a> {
             fetch_len: set.batch_len,
             consumers,
             security: Security::Plaintext,
+            slices: 1,
         }
+    }
+
+    /// The same with fetches of this size per partition, which is a multiple of the batches.
+    pub(crate) fn in_fetches_of(self, fetch_len: usize) -> Self {
+        Self { fetch_len, ..self }
+    }
+
+    /// The same for a longer time.
+    pub(crate) fn for_slices(self, slices: u32) -> Self {
+        Self { slices, ..self }
     }
 
     /// The same over TLS.
@@ -248,7 +257,8 @@ impl<'a> Reading<'a> {
         self.chunks(TAIL_LEN)
     }
 
-    fn chunks(&self, tail: usize) -> Chunks {
+    /// The same with `tail` bytes after the records.
+    pub(crate) fn chunks(&self, tail: usize) -> Chunks {
         Chunks {
             len: self.fetch_len,
             tail,
@@ -281,7 +291,7 @@ impl<'a> Reading<'a> {
         drive(
             testbed.raw.clock,
             conversations,
-            Until::Elapsed(testbed.settings.slice),
+            Until::Elapsed(self.slices * testbed.settings.slice),
         )
     }
 
@@ -295,7 +305,7 @@ impl<'a> Reading<'a> {
         drive(
             testbed.broker.clock,
             conversations,
-            Until::Elapsed(testbed.settings.slice),
+            Until::Elapsed(self.slices * testbed.settings.slice),
         )
     }
 }

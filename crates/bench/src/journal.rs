@@ -64,7 +64,10 @@ pub(crate) fn cases<'a>(
         let broker = |testbed: &'a Testbed, configs: Configs| -> Measure<'a> {
             let batch = batch.clone();
             Box::new(move || {
-                let produce = |topic: &str| round.produce(testbed, topic, &batch);
+                let produce = |topic: &str| {
+                    testbed.warm_memory(testbed.settings.produced)?;
+                    round.produce(testbed, topic, &batch)
+                };
                 testbed.with_topic(round.partitions, configs, &produce)
             })
         };

@@ -17,6 +17,7 @@ mod cold;
 mod consume;
 mod costs;
 mod counts;
+mod disk_watch;
 mod drive;
 mod durability;
 mod error;
@@ -28,6 +29,7 @@ mod kafka;
 mod latency;
 mod librdkafka;
 mod machine;
+mod many_consumers;
 mod markdown;
 mod mirroring;
 mod network;
@@ -210,6 +212,7 @@ impl RunArgs {
         match path {
             Path::VersusTools
             | Path::Floor
+            | Path::ManyConsumers
             | Path::Versus
             | Path::VersusGroups
             | Path::VersusReplicas
@@ -347,7 +350,8 @@ fn run(args: &RunArgs) -> Result<usize> {
         );
     }
     let missed = report::missed(&outcomes);
-    println!("{missed} targets missed.{}", caveats.sentences());
+    let stalls = disk_watch::sentences(&outcomes);
+    println!("{missed} targets missed.{}{stalls}", caveats.sentences());
     Ok(caveats.failures() + if args.strict { missed } else { 0 })
 }
 
@@ -500,6 +504,8 @@ fn measure(
             chosen: subject.chosen,
             ..Subject::default()
         };
+        // The table of a baseline cannot pair the sides of that group.
+        let wanted = |path| wanted(path) && path != Path::ManyConsumers;
         Plan::prepare(testbed, subject, wanted)
     });
     let plan_of_baseline = plan_of_baseline.transpose()?;

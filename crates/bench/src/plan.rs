@@ -6,6 +6,7 @@ use crate::case::{Case, Outcome, Path};
 use crate::consume::DataSet;
 use crate::error::Result;
 use crate::kafka::Kafka;
+use crate::many_consumers::ManyConsumers;
 use crate::testbed::Testbed;
 use crate::tiering::Tiers;
 use crate::tools::{Side, ToolHost};
@@ -24,6 +25,7 @@ pub(crate) struct Plan<'a> {
     wanted: Vec<Path>,
     sets: Vec<DataSet>,
     cold: Option<cold::Topics>,
+    many_consumers: Option<ManyConsumers<'a>>,
     versus: Option<Versus<'a>>,
     replicas: Option<Replicas>,
     controllers: Option<Controllers<'a>>,
@@ -72,6 +74,10 @@ impl<'a> Plan<'a> {
         if wanted(Path::Cold) {
             cold = cold::Topics::create(testbed)?;
         }
+        let mut many_consumers = None;
+        if wanted(Path::ManyConsumers) {
+            many_consumers = Some(ManyConsumers::prepare(testbed, subject.kafka)?);
+        }
         let mut versus = None;
         let kafka = subject.kafka.map(|kafka| (kafka, versus::KAFKA));
         if let Some((other, name)) = kafka.or(subject.other).filter(|_| wanted(Path::Versus)) {
@@ -110,6 +116,7 @@ impl<'a> Plan<'a> {
             sets,
             sides,
             cold,
+            many_consumers,
             versus,
             replicas,
             controllers: controllers.transpose()?,
@@ -162,6 +169,10 @@ impl<'a> Plan<'a> {
         let (placement, scratch) = (&testbed.placement, testbed.scratch.as_path());
         Ok(match (path, program) {
             (Path::Consume, _) => consume::cases(testbed, &self.sets, name),
+            (Path::ManyConsumers, _) => {
+                let topics = self.many_consumers.as_ref();
+                topics.map(ManyConsumers::cases).unwrap_or_default()
+            }
             (Path::Produce, _) => produce::cases(testbed, name)?,
             (Path::Durability, _) => durability::cases(testbed, name)?,
             (Path::Journal, _) => journal::cases(testbed, name, self.subject.kafka)?,

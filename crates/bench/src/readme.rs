@@ -14,9 +14,10 @@ use crate::markdown::{count, quotient, read, replaced, short, table, wrapped};
 use crate::sample::{Metric, Sample, middle, ratios};
 use crate::stage::Stage;
 use crate::stats::spread;
-use crate::{tools, versus};
+use crate::{disk_watch, tools, versus};
 
 mod defaults;
+mod headline;
 
 const BEGIN: &str = "<!-- performance: begin -->";
 const END: &str = "<!-- performance: end -->";
@@ -38,7 +39,7 @@ const AFTER_DEFAULTS: &str = "## Compression and TLS";
 pub(crate) enum Part {
     /// All generated sections.
     All,
-    /// The clients' defaults, the floor, and the table in the README; takes about 20 minutes.
+    /// The clients' defaults and the floor; takes about 20 minutes.
     Defaults,
     /// Only the floor; takes about 10 minutes.
     Floor,
@@ -115,33 +116,18 @@ pub(crate) fn write(
     machine: &str,
     caveats: &str,
 ) -> Result<()> {
-    let save = |file: &FilePath, text: String| {
+    let save = |file: &FilePath, text: &str| {
         std::fs::write(file, text).context(format!("writing {}", file.display()))
     };
-    save(
-        file,
-        page(&read(file)?, part, &section(outcomes, machine, caveats)?)?,
-    )?;
+    let page = page(&read(file)?, part, &section(outcomes, machine, caveats)?)?;
+    save(file, &page)?;
     let readme = file.with_file_name("../README.md");
     let text = read(&readme).unwrap_or_default();
-    if let Some((_, old)) = text.split_once(BEGIN) {
-        let start = match part {
-            Part::All => start_and_memory(outcomes)?,
-            Part::Floor => return Ok(()),
-            Part::Defaults => old
-                .trim_start()
-                .split("\n\n")
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-        };
-        let loads = defaults::headline(outcomes)?;
-        save(
-            &readme,
-            rewritten(&text, &format!("{BEGIN}\n\n{start}\n\n{loads}\n\n{END}"))?,
-        )?;
+    if !text.contains(BEGIN) {
+        return Ok(());
     }
-    Ok(())
+    let section = format!("{BEGIN}\n\n{}\n\n{END}", headline::headline(&page)?);
+    save(&readme, &rewritten(&text, &section)?)
 }
 
 /// Returns the page `text` with a part of its section replaced by that part of `section`.
@@ -155,19 +141,6 @@ fn page(text: &str, part: Part, section: &str) -> Result<String> {
     let rest = &section[section.find(begin).unwrap_or(0)..];
     let new = rest.split_inclusive(end).next().unwrap_or_default();
     replaced(text, [begin, end], new)
-}
-
-/// The README's sentences about the start and the idle memory.
-fn start_and_memory(outcomes: &[Outcome]) -> Result<String> {
-    let start = found(outcomes, Path::VersusStart, versus::START)?;
-    let figure = |side: usize, metric| short(middle(&start.samples[side], metric));
-    Ok(format!(
-        "Ottla starts in {} ms, and takes {} MiB of memory when idle. Apache Kafka needs {} ms and {} MiB.",
-        figure(1, Metric::Millis),
-        figure(1, Metric::Rss),
-        figure(0, Metric::Millis),
-        figure(0, Metric::Rss),
-    ))
 }
 
 /// Returns the page `text` with its section replaced by `section`.
@@ -204,14 +177,13 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
     let start = found(outcomes, Path::VersusStart, versus::START)?;
     // Each section has this line, because a run may write only some of them.
     let measured_on = |paths: &[Path]| {
-        let measured = outcomes
-            .iter()
-            .filter(|it| paths.contains(&it.path))
-            .map(|it| &it.samples[0]);
+        let shown = || outcomes.iter().filter(|it| paths.contains(&it.path));
+        let stalls = disk_watch::sentences(shown());
+        let measured = shown().map(|it| &it.samples[0]);
         let measured = measured.filter(|samples| samples.iter().any(|sample| sample.requests > 0));
         let repeats = measured.map(Vec::len).min().unwrap_or(0);
         wrapped(&format!(
-            "{MACHINE}{machine}; at least {repeats} repeats.{caveats}"
+            "{MACHINE}{machine}; at least {repeats} repeats.{stalls}{caveats}"
         ))
     };
     let paragraphs = [
@@ -352,7 +324,7 @@ mod tests {
     }
 
     /// All cases of the page, with samples of nothing.
-    pub(super) fn outcomes() -> Vec<Outcome> {
+    fn outcomes() -> Vec<Outcome> {
         let mut outcomes = Vec::new();
         add_missing(&mut outcomes);
         outcomes

@@ -117,6 +117,7 @@ fn target_result(outcome: &Outcome, side: usize) -> [String; 2] {
 fn target_text(target: &Target) -> String {
     match target {
         Target::TimesRaw(limit) | Target::RequestTimesRaw(limit) => format!("CPU <= {limit}x"),
+        Target::AtLeastTimes(_, Metric::PerCpu, limit) => format!("GB/CPU s >= {limit}x"),
         Target::AtLeastTimes(.., limit) => format!("rate >= {limit}x"),
         Target::AtMostTimes(_, Metric::P999, limit) => format!("p99.9 <= {limit}x"),
         Target::AtMostTimes(.., limit) => format!("CPU <= {limit}x"),
@@ -130,6 +131,7 @@ fn target_text(target: &Target) -> String {
         Target::AtMost(metric, limit) => {
             let unit = match metric {
                 Metric::CpuPerGib => "s/GiB",
+                Metric::PerCpu => "GB/CPU s",
                 Metric::CpuPerRequest => "us CPU",
                 Metric::Throughput => "MB/s",
                 Metric::RequestRate => "req/s",
@@ -209,6 +211,8 @@ fn sample_json(sample: &Sample) -> Value {
         "journal_writes": sample.counts.journal_writes,
         "thread_switches": sample.counts.switches,
         "system_calls": sample.counts.calls,
+        "has_stalled": sample.has_stalled,
+        "repeats": sample.repeats,
         "open_files": sample.open_files,
         "rss_bytes": sample.rss,
         "rss_anonymous_bytes": sample.rss_anonymous,

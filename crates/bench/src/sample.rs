@@ -39,6 +39,10 @@ pub(crate) struct Sample {
     pub(crate) hot_evicted: f64,
     /// Percentage of the backfill file that is in the page cache afterwards.
     pub(crate) cold_resident: f64,
+    /// The disk has stalled by itself during the measurement.
+    pub(crate) has_stalled: bool,
+    /// Number of measurements before this one that were discarded because of a stall.
+    pub(crate) repeats: u32,
 }
 
 /// What a server did in a run; `None` where that is unknown.
@@ -68,6 +72,8 @@ impl Counts {
 pub(crate) enum Metric {
     /// CPU seconds of the server per GiB of record bytes.
     CpuPerGib,
+    /// GB of record bytes for each second of the server's CPU time.
+    PerCpu,
     /// CPU microseconds of the server per request.
     CpuPerRequest,
     /// Throughput in MB of record bytes per second.
@@ -100,6 +106,7 @@ impl Sample {
         let micros = 1e6 * self.cpu.as_secs_f64();
         match metric {
             Metric::CpuPerGib => self.cpu.as_secs_f64() / (self.bytes as f64 / GIB),
+            Metric::PerCpu => self.bytes as f64 / 1e9 / self.cpu.as_secs_f64(),
             Metric::CpuPerRequest => micros / self.requests as f64,
             Metric::Throughput => self.bytes as f64 / 1e6 / self.wall.as_secs_f64(),
             Metric::RequestRate => self.requests as f64 / self.wall.as_secs_f64(),

@@ -24,6 +24,7 @@ impl Stage {
             | Path::Floor
             | Path::BusyDisk
             | Path::Journal
+            | Path::ManyConsumers
             | Path::Versus
             | Path::VersusGroups
             | Path::VersusStart => Self::Single,

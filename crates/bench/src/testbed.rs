@@ -70,8 +70,6 @@ pub(crate) struct Settings {
     pub(crate) records: usize,
     /// Minimum duration of the warm-up of Apache Kafka.
     pub(crate) warm_up: Duration,
-    /// More than any measurement with one topic writes, its replicas included.
-    pub(crate) warm_bytes: usize,
 }
 
 impl Settings {
@@ -88,7 +86,6 @@ impl Settings {
             members: 1000,
             records: 200_000,
             warm_up: Duration::from_secs(60),
-            warm_bytes: 640 << 20,
         }
     }
 
@@ -107,7 +104,6 @@ impl Settings {
         Self {
             repeats: 5,
             records: if has_kafka { 120_000 } else { 80_000 },
-            warm_bytes: 160 << 20,
             ..Self::full()
         }
     }
@@ -116,7 +112,6 @@ impl Settings {
     pub(crate) fn defaults() -> Self {
         Self {
             records: 120_000,
-            warm_bytes: 400 << 20,
             ..Self::readme()
         }
     }
@@ -134,7 +129,6 @@ impl Settings {
             members: 100,
             records: 100_000,
             warm_up: Duration::from_secs(15),
-            warm_bytes: 640 << 20,
         }
     }
 }
@@ -182,7 +176,6 @@ impl Testbed {
                 .extend((!is_new).then(|| topic.clone()));
         }
         self.sync()?;
-        self.warm_memory(self.settings.warm_bytes)?;
         let sample = work(&topic)?;
         if is_new {
             client.delete_topic(&topic)?;
@@ -199,6 +192,9 @@ impl Testbed {
 
     /// Writes and deletes a file of this size. A virtual machine may give free memory back to its host, and whoever uses
     /// it next pays several times what a write costs.
+    ///
+    /// `bytes` must be about what the measurement writes. Linux gives back the rest two seconds later, and the host may
+    /// stop the machine's disk while it takes that memory.
     pub(crate) fn warm_memory(&self, bytes: usize) -> Result<()> {
         let piece = vec![1; 1 << 20];
         tempfile::tempfile_in(&self.scratch)

@@ -15,7 +15,7 @@ use crate::request::Template;
 use crate::sample::{Metric, Sample, Target};
 use crate::testbed::{Configs, Testbed, timestamp_ms};
 use crate::versus::{FLUSHING, KAFKA, KAFKA_FLUSHING};
-use crate::{counts, librdkafka, produce};
+use crate::{counts, disk_watch, librdkafka, produce};
 
 pub(crate) mod busy_disk;
 mod host;
@@ -62,7 +62,7 @@ pub(crate) struct Load {
     /// [`Path::VersusTools`], or [`Path::VersusReplicas`] for three replicas.
     pub(crate) path: Path,
     /// At [`RATE`], instead of as fast as possible.
-    pub(crate) has_fixed_rate: bool,
+    has_fixed_rate: bool,
 }
 
 const fn load(name: &'static str, tool: Tool, partitions: usize) -> Load {
@@ -77,19 +77,14 @@ const fn load(name: &'static str, tool: Tool, partitions: usize) -> Load {
 
 const DEFAULTS: Tool = Tool::Producer(None);
 /// The producer with its defaults, to several partitions.
-pub(crate) const SEVERAL: Load = load("producer, 24 partitions", DEFAULTS, 24);
-/// The same at the fixed rate.
-pub(crate) const STEADY: Load = Load {
-    has_fixed_rate: true,
-    ..SEVERAL
-};
+const SEVERAL: Load = load("producer, 24 partitions", DEFAULTS, 24);
 /// The producer with three replicas.
-pub(crate) const REPLICATED: Load = Load {
+const REPLICATED: Load = Load {
     path: Path::VersusReplicas,
     ..load("producer, 24 partitions, 3 replicas", DEFAULTS, 24)
 };
 /// The consumer with its defaults.
-pub(crate) const CONSUMER: Load = load("consumer, 24 partitions", Tool::Consumer, 24);
+const CONSUMER: Load = load("consumer, 24 partitions", Tool::Consumer, 24);
 const PRODUCERS: [Load; 5] = [
     load("producer, 1 partition", DEFAULTS, 1),
     SEVERAL,
@@ -271,26 +266,30 @@ impl Load {
         };
         let (mut filled, mut lines) = (None, None);
         Box::new(move || {
-            let in_topic = |work: &dyn Fn(&str) -> Result<Sample>| {
+            let in_topic = |records: usize, work: &dyn Fn(&str) -> Result<Sample>| {
                 testbed.with_topic(self.partitions, configs, &|topic| {
                     if self.path == Path::VersusReplicas {
                         run.await_followers(topic, self.partitions)?;
                     } else if matches!(self.tool, Tool::Producer(_)) {
                         run.write_first_records(topic, self.partitions)?;
                     }
+                    testbed.warm_memory(records * RECORD_LEN * testbed.replicas.len().max(1))?;
                     run.with_cpu(&|| work(topic))
                 })
             };
             match self.tool {
                 Tool::Producer(property) if self.has_fixed_rate => {
                     let records = (full / 10).min(RATE * 3 / 2);
-                    in_topic(&|topic| run.produce_at_rate(topic, property, records))
+                    in_topic(records + RATE, &|topic| {
+                        run.produce_at_rate(topic, property, records)
+                    })
                 }
                 Tool::Producer(property) => {
-                    in_topic(&|topic| run.produce(topic, property, records))
+                    in_topic(records, &|topic| run.produce(topic, property, records))
                 }
                 Tool::RoundTrips => {
-                    in_topic(&|topic| run.round_trips(topic, full / RECORDS_PER_ROUND_TRIP))
+                    let records = full / RECORDS_PER_ROUND_TRIP;
+                    in_topic(records, &|topic| run.round_trips(topic, records))
                 }
                 Tool::Librdkafka => {
                     let lines: &PathBuf = match &mut lines {
@@ -301,7 +300,7 @@ impl Load {
                             2 * records,
                         )?),
                     };
-                    in_topic(&|topic| {
+                    in_topic(2 * records, &|topic| {
                         Ok(Sample {
                             requests: 2 * records as u64,
                             ..librdkafka::produce(testbed, topic, lines, "")?
@@ -336,14 +335,14 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Adds what the broker has used to the sample of `work`.
+    /// Adds what the broker has used to the sample of `work`, and whether the disk has stalled.
     fn with_cpu(self, work: &dyn Fn() -> Result<Sample>) -> Result<Sample> {
         let broker = &self.testbed.broker;
         let before = broker.clock.read()?;
         let sample = if self.is_counted {
             counts::during(broker.pid, work)?
         } else {
-            work()?
+            disk_watch::during(&self.testbed.scratch, work)?
         };
         let cpu = broker.clock.read()?.saturating_sub(before);
         broker.with_usage(Sample { cpu, ..sample })

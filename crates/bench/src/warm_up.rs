@@ -85,7 +85,7 @@ fn other_broker(case: &Case<'_>) -> Option<usize> {
             .sides
             .iter()
             .position(|(name, _)| *name == crate::versus::KAFKA_FLUSHING),
-        Path::Tiering | Path::BusyDisk | Path::Floor | Path::VersusTools => {
+        Path::Tiering | Path::ManyConsumers | Path::BusyDisk | Path::Floor | Path::VersusTools => {
             (case.sides[0].0 == crate::versus::KAFKA).then_some(0)
         }
         Path::Mirroring => (case.sides[0].0 == crate::mirroring::MIRROR_MAKER).then_some(0),

@@ -44,6 +44,18 @@ pub(super) fn heading(path: Path) -> (&'static str, Vec<&'static str>) {
                 "",
             ],
         ),
+        Path::ManyConsumers => (
+            "MANY CONSUMERS OF ONE TOPIC (one partition, batches of 16 KiB, fetches of 1 MiB)",
+            vec![
+                "case",
+                "side",
+                "GB/CPU s",
+                "(min-max)",
+                "MB/s",
+                "target",
+                "",
+            ],
+        ),
         Path::Durability => (
             "DURABILITY (16 KiB batches, one partition per request, one request at a time; acks=1 is the same as acks=all with ottla.flush.on.acks.all=false)",
             vec![
@@ -294,6 +306,14 @@ pub(super) fn figures(outcome: &Outcome, side: usize, samples: &[Sample]) -> Vec
                 compared(range(&times)),
                 format!("{:.1}", figure(Metric::CpuPerRequest)),
                 compared(format!("{above:+.1}")),
+                format!("{:.0}", figure(Metric::Throughput)),
+            ]
+        }
+        Path::ManyConsumers => {
+            let each = Vec::from_iter(samples.iter().map(|sample| sample.get(Metric::PerCpu)));
+            vec![
+                format!("{:.2}", figure(Metric::PerCpu)),
+                range(&each),
                 format!("{:.0}", figure(Metric::Throughput)),
             ]
         }

@@ -1,0 +1,115 @@
+//! The README's table. Each of its figures is copied from a table of `docs/performance.md`, which has the method.
+
+use crate::error::{BenchError, Result};
+use crate::markdown::table;
+
+/// A row of the README, and the place of its figures on the page.
+struct Row {
+    text: &'static str,
+    unit: &'static str,
+    /// The start of the heading above the table.
+    section: &'static str,
+    /// The first cell of the row.
+    label: &'static str,
+    /// The column with "Ottla / Apache Kafka", or the first of two columns with one figure each.
+    column: usize,
+}
+
+const ROWS: [Row; 6] = [
+    Row {
+        text: "Sent to 64 consumers, for each second of the broker's CPU",
+        unit: " GB",
+        section: "Many consumers",
+        label: "64 consumers",
+        column: 1,
+    },
+    Row {
+        text: "CPU time to take 1 GiB from a producer",
+        unit: " s",
+        section: "The defaults",
+        label: "producer, 24 partitions",
+        column: 3,
+    },
+    Row {
+        text: "Slowest 1 % of writes (p99), while each of three disks stalls in turn",
+        unit: " ms",
+        section: "A disk that stalls",
+        label: "each in turn",
+        column: 2,
+    },
+    Row {
+        text: "Pause of writes after kill -9 of the leader",
+        unit: " ms",
+        section: "When a node fails",
+        label: "kill -9 of the leader",
+        column: 1,
+    },
+    Row {
+        text: "Memory when idle",
+        unit: "",
+        section: "Start and memory",
+        label: "resident memory, idle",
+        column: 1,
+    },
+    Row {
+        text: "Mean time of a write, on a network volume for which only Ottla waits",
+        unit: " ms",
+        section: "A busy disk",
+        label: "24 partitions",
+        column: 2,
+    },
+];
+
+impl Row {
+    /// The figures of Ottla and of Apache Kafka.
+    fn figures<'a>(&self, page: &'a str) -> Option<[&'a str; 2]> {
+        let is_named =
+            |text: &&str| (text.trim_start_matches(['#', ' '])).starts_with(self.section);
+        let section = page.split("\n#").find(is_named)?;
+        let start = format!("| {} |", self.label);
+        let row = section.lines().find(|line| line.starts_with(&start))?;
+        let mut cells = row.split('|').skip(1 + self.column).map(str::trim);
+        let first = cells.next()?;
+        match first.split_once(" / ") {
+            Some((ottla, kafka)) => Some([ottla, kafka]),
+            None => Some([first, cells.next()?]),
+        }
+    }
+
+    fn cells(&self, page: &str) -> Result<Vec<String>> {
+        let figures = self.figures(page).ok_or_else(|| {
+            let Self { section, label, .. } = self;
+            BenchError::Usage(format!("the page has no row {label:?} under {section:?}"))
+        })?;
+        let [ottla, kafka] = figures.map(|figure| format!("{figure}{}", self.unit));
+        Ok(vec![self.text.to_owned(), ottla, kafka])
+    }
+}
+
+/// The table, with the figures of `page`.
+pub(super) fn headline(page: &str) -> Result<String> {
+    let rows = ROWS.iter().map(|row| row.cells(page));
+    let rows = rows.collect::<Result<Vec<_>>>()?;
+    Ok(table(&["", "Ottla", "Apache Kafka"], &rows))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_readme_has_the_figures_of_the_page() {
+        let wanted = headline(include_str!("../../../../docs/performance.md")).unwrap();
+        let readme = include_str!("../../../../README.md");
+        assert!(readme.contains(&wanted), "README.md needs\n{wanted}");
+    }
+
+    #[test]
+    fn figures_come_from_the_right_section_and_column() {
+        let page = "# Page\n| 24 partitions | 1 / 2 | 3 / 4 |\n## A busy disk\n| 24 partitions | 5 / 6 | 7 / 8 |\n\
+                    ## Start and memory\n| resident memory, idle | 9 MiB | 10 MiB |\n";
+        assert_eq!(ROWS[5].figures(page), Some(["7", "8"]));
+        assert_eq!(ROWS[4].figures(page), Some(["9 MiB", "10 MiB"]));
+        assert_eq!(ROWS[0].figures(page), None);
+    }
+}
