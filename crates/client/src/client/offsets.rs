@@ -107,7 +107,8 @@ impl Client {
     }
 
     /// As [`Self::leaders`].
-    pub(super) async fn leaders_in(
+    #[doc(hidden)]
+    pub async fn leaders_in(
         &self,
         selection: &Selection,
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {

@@ -97,13 +97,12 @@ async fn delete_records(
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), ClientError> {
     let mut by_leader = BTreeMap::<BrokerId, Vec<DeleteRecordsPartition>>::new();
-    for (partition, leader) in client.leaders(&[topic.to_owned()]).await? {
-        if let Some(offset) = offsets.get(&partition) {
-            let wanted = DeleteRecordsPartition::default()
-                .with_partition_index(partition.partition.0)
-                .with_offset(offset.0);
-            by_leader.entry(leader).or_default().push(wanted);
-        }
+    let trimmed = Selection::of_partitions(offsets.keys().cloned().collect());
+    for (partition, leader) in client.leaders_in(&trimmed).await? {
+        let wanted = DeleteRecordsPartition::default()
+            .with_partition_index(partition.partition.0)
+            .with_offset(offsets[&partition].0);
+        by_leader.entry(leader).or_default().push(wanted);
     }
     for (leader, partitions) in by_leader {
         let wanted = DeleteRecordsTopic::default()
