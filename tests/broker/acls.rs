@@ -169,7 +169,11 @@ async fn a_group_with_a_hidden_topic_keeps_no_other_from_being_described() {
     }
     let acl = "acl add --principal owner --operation read --topic closed";
     node.ask(acl, "").expect("anybody may add the first ACL");
-    let printed = node.ask("group describe", "").expect_err("one is hidden");
-    assert!(printed.contains("open"), "{printed}");
-    assert!(printed.contains("group closed"), "{printed}");
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_ottla-under-test"))
+        .args(["group", "describe", "-b", &node.addr().to_string()])
+        .output()
+        .expect("the command runs");
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stdout).contains("open"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("group closed"));
 }
