@@ -8,8 +8,9 @@ use ottla_quorum::Phase;
 use super::election_metrics::UncleanElections;
 use crate::broker::{Broker, Role};
 use crate::metadata::cache::MetadataCache;
+use crate::metadata::controller::uncounted_replicas;
 use crate::metadata::controller_server::ControllerServer;
-use crate::metadata::image::{MetadataImage, PartitionRegistration};
+use crate::metadata::image::{ClusterImage, MetadataImage, PartitionRegistration};
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
 use crate::partition::topic::Topic;
@@ -108,6 +109,7 @@ impl BrokerSamples {
         topic: &'a Topic,
         partition: &Partition,
         registration: Option<&PartitionRegistration>,
+        cluster: &ClusterImage,
     ) -> PartitionSample<'a> {
         let offsets = partition.offsets();
         let reader = partition.reader();
@@ -123,7 +125,7 @@ impl BrokerSamples {
             segments: reader.segments() as u64,
             leader: registration
                 .filter(is_leader)
-                .map(|known| leader(known, min_in_sync)),
+                .map(|known| leader(known, min_in_sync, cluster)),
         }
     }
 
@@ -221,14 +223,19 @@ fn end_offset(image: &MetadataImage) -> u64 {
 
 /// The leader's view of a partition. `min_in_sync` is limited to the number of replicas, as in
 /// `Partition.effectiveMinIsr`.
-fn leader(partition: &PartitionRegistration, min_in_sync: u64) -> LeaderSample {
+fn leader(
+    partition: &PartitionRegistration,
+    min_in_sync: u64,
+    cluster: &ClusterImage,
+) -> LeaderSample {
     let replicas = partition.replicas.len() as u64;
+    let uncounted = uncounted_replicas(partition, cluster).len() as u64;
     LeaderSample {
         leader: partition.leader.0,
         is_preferred: is_led_by_preferred(partition),
         replicas,
         in_sync: partition.isr.len() as u64,
-        min_in_sync: min_in_sync.min(replicas),
+        min_in_sync: min_in_sync.min(replicas.saturating_sub(uncounted)),
         is_reassigning: partition.is_reassigning(),
     }
 }
@@ -258,7 +265,7 @@ impl Collect for BrokerSamples {
                     partition.own_writes.move_to(&topic.counters);
                     let index = partition.id.partition;
                     let registration = registered.and_then(|topic| topic.partition(index));
-                    let sample = self.partition(&topic, partition, registration);
+                    let sample = self.partition(&topic, partition, registration, &image.cluster);
                     totals.add(&sample);
                     sample.write(page);
                 }
@@ -296,14 +303,14 @@ mod tests {
         let [one, two] = [1, 2].map(BrokerId);
         let mut partition =
             PartitionRegistration::new(vec![two, one], vec![Uuid::nil(); 2], vec![one]);
-        let sample = leader(&partition, 3);
+        let sample = leader(&partition, 3, &ClusterImage::default());
         assert_eq!((sample.leader, sample.is_preferred), (1, false));
         assert_eq!(
             (sample.replicas, sample.in_sync, sample.min_in_sync),
             (2, 1, 2)
         );
         partition.replicas = vec![one];
-        let sample = leader(&partition, 3);
+        let sample = leader(&partition, 3, &ClusterImage::default());
         assert!(sample.is_preferred && !sample.is_reassigning);
         assert_eq!(sample.min_in_sync, 1, "limited to the number of replicas");
     }

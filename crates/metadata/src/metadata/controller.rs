@@ -17,6 +17,7 @@ mod create_partitions;
 mod create_topics;
 mod delegation_tokens;
 mod delete_topics;
+mod demotions;
 mod directories;
 mod elect_by_logs;
 mod elect_leaders;
@@ -31,6 +32,7 @@ mod placement;
 mod presence;
 mod producer_ids;
 mod quorum;
+mod reconcile_partitions;
 mod register_controller;
 mod registration;
 mod replacements;
@@ -62,8 +64,9 @@ pub use error_text::error_text;
 pub use heartbeat_manager::BrokerHeartbeatManager;
 #[doc(hidden)]
 pub use presence::{
-    FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL,
-    controllers_have_majority_commits, has_majority_commits,
+    FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE,
+    controllers_derive_elr, controllers_have_majority_commits, has_majority_commits,
+    uncounted_replicas,
 };
 pub(crate) use presence::{SILENCE_LIMIT, has_feature};
 pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};

@@ -34,6 +34,8 @@ pub struct LeaderState {
     /// Log end offset at the start of the leader epoch.
     epoch_start: Offset,
     followers: BTreeMap<BrokerId, Replica>,
+    /// Replicas that a reassignment adds, and that do not raise the minimum ISR until it completes.
+    uncounted: Vec<BrokerId>,
     /// Followers that have reported that they cannot write.
     unwritable: Vec<BrokerId>,
     /// Followers that are kept out of the ISR, because they are slow.
@@ -115,6 +117,7 @@ impl LeaderState {
             partition_epoch: registration.partition_epoch,
             epoch_start: offsets.epoch_start,
             followers: BTreeMap::new(),
+            uncounted: Vec::new(),
             unwritable: Vec::new(),
             spared: Vec::new(),
             isr: InSyncReplicas::new(registration.isr.clone(), registration.partition_epoch),
@@ -299,6 +302,10 @@ impl LeaderState {
                 if partition_epoch == self.partition_epoch {
                     // This controller does not wait for a confirmation.
                     self.fewer_replicas = None;
+                }
+                if self.uncounted.iter().all(|broker| isr.contains(broker)) {
+                    // The reassignment may be complete, which only the metadata will tell.
+                    self.uncounted.clear();
                 }
                 self.isr.commit(isr);
                 self.partition_epoch = partition_epoch;

@@ -244,6 +244,9 @@ impl Partition {
                 *leader = Some(Box::new(state));
             }
         }
+        if let Some(leader) = leader.as_mut() {
+            leader.note_adding_replicas(registration, &self.context().cluster());
+        }
         has_followers.store(true, Ordering::Release);
         drop(leader);
         self.advance_high_watermark(log)

@@ -20,7 +20,7 @@ use crate::config::dynamic_group::validate_group;
 use crate::config::{self, ConfigType, GROUP_KEYS, dynamic, mirror_topic, tiered_topic};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::image::{ConfigResource, ConfigResourceType};
-use crate::metadata::record::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use crate::metadata::record::{ConfigRecord, MetadataRecord};
 use crate::metadata::{tier_metadata, topic_name};
 use crate::telemetry::client_metrics::subscription::{self, InvalidSubscription};
 
@@ -80,6 +80,17 @@ impl<'a> RequestedConfig<'a> {
             .new_value(&ConfigResource::all_brokers(), current)
             .ok()?;
         Some((self.name, value))
+    }
+
+    /// As [`Self::change`], for a topic.
+    #[doc(hidden)]
+    pub fn topic_change(
+        &self,
+        topic: &str,
+        current: &BTreeMap<String, String>,
+    ) -> Option<(&'a str, Option<String>)> {
+        let resource = resource_id(ConfigResourceType::TOPIC.0, topic);
+        Some((self.name, self.new_value(&resource, current).ok()?))
     }
 
     /// The value after the operation, if the resource has the configs `current`.
@@ -261,28 +272,8 @@ impl Controller<'_> {
         if validate_only {
             records.clear();
         }
-        let cleared: Vec<_> = records
-            .iter()
-            .filter_map(|one| self.clear_elr(one))
-            .collect();
-        records.extend(cleared);
+        records.extend(self.changes_after_configs(&records));
         (records, results)
-    }
-
-    /// Replicas are eligible as leaders because nothing was committed below `min.insync.replicas`, so a change of that
-    /// ends it (`createClearElrRecordsAsNeeded`).
-    fn clear_elr(&self, record: &MetadataRecord) -> Option<MetadataRecord> {
-        let MetadataRecord::Config(config) = record else {
-            return None;
-        };
-        if config.name != MIN_INSYNC_REPLICAS || self.image.features.level(ELR_FEATURE) <= 0 {
-            return None;
-        }
-        let topic_name = match ConfigResourceType(config.resource_type) {
-            ConfigResourceType::TOPIC => config.resource_name.clone(),
-            _ => String::new(),
-        };
-        Some(ClearElrRecord { topic_name }.into())
     }
 
     fn alter_resource(

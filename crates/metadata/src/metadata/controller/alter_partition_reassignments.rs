@@ -5,7 +5,7 @@
 //! that was part of a larger cluster.
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::ids::{BrokerId, PartitionIndex};
+use ottla_protocol::ids::PartitionIndex;
 use ottla_protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use ottla_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -87,12 +87,12 @@ impl Controller<'_> {
             }
             Some(replicas) => {
                 let replicas = ids(replicas);
-                self.check_assignment(&replicas, None)?;
+                self.check_reassignment(partition, &replicas)?;
                 if !allow_factor_change {
                     check_factor(partition, replicas.len())?;
                 }
                 (
-                    reassignment_target(partition, replicas),
+                    Target::reassigning(partition, replicas),
                     rules.without_unclean(),
                 )
             }
@@ -100,7 +100,7 @@ impl Controller<'_> {
         Ok(self.reassigned_change((topic.id(), index), partition, target, rules))
     }
 
-    /// The replicas before the reassignment (`PartitionReassignmentRevert`).
+    /// The replicas after a cancellation.
     fn revert(
         &self,
         topic: &TopicImage,
@@ -112,17 +112,11 @@ impl Controller<'_> {
                 ResponseError::NoReassignmentInProgress,
             ));
         }
-        let without_added = |brokers: &[BrokerId]| -> Vec<BrokerId> {
-            let is_added = |broker: &BrokerId| partition.adding_replicas.contains(broker);
-            let brokers = brokers.iter().copied();
-            brokers.filter(|broker| !is_added(broker)).collect()
-        };
-        let mut replicas = without_added(&partition.replicas);
-        self.put_demoted_last(&mut replicas);
-        let mut isr = without_added(&partition.isr);
+        let mut target = Target::reverted(partition);
+        self.put_demoted_last(&mut target.replicas);
         let invalid = |what| ApiError::new(ResponseError::InvalidReplicaAssignment, what);
-        if isr.is_empty() {
-            let first = replicas.first().ok_or_else(|| {
+        if target.isr.is_empty() {
+            let first = target.replicas.first().ok_or_else(|| {
                 let what = "addingReplicas contains all replicas.";
                 invalid(format!("Invalid replica assignment: {what}"))
             })?;
@@ -133,43 +127,9 @@ impl Controller<'_> {
                     topic.name()
                 )));
             }
-            isr.push(*first);
+            target.isr.push(*first);
         }
-        Ok(Target {
-            replicas,
-            isr,
-            removing: Vec::new(),
-            adding: Vec::new(),
-        })
-    }
-}
-
-/// The first step of a reassignment to `replicas` (`PartitionReassignmentReplicas`).
-pub(super) fn reassignment_target(
-    partition: &PartitionRegistration,
-    replicas: Vec<BrokerId>,
-) -> Target {
-    let without = |from: &[BrokerId], these: &[BrokerId]| {
-        let remaining = from
-            .iter()
-            .copied()
-            .filter(|broker| !these.contains(broker));
-        let mut remaining: Vec<_> = remaining.collect();
-        remaining.sort();
-        remaining
-    };
-    let removing = without(&partition.replicas, &replicas);
-    let adding = without(&replicas, &partition.replicas);
-    let mut all = replicas;
-    all.extend(&removing);
-    let current = Target::of(partition);
-    // As in Kafka, a list that would become empty stays unchanged.
-    let or_current = |new: Vec<BrokerId>, current| if new.is_empty() { current } else { new };
-    Target {
-        replicas: all,
-        isr: current.isr,
-        removing: or_current(removing, current.removing),
-        adding: or_current(adding, current.adding),
+        Ok(target)
     }
 }
 

@@ -11,7 +11,7 @@ use super::heartbeat_manager::BrokerHeartbeatManager;
 use super::log_comparison::{
     Candidate, Choice, LogKnowledge, choose, choose_on_request, deleted_below, needed_witnesses,
 };
-use super::partition_change::{ElectionRules, sole_leader_change};
+use super::partition_change::{ElectionRules, Target};
 use super::presence::{PRESENCE_FEATURE, Presence, has_feature};
 use super::{Controller, Decision};
 use crate::metadata::image::PartitionRegistration;
@@ -60,7 +60,8 @@ impl Controller<'_> {
                             .is_unclean
                             .then(|| format!("{}-{}", topic.name(), id.1)),
                     );
-                    records.push(change(*id, partition, &candidates, choice, rules).into());
+                    let change = self.chosen_change(*id, partition, &candidates, choice, rules);
+                    records.extend(change.map(Into::into));
                 }
             }
         }
@@ -83,7 +84,23 @@ impl Controller<'_> {
         let mut logs = candidates.iter().map(|it| it.log);
         logs.find(|log| matches!(log, LogKnowledge::Reported(_)))?;
         let choice = choose_on_request(&candidates)?;
-        Some(change(id, partition, &candidates, choice, rules))
+        self.chosen_change(id, partition, &candidates, choice, rules)
+    }
+
+    fn chosen_change(
+        &self,
+        id: PartitionId,
+        partition: &PartitionRegistration,
+        candidates: &[Candidate<'_>],
+        choice: Choice,
+        rules: ElectionRules,
+    ) -> Option<PartitionChangeRecord> {
+        let candidate = |broker: BrokerId| candidates.iter().find(|it| it.broker == broker);
+        let leader = candidate(choice.leader)?;
+        let has_lost_records =
+            |broker| !candidate(broker).is_some_and(|it| it.stays_eligible(leader));
+        let target = Target::of(partition);
+        self.sole_leader_change(id, partition, target, choice, &has_lost_records, rules)
     }
 
     fn candidates<'a>(
@@ -125,17 +142,4 @@ impl Controller<'_> {
         };
         partition.replicas.iter().map(candidate).collect()
     }
-}
-
-fn change(
-    id: PartitionId,
-    partition: &PartitionRegistration,
-    candidates: &[Candidate<'_>],
-    choice: Choice,
-    rules: ElectionRules,
-) -> PartitionChangeRecord {
-    let leader = candidates.iter().find(|it| it.broker == choice.leader);
-    let stays = |it: &&Candidate<'_>| leader.is_some_and(|leader| it.stays_eligible(leader));
-    let eligible = candidates.iter().filter(stays).map(|it| it.broker);
-    sole_leader_change(id, partition, choice, eligible.collect(), rules)
 }

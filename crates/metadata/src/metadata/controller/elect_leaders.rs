@@ -113,6 +113,13 @@ impl Controller<'_> {
                 ResponseError::ElectionNotNeeded,
             ));
         }
+        if election == Election::Preferred && self.prefers_demoted(partition) {
+            let message = "The preferred leader is demoted. `ottla cluster demote BROKER --cancel` ends that.";
+            return Err(ApiError::new(
+                ResponseError::PreferredLeaderNotAvailable,
+                message,
+            ));
+        }
         let heartbeats = heartbeats.filter(|_| election == Election::Unclean);
         let change = heartbeats
             .and_then(|it| self.elect_longest_log((topic.id(), index), partition, rules, it))

@@ -60,7 +60,7 @@ pub(super) enum LogKnowledge<'a> {
     Unknown,
 }
 
-/// The result of a comparison.
+/// The result of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Choice {
     pub(super) leader: BrokerId,

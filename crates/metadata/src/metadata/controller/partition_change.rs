@@ -3,21 +3,22 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::key_name;
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 
 use self::eligible_leader_replicas::{eligible_leader_replicas, last_known_leader};
 use self::leader_election::elect;
+pub(super) use self::reassignment::Target;
 use super::Controller;
 use super::log_comparison::Choice;
 use super::presence::has_majority_commits;
-use crate::config::dynamic;
+use crate::config::{Value, dynamic, topic_key};
 use crate::metadata::image::{LeaderRecoveryState, PartitionRegistration, TopicImage};
-use crate::metadata::record::{
-    MetadataRecord, MetadataVersion, NO_LEADER, NO_LEADER_CHANGE, PartitionChangeRecord,
-};
+use crate::metadata::record::{MetadataRecord, MetadataVersion, NO_LEADER, PartitionChangeRecord};
 
 mod eligible_leader_replicas;
 mod leader_election;
+mod reassignment;
 
 /// The feature for eligible leader replicas (KIP-966).
 pub(super) const ELR_FEATURE: &str = "eligible.leader.replicas.version";
@@ -41,6 +42,9 @@ pub(super) enum BrokerEvent {
     UncleanShutdown(BrokerId),
     /// The broker was unfenced and can become leader.
     Unfenced(BrokerId),
+    /// No broker event, but the controller takes over from Apache Kafka's or one of Ottla 0.3.0. They keep a removed replica
+    /// in the ELR, so the entry of a replica that is being added may be from before it has deleted its log.
+    Inherited,
     /// No broker event, but an election or reassignment on request.
     None,
 }
@@ -68,62 +72,15 @@ pub(super) struct ElectionRules {
     are_disks_confirmed: bool,
 }
 
-/// The replicas that a partition should have, before any election.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Target {
-    /// Replicas; the first one is the preferred leader.
-    pub(super) replicas: Vec<BrokerId>,
-    /// In-sync replicas.
-    pub(super) isr: Vec<BrokerId>,
-    /// Replicas to be removed once the others are in sync.
-    pub(super) removing: Vec<BrokerId>,
-    /// Replicas added by a reassignment.
-    pub(super) adding: Vec<BrokerId>,
-}
-
-impl Target {
-    /// The current replicas of `partition`.
-    pub(super) fn of(partition: &PartitionRegistration) -> Self {
-        Self {
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
-            removing: partition.removing_replicas.clone(),
-            adding: partition.adding_replicas.clone(),
-        }
-    }
-
-    /// Complete a reassignment once the added replicas are in sync. One that lowers the number of replicas waits for all
-    /// that remain (`maybeCompleteReassignment`), and for `may_shrink`.
-    fn complete_reassignment(&mut self, may_shrink: impl FnOnce() -> bool) {
-        let is_shrinking = self.adding.len() < self.removing.len();
-        if self.removing.is_empty() && self.adding.is_empty() || is_shrinking && !may_shrink() {
-            return;
-        }
-        let remaining = |brokers: &[BrokerId]| -> Vec<BrokerId> {
-            let brokers = brokers.iter().copied();
-            brokers
-                .filter(|broker| !self.removing.contains(broker))
-                .collect()
-        };
-        let (replicas, isr) = (remaining(&self.replicas), remaining(&self.isr));
-        let are_in_sync = |brokers: &[BrokerId]| brokers.iter().all(|broker| isr.contains(broker));
-        // A reassignment that replaces another one can remove what that one was adding. Apache Kafka then waits for ever.
-        let is_complete = are_in_sync(&replicas) || (!is_shrinking && are_in_sync(&self.adding));
-        if !isr.is_empty() && is_complete {
-            *self = Self {
-                replicas,
-                isr,
-                removing: Vec::new(),
-                adding: Vec::new(),
-            };
-        }
-    }
-}
-
 impl ElectionRules {
     /// Whether a replica outside the ISR can become leader.
     pub(super) fn allows_unclean(self) -> bool {
         self.allows_unclean
+    }
+
+    /// `min.insync.replicas` of the topic.
+    pub(super) fn min_isr(self) -> usize {
+        self.min_isr
     }
 
     /// The rules for an election of this kind, whatever the topic allows.
@@ -162,7 +119,9 @@ impl Controller<'_> {
                 partition.isr.contains(&broker)
                     || partition.eligible_leader_replicas.contains(&broker)
             }
-            BrokerEvent::Unfenced(_) | BrokerEvent::None => !partition.has_leader(),
+            BrokerEvent::Unfenced(_) | BrokerEvent::Inherited | BrokerEvent::None => {
+                !partition.has_leader()
+            }
         })
     }
 
@@ -182,10 +141,19 @@ impl Controller<'_> {
 
     /// The changes that `change` makes to any partitions.
     pub(super) fn changes_by(&self, change: Change<'_>) -> Vec<MetadataRecord> {
+        self.changes_in(self.image.topics.iter(), change)
+    }
+
+    /// The changes that `change` makes to the partitions of these topics.
+    pub(super) fn changes_in<'t>(
+        &self,
+        topics: impl Iterator<Item = &'t TopicImage>,
+        change: Change<'_>,
+    ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         // There can be many topics, and most have the same configs as others.
         let mut by_configs = BTreeMap::new();
-        for topic in self.image.topics.iter() {
+        for topic in topics {
             let configs = self.image.configs.topic(topic.name());
             let rules =
                 *(by_configs.entry(configs)).or_insert_with(|| self.rules_for_configs(configs));
@@ -209,12 +177,18 @@ impl Controller<'_> {
     }
 
     fn rules_for_configs(&self, configs: &BTreeMap<String, String>) -> ElectionRules {
-        let config = dynamic::topic_config(&self.layers(configs));
+        let layers = self.layers(configs);
+        let value = |name: &str| {
+            let key = topic_key(name)?;
+            key.parse(&dynamic::effective_text(key, &layers)?).ok()
+        };
+        let min_isr = value(key_name!("min.insync.replicas")).and_then(|it| it.as_i64());
+        let allows_unclean = value(key_name!("unclean.leader.election.enable"));
         let version = self.image.features.metadata_version();
         ElectionRules {
             has_elr: self.has_elr(),
-            min_isr: usize::try_from(config.min_insync_replicas).unwrap_or(1),
-            allows_unclean: config.unclean_leader_election_enable,
+            min_isr: min_isr.and_then(|it| usize::try_from(it).ok()).unwrap_or(1),
+            allows_unclean: matches!(allows_unclean, Some(Value::Boolean(true))),
             elects_preferred: false,
             waits_for_logs: true,
             bumps_epoch_on_isr_shrink: version < MetadataVersion(12),
@@ -262,7 +236,7 @@ impl Controller<'_> {
 
     fn change_to(
         &self,
-        (topic_id, partition_id): (TopicId, PartitionIndex),
+        id: (TopicId, PartitionIndex),
         partition: &PartitionRegistration,
         mut target: Target,
         event: BrokerEvent,
@@ -272,80 +246,129 @@ impl Controller<'_> {
             BrokerEvent::CleanShutdown(broker) | BrokerEvent::UncleanShutdown(broker) => {
                 Some(broker)
             }
-            BrokerEvent::Unfenced(_) | BrokerEvent::None => None,
+            BrokerEvent::Unfenced(_) | BrokerEvent::Inherited | BrokerEvent::None => None,
         };
         let is_available = |broker: BrokerId| {
             Some(broker) != stopped
                 && (event == BrokerEvent::Unfenced(broker) || self.image.cluster.is_active(broker))
                 && self.is_in_online_directory(partition, broker)
         };
+        let has_lost_records = |broker: BrokerId| {
+            let is_doubtful = event == BrokerEvent::Inherited
+                && partition.adding_replicas.contains(&broker)
+                && partition.last_known_elr != [broker];
+            is_doubtful || event == BrokerEvent::UncleanShutdown(broker)
+        };
         target.isr.retain(|broker| Some(*broker) != stopped);
-        target.complete_reassignment(|| {
-            rules.are_disks_confirmed || !self.awaits_confirmed_disks(partition)
-        });
-        let mut isr = target.isr.clone();
-        let mut elr = eligible_leader_replicas(partition, &isr, event, rules);
-        let mut elected = elect(partition, &target.replicas, &isr, &elr, rules, is_available);
-        let is_in_sync = partition.has_leader() && isr.contains(&elected.leader);
+        self.complete_reassignment(partition, &mut target, rules);
+        let leaderless = target.with_leader(NO_LEADER);
+        let elr = eligible_leader_replicas(partition, &leaderless, &has_lost_records, rules);
+        let mut elected = elect(
+            partition,
+            &target.replicas,
+            &target.isr,
+            &elr,
+            rules,
+            is_available,
+        );
+        let is_in_sync = partition.has_leader() && target.isr.contains(&elected.leader);
         if rules.waits_for_logs
             && !is_in_sync
             && target.replicas.len() > 1
             && self.reports_logs(elected.leader)
         {
-            (elected.leader, elected.is_unclean) = (NO_LEADER, false);
+            elected.leader = NO_LEADER;
+            elected.is_unclean = false;
         }
+        if elected.leader == NO_LEADER || target.isr.contains(&elected.leader) {
+            return self.record(id, partition, target, elected, &has_lost_records, rules);
+        }
+        self.sole_leader_change(id, partition, target, elected, &has_lost_records, rules)
+    }
 
-        let mut record = PartitionChangeRecord {
-            topic_id,
-            partition_id,
-            ..Default::default()
-        };
-        if elected.leader != partition.leader {
-            record.leader = elected.leader;
-            if elr.contains(&elected.leader) {
-                isr = vec![elected.leader];
-                elr.retain(|broker| *broker != elected.leader);
-            } else if elected.is_unclean {
-                record.isr = Some(vec![elected.leader]);
-                elr.clear();
-                if partition.leader_recovery_state != LeaderRecoveryState::Recovering {
-                    record.leader_recovery_state = RECOVERING;
-                }
-            }
+    /// The change that gives `partition` a leader that is alone in its ISR. `has_lost_records` tells which replicas are no
+    /// longer eligible beside it.
+    pub(super) fn sole_leader_change(
+        &self,
+        id: (TopicId, PartitionIndex),
+        partition: &PartitionRegistration,
+        mut target: Target,
+        elected: Choice,
+        has_lost_records: &dyn Fn(BrokerId) -> bool,
+        rules: ElectionRules,
+    ) -> Option<PartitionChangeRecord> {
+        target.isr = vec![elected.leader];
+        if elected.is_unclean {
+            return self.record(id, partition, target, elected, &|_| true, rules);
         }
-        // Replicas that were removed have to see a new leader epoch, so that they stop fetching.
-        let is_still_replica = |broker: &BrokerId| target.replicas.contains(broker);
-        if record.leader == NO_LEADER_CHANGE && !partition.replicas.iter().all(is_still_replica) {
-            record.leader = partition.leader;
-        }
-        if !rules.has_elr {
-            elr.clear();
-        }
-        if elr != partition.eligible_leader_replicas {
-            record.eligible_leader_replicas = Some(elr);
-        }
-        // Without eligible leader replicas the last member stays in the ISR, because only it can become leader again.
-        if record.isr.is_none() && (!isr.is_empty() || rules.has_elr) && isr != partition.isr {
-            record.isr = Some(isr);
-        }
-        let is_shrunk =
-            |isr: &Vec<BrokerId>| partition.isr.iter().any(|member| !isr.contains(member));
-        if rules.bumps_epoch_on_isr_shrink
-            && record.leader == NO_LEADER_CHANGE
-            && record.isr.as_ref().is_some_and(is_shrunk)
-        {
-            record.leader = partition.leader;
-        }
-        if rules.has_elr {
-            record.last_known_elr = last_known_leader(partition, &record);
-        }
-        self.set_replicas(partition, target, &mut record);
+        self.complete_reassignment(partition, &mut target, rules);
+        self.record(id, partition, target, elected, has_lost_records, rules)
+    }
+
+    /// The record that gives `partition` these replicas and this leader; `None` if nothing changes. Every change of a
+    /// leader, an ISR or the replicas ends here, so this is where the ELR is derived.
+    fn record(
+        &self,
+        (topic_id, partition_id): (TopicId, PartitionIndex),
+        partition: &PartitionRegistration,
+        target: Target,
+        elected: Choice,
+        has_lost_records: &dyn Fn(BrokerId) -> bool,
+        rules: ElectionRules,
+    ) -> Option<PartitionChangeRecord> {
+        let changed = |new: Vec<BrokerId>, old: &Vec<BrokerId>| (new != *old).then_some(new);
         let unchanged = PartitionChangeRecord {
             topic_id,
             partition_id,
             ..Default::default()
         };
+        let after = target.with_leader(elected.leader);
+        let elr = eligible_leader_replicas(partition, &after, has_lost_records, rules);
+        let last_known = last_known_leader(partition, &after, rules);
+        let mut record = PartitionChangeRecord {
+            eligible_leader_replicas: changed(elr, &partition.eligible_leader_replicas),
+            last_known_elr: changed(last_known, &partition.last_known_elr),
+            removing_replicas: changed(target.removing, &partition.removing_replicas),
+            adding_replicas: changed(target.adding, &partition.adding_replicas),
+            ..unchanged.clone()
+        };
+        // Without eligible leader replicas the last member stays in the ISR, because only it can become leader again.
+        if rules.has_elr || !target.isr.is_empty() {
+            record.isr = changed(target.isr, &partition.isr);
+        }
+        let is_shrunk =
+            |isr: &Vec<BrokerId>| partition.isr.iter().any(|member| !isr.contains(member));
+        // Replicas that were removed have to see a new leader epoch, so that they stop fetching.
+        let needs_epoch = partition.replicas.iter().any(|it| !after.is_replica(*it))
+            || rules.bumps_epoch_on_isr_shrink && record.isr.as_ref().is_some_and(is_shrunk);
+        if elected.leader != partition.leader || needs_epoch {
+            record.leader = elected.leader;
+        }
+        if elected.is_unclean && partition.leader_recovery_state != LeaderRecoveryState::Recovering
+        {
+            record.leader_recovery_state = RECOVERING;
+        }
+        if target.replicas != partition.replicas {
+            let directory = |broker: &BrokerId| {
+                let directory = partition.directory(*broker);
+                directory.unwrap_or_else(|| self.default_directory(*broker))
+            };
+            let directories: Vec<_> = target.replicas.iter().map(directory).collect();
+            record.directories = Some(directories).filter(|new| *new != partition.directories);
+            record.replicas = Some(target.replicas);
+        }
         (record != unchanged).then_some(record)
+    }
+
+    fn complete_reassignment(
+        &self,
+        partition: &PartitionRegistration,
+        target: &mut Target,
+        rules: ElectionRules,
+    ) {
+        target.complete_reassignment(rules.min_isr, || {
+            rules.are_disks_confirmed || !self.awaits_confirmed_disks(partition)
+        });
     }
 
     /// Whether the partition's leader, or the next one, will confirm that it can do with fewer replicas.
@@ -357,57 +380,4 @@ impl Controller<'_> {
             partition.replicas.iter().all(confirms)
         }
     }
-
-    fn set_replicas(
-        &self,
-        partition: &PartitionRegistration,
-        target: Target,
-        record: &mut PartitionChangeRecord,
-    ) {
-        if target.replicas != partition.replicas {
-            let directory = |broker: &BrokerId| {
-                let directory = partition.directory(*broker);
-                directory.unwrap_or_else(|| self.default_directory(*broker))
-            };
-            let directories: Vec<_> = target.replicas.iter().map(directory).collect();
-            record.directories = Some(directories).filter(|new| *new != partition.directories);
-            record.replicas = Some(target.replicas);
-        }
-        if target.removing != partition.removing_replicas {
-            record.removing_replicas = Some(target.removing);
-        }
-        if target.adding != partition.adding_replicas {
-            record.adding_replicas = Some(target.adding);
-        }
-    }
-}
-
-/// The change that gives a partition without a leader this one, alone in its ISR. `eligible` are the other replicas that
-/// have all committed records.
-pub(super) fn sole_leader_change(
-    (topic_id, partition_id): (TopicId, PartitionIndex),
-    partition: &PartitionRegistration,
-    Choice { leader, is_unclean }: Choice,
-    mut eligible: Vec<BrokerId>,
-    rules: ElectionRules,
-) -> PartitionChangeRecord {
-    if is_unclean || !rules.has_elr || rules.min_isr <= 1 {
-        eligible.clear();
-    }
-    let mut record = PartitionChangeRecord {
-        topic_id,
-        partition_id,
-        leader,
-        isr: Some(vec![leader]),
-        eligible_leader_replicas: Some(eligible)
-            .filter(|new| *new != partition.eligible_leader_replicas),
-        ..Default::default()
-    };
-    if is_unclean && partition.leader_recovery_state != LeaderRecoveryState::Recovering {
-        record.leader_recovery_state = RECOVERING;
-    }
-    if rules.has_elr {
-        record.last_known_elr = last_known_leader(partition, &record);
-    }
-    record
 }

@@ -26,7 +26,7 @@ impl Controller<'_> {
             let can_take_over = preferred.is_some_and(|preferred| {
                 *preferred != partition.leader && partition.isr.contains(preferred)
             });
-            can_take_over || !partition.has_leader()
+            (can_take_over && !self.prefers_demoted(partition)) || !partition.has_leader()
         });
         Decision {
             response: records.len(),

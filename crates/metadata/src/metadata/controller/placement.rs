@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 use super::striped_replica_placer::{StripedReplicaPlacer, UsableBroker};
 use super::{ApiError, Controller};
-use crate::config::healing::{DEMOTED_BROKERS, demoted_brokers};
 use crate::metadata::image::PartitionRegistration;
 use crate::metadata::record::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 
@@ -68,20 +67,26 @@ impl Controller<'_> {
                 "The target replication factor of {factor} cannot be reached because only {total} broker(s) are registered or some brokers have all their log directories cordoned."
             )));
         }
+        let may_lead = |id: &BrokerId| self.image.cluster.is_active(*id) && !self.is_demoted(*id);
+        // The placer goes round the racks, and round the brokers of each.
+        let attempts = if brokers.iter().any(|it| may_lead(&it.id)) {
+            total * total
+        } else {
+            1
+        };
         let place = |_| {
             let mut replicas = placer.place(factor);
+            for _ in 1..attempts {
+                if replicas.iter().any(may_lead) {
+                    break;
+                }
+                replicas = placer.place(factor);
+            }
             self.put_demoted_last(&mut replicas);
             let isr = self.active_replicas(&replicas);
             self.partition(replicas, isr)
         };
         Ok((0..count).map(place).collect())
-    }
-
-    /// Keep the brokers of `ottla cluster demote` from being the preferred leader.
-    pub(super) fn put_demoted_last(&self, replicas: &mut [BrokerId]) {
-        let list = self.image.configs.all_brokers().get(DEMOTED_BROKERS);
-        let demoted = demoted_brokers(list.map(String::as_str));
-        replicas.sort_by_key(|broker| demoted.contains(&broker.0));
     }
 
     /// Create a partition with a manual replica assignment.
@@ -91,8 +96,10 @@ impl Controller<'_> {
         replicas: Vec<BrokerId>,
         factor: Option<usize>,
     ) -> Result<PartitionRegistration, ApiError> {
-        self.check_assignment(&replicas, factor)?;
-        let isr = self.active_replicas(&replicas);
+        self.check_replicas(&replicas, &[], factor)?;
+        let mut isr = self.active_replicas(&replicas);
+        // The first of them becomes the leader.
+        self.put_demoted_last(&mut isr);
         if isr.is_empty() {
             return Err(invalid(format!(
                 "All brokers specified in the manual partition assignment for partition {index} are fenced or in \
@@ -102,11 +109,21 @@ impl Controller<'_> {
         Ok(self.partition(replicas, isr))
     }
 
-    /// Validate a manual assignment: all brokers must be registered, distinct and not cordoned, and their number must match
-    /// `factor` (`validateManualPartitionAssignment`).
-    pub(super) fn check_assignment(
+    /// Validate the target of a reassignment. Unlike in Apache Kafka, a cordoned broker may keep its replica.
+    pub(super) fn check_reassignment(
+        &self,
+        partition: &PartitionRegistration,
+        target: &[BrokerId],
+    ) -> Result<(), ApiError> {
+        self.check_replicas(target, &partition.replicas, None)
+    }
+
+    /// Validate a manual assignment: all brokers must be registered and distinct, those beyond the `current` ones must not be
+    /// cordoned, and their number must match `factor` (`validateManualPartitionAssignment`).
+    fn check_replicas(
         &self,
         replicas: &[BrokerId],
+        current: &[BrokerId],
         factor: Option<usize>,
     ) -> Result<(), ApiError> {
         if replicas.is_empty() {
@@ -123,7 +140,7 @@ impl Controller<'_> {
                     "The manual partition assignment includes broker {broker}, but no such broker is registered."
                 )));
             };
-            if !self.takes_replicas(registered) {
+            if !current.contains(&broker) && !self.takes_replicas(registered) {
                 return Err(invalid(format!(
                     "The manual partition assignment includes broker {broker}, but all its log directories are cordoned."
                 )));

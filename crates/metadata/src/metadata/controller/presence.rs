@@ -14,7 +14,7 @@ use ottla_protocol::declared::ottla_presence::{OttlaPresenceRequest, OttlaReplic
 use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
-use crate::metadata::image::{BrokerRegistration, ClusterImage};
+use crate::metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
 
 /// The feature of a broker that sends signs of life, and reports the logs of partitions without a leader.
 pub const PRESENCE_FEATURE: &str = "ottla.presence";
@@ -22,6 +22,9 @@ pub const PRESENCE_FEATURE: &str = "ottla.presence";
 pub const FLUSH_FEATURE: &str = "ottla.flush.on.acks.all";
 /// The feature of such a broker, and of a voter, that knows the rules for commits by a majority of the disks.
 pub const MAJORITY_FEATURE: &str = "ottla.majority.commits";
+/// The feature of a voter that derives the ELR for every change of a partition, and of a broker that relies on this to
+/// keep its minimum ISR during a reassignment.
+pub const REASSIGNMENT_FEATURE: &str = "ottla.safe.reassignment";
 
 /// The time between two signs of life.
 pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,9 +51,30 @@ pub fn has_majority_commits(cluster: &ClusterImage, broker: BrokerId) -> bool {
 
 /// Whether the cluster has controllers, and all of them are registered with [`MAJORITY_FEATURE`].
 pub fn controllers_have_majority_commits(cluster: &ClusterImage) -> bool {
+    controllers_have(cluster, MAJORITY_FEATURE)
+}
+
+/// Whether the cluster has controllers, and all of them are registered with [`REASSIGNMENT_FEATURE`].
+pub fn controllers_derive_elr(cluster: &ClusterImage) -> bool {
+    controllers_have(cluster, REASSIGNMENT_FEATURE)
+}
+
+fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
     let mut controllers = cluster.controllers();
-    controllers.len() > 0
-        && controllers.all(|it| it.features.iter().any(|it| it.name == MAJORITY_FEATURE))
+    controllers.len() > 0 && controllers.all(|it| it.features.iter().any(|it| it.name == feature))
+}
+
+/// The replicas that a leader leaves out when it limits `min.insync.replicas` to the number of replicas: those that are
+/// being added. Other controllers count them, and would keep replicas in the ELR while the leader commits without them.
+pub fn uncounted_replicas<'a>(
+    partition: &'a PartitionRegistration,
+    cluster: &ClusterImage,
+) -> &'a [BrokerId] {
+    if partition.is_reassigning() && controllers_derive_elr(cluster) {
+        &partition.adding_replicas
+    } else {
+        &[]
+    }
 }
 
 /// The processes that have sent signs of life, by broker id and incarnation id.

@@ -1,6 +1,7 @@
 //! Starts the moves that `metadata/healing.rs` has planned on an earlier image, as far as their reasons still hold.
 
-use super::alter_partition_reassignments::reassignment_target;
+use super::partition_change::Target;
+use super::presence::{REASSIGNMENT_FEATURE, controllers_derive_elr, has_feature};
 use super::{Controller, Decision};
 use crate::config::healing::HealingSettings;
 use crate::metadata::healing::Replacement;
@@ -32,12 +33,19 @@ impl Controller<'_> {
         if !is_current || !to.is_active() || !self.takes_replicas(to) {
             return None;
         }
+        let rules = self.rules(topic).without_unclean();
+        // With older nodes, the new replica would raise the minimum ISR and stop the writes until it is in sync.
+        let leader = cluster.broker(partition.leader);
+        let keeps_minimum = controllers_derive_elr(cluster)
+            && leader.is_some_and(|it| has_feature(it, REASSIGNMENT_FEATURE));
+        if rules.min_isr() > partition.replicas.len() && !keeps_minimum {
+            return None;
+        }
         let mut replicas = partition.replicas.clone();
         *replicas.iter_mut().find(|it| **it == planned.from)? = planned.to;
         self.put_demoted_last(&mut replicas);
         let position = replicas.iter().position(|it| *it == planned.to)?;
-        let target = reassignment_target(partition, replicas);
-        let rules = self.rules(topic).without_unclean();
+        let target = Target::reassigning(partition, replicas);
         let mut record = self.reassigned_change(planned.partition, partition, target, rules)?;
         if let Some(directories) = &mut record.directories
             && to.record().log_dirs.contains(&planned.directory)

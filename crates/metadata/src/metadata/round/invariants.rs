@@ -33,6 +33,17 @@ pub(super) fn assert_follows(image: &MetadataImage, record: &MetadataRecord) {
                     is_sound(&new),
                     "invariant: a leader is in its ISR, which consists of replicas: {old:?}, then {new:?}"
                 );
+                let can_be_eligible = |broker| {
+                    old.is_replica(broker) && new.is_replica(broker) && !new.isr.contains(&broker)
+                };
+                assert!(
+                    change
+                        .eligible_leader_replicas
+                        .iter()
+                        .flatten()
+                        .all(|it| can_be_eligible(*it)),
+                    "invariant: the ELR consists of replicas that are neither new nor in the ISR: {old:?}, then {new:?}"
+                );
             }
         }
         MetadataRecord::ProducerIds(block) => {

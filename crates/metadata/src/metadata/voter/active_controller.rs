@@ -20,11 +20,12 @@ use super::leadership::Tenure;
 use super::replica::{APPLIED, Replica};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::metadata::controller::{BrokerHeartbeatManager, restore};
+use crate::metadata::controller::{BrokerHeartbeatManager, Controller, restore};
 use crate::metadata::controller_client::ControllerCall;
 use crate::metadata::error::MetadataError;
 use crate::metadata::loader::MetadataLoader;
 use crate::metadata::raft_batch::{self, MAX_BATCH_LEN};
+use crate::metadata::random_id::new_id;
 use crate::metadata::record::MetadataRecord;
 use crate::metadata::record::control::ControlRecord;
 use crate::metadata::round::{Basis, Event, Reply, Round};
@@ -135,6 +136,7 @@ impl ActiveController {
         if is_recovered {
             records.extend(restore::records(&applied.image, own, now));
         }
+        records.extend(self.repairs(&applied, &records, now));
         self.commit(tenure, &applied, (&control, &records), now)
             .await?;
         if is_recovered {
@@ -145,6 +147,25 @@ impl ActiveController {
         let text = format!("node {own} is the active controller, in epoch {epoch}");
         (self.event_log).record(NewEvent::new(Action::ControllerElected, &text));
         Ok(())
+    }
+
+    /// The partition changes that follow the `first` records of an epoch, before any other decision.
+    fn repairs(
+        &self,
+        applied: &Applied,
+        first: &[MetadataRecord],
+        now: Timestamp,
+    ) -> Vec<MetadataRecord> {
+        let controller = Controller {
+            image: &applied.image,
+            config: &self.config,
+            now,
+            next_offset: applied.end.offset,
+            kraft_version: applied.kraft_version,
+            new_id: &new_id,
+            partition_change_allowed: &|_| true,
+        };
+        controller.repair_partitions(first)
     }
 
     /// Write what the metadata log lacks about the voters, if anything.

@@ -7,12 +7,26 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::ids::Offset;
 
 use super::LeaderState;
+use crate::metadata::controller::uncounted_replicas;
+use crate::metadata::image::{ClusterImage, PartitionRegistration};
 use crate::partition::NotAppended;
 
 impl LeaderState {
-    /// `min.insync.replicas`, but not more than there are replicas (`Partition.effectiveMinIsr`).
+    /// Take over which replicas a reassignment adds, unless the controller has already answered with a later state.
+    pub(in crate::partition) fn note_adding_replicas(
+        &mut self,
+        registration: &PartitionRegistration,
+        cluster: &ClusterImage,
+    ) {
+        if registration.partition_epoch >= self.partition_epoch {
+            self.uncounted = uncounted_replicas(registration, cluster).to_vec();
+        }
+    }
+
+    /// `min.insync.replicas`, but not more than there are replicas (`Partition.effectiveMinIsr`). Apache Kafka also counts
+    /// those that are being added, so moving a sole replica stops its writes there.
     fn effective_min_isr(&self, min_isr: usize) -> usize {
-        min_isr.min(self.followers.len() + 1)
+        min_isr.min(self.followers.len().saturating_sub(self.uncounted.len()) + 1)
     }
 
     /// Whether the committed ISR has `min.insync.replicas` members, so that records with acks=all can be appended.

@@ -1,21 +1,14 @@
 //! Which replica becomes leader (`PartitionChangeBuilder.electLeader`): the preferred one if that is asked for, else
 //! the current leader, else the first available replica in the ISR. With an empty ISR, the eligible leader replicas
-//! come next, and then the last known leader.
+//! come next, and then the last known leader. A sole replica is always that, even if its entry was erased.
 //!
 //! Any other replica may have lost records. It is elected only with `unclean.leader.election.enable`, or on request.
 
 use ottla_protocol::ids::BrokerId;
 
-use super::ElectionRules;
+use super::{Choice, ElectionRules};
 use crate::metadata::image::PartitionRegistration;
 use crate::metadata::record::NO_LEADER;
-
-/// The result of an election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ElectionResult {
-    pub(super) leader: BrokerId,
-    pub(super) is_unclean: bool,
-}
 
 pub(super) fn elect(
     partition: &PartitionRegistration,
@@ -24,12 +17,12 @@ pub(super) fn elect(
     elr: &[BrokerId],
     rules: ElectionRules,
     is_available: impl Fn(BrokerId) -> bool,
-) -> ElectionResult {
-    let clean = |leader| ElectionResult {
+) -> Choice {
+    let clean = |leader| Choice {
         leader,
         is_unclean: false,
     };
-    let unclean = |leader| ElectionResult {
+    let unclean = |leader| Choice {
         leader,
         is_unclean: true,
     };
@@ -51,11 +44,15 @@ pub(super) fn elect(
         return clean(online);
     }
     let use_last_known = rules.has_elr && isr.is_empty() && elr.is_empty();
-    if let ([last], true) = (&partition.last_known_elr[..], use_last_known)
-        && replicas.contains(last)
-        && is_available(*last)
-    {
-        return unclean(*last);
+    let last_known = match (replicas, &partition.last_known_elr[..]) {
+        ([sole], _) => Some(*sole),
+        (_, [last]) if use_last_known && partition.is_replica(*last) && replicas.contains(last) => {
+            Some(*last)
+        }
+        _ => None,
+    };
+    if let Some(last) = last_known.filter(|broker| is_available(*broker)) {
+        return unclean(last);
     }
     let any = replicas
         .iter()

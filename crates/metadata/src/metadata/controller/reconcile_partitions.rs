@@ -1,0 +1,81 @@
+//! Derives the state of partitions again when its premises change without an event of a broker: after a change of
+//! `min.insync.replicas`, and when a controller takes over metadata that another one has written.
+
+use std::collections::BTreeSet;
+
+use ottla_protocol::ids::{PartitionIndex, TopicId};
+
+use super::Controller;
+use super::partition_change::{BrokerEvent, ElectionRules};
+use super::presence::controllers_derive_elr;
+use super::update_features::MIN_INSYNC_REPLICAS;
+use crate::metadata::image::{ConfigResourceType, PartitionRegistration};
+use crate::metadata::record::{MetadataRecord, PartitionChangeRecord};
+
+impl Controller<'_> {
+    /// The partition changes that follow from these config records. They take the place of Apache Kafka's
+    /// ClearElrRecord, which also erases the ELR of partitions without a leader.
+    pub(super) fn changes_after_configs(&self, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
+        let mut names = BTreeSet::new();
+        let mut affects_all = false;
+        for record in records {
+            if let MetadataRecord::Config(config) = record
+                && config.name == MIN_INSYNC_REPLICAS
+            {
+                if ConfigResourceType(config.resource_type) == ConfigResourceType::TOPIC {
+                    names.insert(config.resource_name.as_str());
+                } else {
+                    affects_all = true;
+                }
+            }
+        }
+        if names.is_empty() && !affects_all {
+            return Vec::new();
+        }
+        let image = self.image_after(records);
+        let after = Controller {
+            image: &image,
+            ..*self
+        };
+        let change = |id, partition: &PartitionRegistration, rules| {
+            let depends_on_min_isr = partition.has_leader()
+                && (partition.is_reassigning() || !partition.eligible_leader_replicas.is_empty());
+            depends_on_min_isr.then(|| after.reconciled(id, partition, BrokerEvent::None, rules))?
+        };
+        if affects_all {
+            return after.changes_by(&change);
+        }
+        let topics = names.iter().filter_map(|name| image.topics.by_name(name));
+        after.changes_in(topics, &change)
+    }
+
+    /// The changes that follow the `first` records of a new active controller. They remove former replicas from the ELR, and
+    /// give a leader to partitions that waited for such a replica, or whose ELR was erased.
+    pub(crate) fn repair_partitions(&self, first: &[MetadataRecord]) -> Vec<MetadataRecord> {
+        let event = if controllers_derive_elr(&self.image.cluster) {
+            BrokerEvent::None
+        } else {
+            BrokerEvent::Inherited
+        };
+        let image = self.image_after(first);
+        let after = Controller {
+            image: &image,
+            ..*self
+        };
+        after.changes_by(&|id, partition, rules| {
+            let is_suspect =
+                !partition.has_leader() || !partition.eligible_leader_replicas.is_empty();
+            is_suspect.then(|| after.reconciled(id, partition, event, rules))?
+        })
+    }
+
+    fn reconciled(
+        &self,
+        (topic_id, index): (TopicId, PartitionIndex),
+        partition: &PartitionRegistration,
+        event: BrokerEvent,
+        rules: ElectionRules,
+    ) -> Option<PartitionChangeRecord> {
+        self.change(topic_id, index, partition, event, rules.without_unclean())
+    }
+}
