@@ -24,6 +24,7 @@ mod fetch_sessions;
 mod first_batches;
 mod groups;
 mod handshakes;
+mod internal_topics;
 mod journal;
 mod kafka_settings;
 mod kill;

@@ -237,7 +237,7 @@ async fn transaction_timeouts_are_limited() {
 #[tokio::test]
 async fn the_coordinator_starts_again_after_its_topic_is_deleted() {
     let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
+    let mut client = broker.client().await.named("ottla-force");
     client.create_topic("t", 1, &[]).await;
     for round in 0..2 {
         let mut one = producer(&broker, "one", Version::V2).await;

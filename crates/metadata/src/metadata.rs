@@ -23,6 +23,8 @@ pub mod image;
 #[doc(hidden)]
 pub mod incarnation;
 #[doc(hidden)]
+pub mod internal_topic;
+#[doc(hidden)]
 pub mod lease;
 pub mod loader;
 #[doc(hidden)]

@@ -47,7 +47,7 @@ impl Handler for CreatePartitions {
         request
             .topics
             .retain(|topic| denied.binary_search(&topic.name).is_err());
-        let mut in_use = protected_topics::refuse_partitions(broker, &mut request);
+        let mut in_use = protected_topics::refuse_partitions(broker, context, &mut request);
         in_use.extend(mirror_topics::refuse_partitions(broker, &mut request));
         let topics = request.topics.iter();
         let names: Vec<_> = topics.map(|topic| topic.name.clone()).collect();

@@ -70,7 +70,11 @@ impl Handler for DeleteTopics {
             (request.topic_names).retain(|name| is_allowed(Some(name), Uuid::nil()));
             (request.topics).retain(|topic| is_allowed(topic.name.as_ref(), topic.topic_id));
         }
-        refused.extend(protected_topics::refuse_deletion(broker, &mut request));
+        refused.extend(protected_topics::refuse_deletion(
+            broker,
+            context,
+            &mut request,
+        ));
         let by_list = request
             .topic_names
             .iter()

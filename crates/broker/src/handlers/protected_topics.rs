@@ -1,57 +1,75 @@
-//! Refuses requests that would damage `__remote_log_metadata` or `_schemas`, before they reach the controller.
+//! Refuses requests that would break an internal topic, `__remote_log_metadata` or `_schemas`, before they reach the
+//! controller. `metadata/internal_topic.rs` has the rules that a client can override.
 //!
-//! Ottla's controller protects the first as well while there are tiered topics. Only a broker knows whether deleted topics
-//! still have remote segments. Apache Kafka's controllers refuse nothing.
+//! Ottla's controller protects `__remote_log_metadata` as well while there are tiered topics. Only a broker knows whether
+//! deleted topics still have remote segments. Apache Kafka's controllers refuse nothing.
+
+use std::collections::BTreeMap;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest, TopicName};
 
 use crate::broker::Broker;
-use crate::metadata::{schema_topic, tier_metadata};
+use crate::metadata::controller::RequestedConfig;
+use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::metadata::{internal_topic, schema_topic, tier_metadata};
+use crate::request::RequestContext;
 
-/// Each topic with the message of its refusal.
-fn protected() -> impl Iterator<Item = (TopicName, StrBytes)> {
-    let all = [
-        (ottla_tiering::record::TOPIC, tier_metadata::IN_USE),
-        (ottla_schema::TOPIC, schema_topic::IN_USE),
-    ];
-    all.into_iter().map(|(name, message)| {
-        (
-            StrBytes::from_static_str(name).into(),
-            StrBytes::from_static_str(message),
-        )
-    })
+const PROTECTED: [&str; 5] = [
+    OFFSETS_TOPIC,
+    TRANSACTIONS_TOPIC,
+    SHARE_STATE_TOPIC,
+    ottla_tiering::record::TOPIC,
+    ottla_schema::TOPIC,
+];
+
+fn is_forced(context: &RequestContext<'_>) -> bool {
+    context.client() == internal_topic::FORCING_CLIENT_ID
 }
 
-fn is_in_use(broker: &Broker, topic: &str) -> bool {
+/// Why `topic` may neither be deleted nor get partitions now, even by force.
+fn in_use(broker: &Broker, topic: &str) -> Option<String> {
+    if broker.config().is_schema_topic(topic) {
+        return Some(schema_topic::IN_USE.to_owned());
+    }
     // The server of the controller listeners has no partitions.
-    broker.config().is_schema_topic(topic)
-        || (broker.controller_server().is_none() && broker.partitions().is_tier_map_in_use(topic))
+    let is_map =
+        broker.controller_server().is_none() && broker.partitions().is_tier_map_in_use(topic);
+    is_map.then(|| tier_metadata::IN_USE.to_owned())
 }
 
-/// Take the topics that are in use out of a request, and return their results.
+/// Take the topics that must stay out of a request, and return their results.
 pub(super) fn refuse_deletion(
     broker: &Broker,
+    context: &RequestContext<'_>,
     request: &mut DeleteTopicsRequest,
 ) -> Vec<DeletableTopicResult> {
-    let refused = protected().filter_map(|(name, message)| {
-        let id = broker.metadata().image().topics.by_name(&name)?.id().0;
+    let refused = PROTECTED.into_iter().filter_map(|topic| {
+        let name = TopicName(topic.into());
+        let id = broker.metadata().image().topics.by_name(topic)?.id().0;
         let is_it = |other: Option<&TopicName>, other_id| other == Some(&name) || other_id == id;
         let is_named = request.topic_names.contains(&name)
             || (request.topics.iter()).any(|topic| is_it(topic.name.as_ref(), topic.topic_id));
-        if !is_named || !is_in_use(broker, &name) {
+        if !is_named {
             return None;
         }
+        // Apache Kafka supports the deletion of the offsets topic, and tests it. Only `ottla topic delete` refuses that.
+        let is_allowed = is_forced(context) || topic == OFFSETS_TOPIC;
+        let refusal = || {
+            internal_topic::check_deletion(topic)
+                .err()
+                .filter(|_| !is_allowed)
+        };
+        let message = in_use(broker, topic).or_else(refusal)?;
         request.topic_names.retain(|other| *other != name);
         (request.topics).retain(|topic| !is_it(topic.name.as_ref(), topic.topic_id));
         let result = DeletableTopicResult::default()
             .with_name(Some(name))
             .with_topic_id(id)
             .with_error_code(ResponseError::PolicyViolation.code());
-        Some(result.with_error_message(Some(message)))
+        Some(result.with_error_message(Some(message.into())))
     });
     refused.collect()
 }
@@ -59,17 +77,55 @@ pub(super) fn refuse_deletion(
 /// As [`refuse_deletion`], for more partitions.
 pub(super) fn refuse_partitions(
     broker: &Broker,
+    context: &RequestContext<'_>,
     request: &mut CreatePartitionsRequest,
 ) -> Vec<CreatePartitionsTopicResult> {
-    let refused = protected().filter_map(|(name, message)| {
-        if request.topics.iter().all(|topic| topic.name != name) || !is_in_use(broker, &name) {
+    let refused = PROTECTED.into_iter().filter_map(|topic| {
+        let name = TopicName(topic.into());
+        if request.topics.iter().all(|topic| topic.name != name) {
             return None;
         }
+        let refusal = || {
+            internal_topic::check_partitions(topic)
+                .err()
+                .filter(|_| !is_forced(context))
+        };
+        let message = in_use(broker, topic).or_else(refusal)?;
         request.topics.retain(|topic| topic.name != name);
         let result = CreatePartitionsTopicResult::default()
             .with_name(name)
             .with_error_code(ResponseError::PolicyViolation.code());
-        Some(result.with_error_message(Some(message)))
+        Some(result.with_error_message(Some(message.into())))
     });
     refused.collect()
+}
+
+/// Refuse a change of the configs of `topic`. Unless it `is_incremental`, it removes those that it does not name.
+pub(super) fn check_configs(
+    broker: &Broker,
+    context: &RequestContext<'_>,
+    topic: &str,
+    configs: &[RequestedConfig<'_>],
+    is_incremental: bool,
+) -> Result<(), String> {
+    if is_forced(context) || !internal_topic::has_config_rules(broker.config(), topic) {
+        return Ok(());
+    }
+    let image = broker.metadata().image();
+    let current = image.configs.topic(topic);
+    let mut altered = if is_incremental {
+        current.clone()
+    } else {
+        BTreeMap::new()
+    };
+    for (name, value) in configs
+        .iter()
+        .filter_map(|it| it.topic_change(topic, current))
+    {
+        match value {
+            Some(value) => altered.insert(name.to_owned(), value),
+            None => altered.remove(name),
+        };
+    }
+    internal_topic::check_configs(&image, broker.config(), topic, &altered)
 }

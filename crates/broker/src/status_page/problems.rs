@@ -17,6 +17,7 @@ use crate::config::BrokerConfig;
 use crate::config::console::CONSOLE_LOGIN_FEATURE;
 use crate::config::sasl::external_logins::GROUPS_CLAIM;
 use crate::lock::lock;
+use crate::metadata::internal_topic;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject};
 use crate::telemetry::{Collect, Page};
 
@@ -46,6 +47,7 @@ impl Collect for Pages {
         }
         let cluster = self.cluster(&broker, false);
         found.extend(cluster.compare_registrations());
+        found.extend(internal_topic::problems(&cluster.image, broker.config()));
         for lasting in broker.usage.lasting(&|name| broker.has_topic(name)) {
             // An older page would show the principal to everybody.
             let names_principal = found.purpose != Purpose::OlderReader;

@@ -41,6 +41,9 @@ pub(super) struct ConnectArgs {
     /// if no broker answers
     #[arg(long, value_name = "SECONDS", help_heading = HEADING)]
     wait: Option<u32>,
+    /// Whether the brokers are to accept changes that break an internal topic.
+    #[arg(skip)]
+    is_forced: bool,
 }
 
 impl ConnectArgs {
@@ -56,6 +59,13 @@ impl ConnectArgs {
 
     pub(super) fn command_config(&self) -> Option<&Path> {
         self.command_config.as_deref()
+    }
+
+    pub(super) fn forcing(&self, is_forced: bool) -> Self {
+        Self {
+            is_forced,
+            ..self.clone()
+        }
     }
 
     pub(super) fn waiting(self, seconds: u32) -> Self {
@@ -256,6 +266,9 @@ fn config(args: &ConnectArgs) -> Result<ClientConfig, CommandError> {
                 "{reason}. Set security.protocol in the file of --command-config"
             ))
         })?;
+    }
+    if args.is_forced {
+        config.client_id = crate::metadata::internal_topic::FORCING_CLIENT_ID;
     }
     for warning in config.warnings() {
         eprintln!("ottla: warning: {}", printable(warning));

@@ -32,6 +32,9 @@ pub(super) mod oauthbearer;
 mod schema_registry;
 mod security_keys;
 
+/// The usual client id.
+pub(super) const CLIENT_ID: &str = "ottla";
+
 /// Where the brokers are and how to log in.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
@@ -49,6 +52,9 @@ pub struct ClientConfig {
     pub(super) node: Option<Arc<OfNode>>,
     /// The visitor of the console whose requests they carry.
     pub(super) on_behalf: Option<Arc<OnBehalf>>,
+    /// The client id of all requests, except for the first one of a connection.
+    #[doc(hidden)]
+    pub client_id: &'static str,
 }
 
 // Programs may rely on these. A panic cannot leave the tokens or the links half changed, because they are behind locks.
@@ -72,6 +78,7 @@ impl ClientConfig {
             warnings: Vec::new(),
             node: None,
             on_behalf: None,
+            client_id: CLIENT_ID,
         }
     }
 
@@ -185,6 +192,7 @@ impl ClientConfig {
             warnings,
             node: None,
             on_behalf: None,
+            client_id: CLIENT_ID,
         })
     }
 }

@@ -27,8 +27,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-use super::config::ClientConfig;
 use super::config::oauthbearer::Tokens;
+use super::config::{CLIENT_ID, ClientConfig};
 use super::error::ClientError;
 use super::node_links::{ITS_CERTIFICATE, own_certificate_refused};
 use crate::computation::spawn;
@@ -50,8 +50,6 @@ const MAX_RESPONSE: usize = 256 << 20;
 const FIRST_BUFFER: usize = 16 << 20;
 /// The part of a login's lifetime in which new requests are sent. Apache Kafka's clients log in again after 85 to 95 %.
 const USED_LIFETIME: f64 = 0.8;
-/// The client id of all requests, except for the first one of a node.
-const CLIENT_ID: &str = "ottla";
 /// The name of this client in ApiVersions.
 pub const SOFTWARE_NAME: &str = "ottla";
 
@@ -59,6 +57,7 @@ pub const SOFTWARE_NAME: &str = "ottla";
 #[derive(Debug)]
 pub struct Connection {
     endpoint: Endpoint,
+    client_id: &'static str,
     /// Lowest and highest version of each API.
     versions: BTreeMap<i16, (i16, i16)>,
     next_id: AtomicI32,
@@ -142,6 +141,7 @@ impl Connection {
         spawn::task(read(reader, due, Arc::clone(&fault), written));
         let mut connection = Self {
             endpoint: endpoint.clone(),
+            client_id: config.client_id,
             versions: BTreeMap::new(),
             next_id: AtomicI32::new(0),
             outdated: None,
@@ -236,7 +236,7 @@ impl Connection {
                 let named = self.highest_version(R::KEY, version, newest)?;
                 let encode = |id| {
                     Ok(with_version(
-                        &encode_request(version, id, CLIENT_ID, request)?,
+                        &encode_request(version, id, self.client_id, request)?,
                         named,
                     ))
                 };
@@ -256,7 +256,10 @@ impl Connection {
         version: i16,
         limit: Duration,
     ) -> Result<Reply<Bytes>, ClientError> {
-        self.send_frame(&|id| encode_request(version, id, CLIENT_ID, request), limit)
+        self.send_frame(
+            &|id| encode_request(version, id, self.client_id, request),
+            limit,
+        )
     }
 
     /// Send the frame that `encode` makes for a correlation id.

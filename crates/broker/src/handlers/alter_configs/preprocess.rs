@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::computation;
 use crate::config::dynamic::{CLEANER_MEMORY_KEYS, cleaner_fault};
 use crate::config::{self, BrokerConfig, dynamic_protection};
-use crate::handlers::{denied, mirror_topics};
+use crate::handlers::{denied, mirror_topics, protected_topics};
 use crate::metadata::controller::{ApiError, RequestedConfig, broker_fault, form_fault};
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::schema_topic;
@@ -95,12 +95,24 @@ impl<'a> Preprocess<'a> {
         match kind {
             ConfigResourceType::BROKER => self.check_broker(name, configs, is_incremental).map(Err),
             ConfigResourceType::BROKER_LOGGER => Some(self.alter_loggers(name, configs)),
-            ConfigResourceType::TOPIC if self.broker.config().is_schema_topic(name) => {
-                let refusal = self.check_schema_topic(name, configs, is_incremental).err();
+            ConfigResourceType::TOPIC => {
+                let refusal = self.check_topic(name, configs, is_incremental).err();
                 refusal.map(|reason| Err(ApiError::new(ResponseError::InvalidConfig, reason)))
             }
             _ => None,
         }
+    }
+
+    fn check_topic(
+        &self,
+        name: &str,
+        configs: &[RequestedConfig<'_>],
+        is_incremental: bool,
+    ) -> Result<(), String> {
+        if self.broker.config().is_schema_topic(name) {
+            self.check_schema_topic(name, configs, is_incremental)?;
+        }
+        protected_topics::check_configs(self.broker, self.context, name, configs, is_incremental)
     }
 
     fn check_schema_topic(
@@ -112,7 +124,7 @@ impl<'a> Preprocess<'a> {
         let image = self.broker.metadata().image();
         let mut changes: BTreeMap<_, _> = configs
             .iter()
-            .filter_map(|it| it.change(image.configs.topic(name)))
+            .filter_map(|it| it.topic_change(name, image.configs.topic(name)))
             .collect();
         if !is_incremental {
             changes.entry(schema_topic::POLICY).or_default();

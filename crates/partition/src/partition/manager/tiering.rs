@@ -17,7 +17,7 @@ use crate::config::dynamic::{Layers, broker_number};
 use crate::config::topic::is_tiered;
 use crate::config::{BrokerConfig, tiered_topic};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::{tier_metadata, topic_name};
+use crate::metadata::{internal_topic, tier_metadata, topic_name};
 use crate::partition::remote_log::RemoteRules;
 use crate::partition::topic::Topic;
 use crate::partition::topic_rules::TopicRules;
@@ -87,6 +87,8 @@ pub(super) fn safe_configs<'a>(
     let mut configs = Cow::Borrowed(own);
     if topic == ottla_tiering::record::TOPIC {
         tier_metadata::correct(topic, configs.to_mut());
+    } else if topic_name::is_internal(topic) {
+        internal_topic::pin_defaults(topic, configs.to_mut());
     }
     configs
 }
