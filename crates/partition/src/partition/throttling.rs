@@ -41,22 +41,26 @@ impl ReplicationQuotas {
 }
 
 impl Partition {
-    /// Whether what this leader sends to followers counts against its quota.
+    /// Whether this leader throttles the followers that are not in sync.
     pub fn is_throttled_leader(&self) -> bool {
         (self.rules().throttled_leaders).contains(self.id.partition)
     }
 
-    /// Whether what this follower fetches counts against its quota.
+    /// Whether this follower is throttled while it is not in sync.
     pub fn is_throttled_follower(&self) -> bool {
         (self.rules().throttled_followers).contains(self.id.partition)
+    }
+
+    /// Whether what this leader sends to `follower` counts against its quota.
+    #[doc(hidden)]
+    pub fn throttles(&self, follower: BrokerId) -> bool {
+        self.is_throttled_leader() && !self.is_in_sync(follower)
     }
 
     /// Whether `follower` gets no records now. A replica in the ISR always gets them, or it would have to leave.
     pub fn holds_back(&self, follower: BrokerId) -> bool {
         let context = self.context();
-        self.is_throttled_leader()
-            && context.quotas.leader.is_exceeded(context.now())
-            && !self.is_in_sync(follower)
+        self.throttles(follower) && context.quotas.leader.is_exceeded(context.now())
     }
 
     /// Whether this follower must not fetch at `now`, unless it is in sync.
@@ -65,7 +69,8 @@ impl Partition {
             .is_some_and(|quota| quota.is_exceeded(now))
     }
 
-    /// The quota against which this follower's fetches count. A move without a throttle has the rate of healing.
+    /// The quota against which this follower's fetches count while it is not in sync. A move without a throttle has the
+    /// rate of healing.
     #[doc(hidden)]
     pub fn fetch_quota(&self) -> Option<&ReplicationQuota> {
         let context = self.context();

@@ -1,8 +1,8 @@
 //! Limits on the bandwidth of replication (`ReplicationQuotaManager`), which `kafka-reassign-partitions --throttle` sets.
 //!
 //! One limits what a broker sends as leader, the other what it fetches as follower. Topic configs list the throttled
-//! replicas. All their traffic counts, but only replicas that are not in sync have to wait, so that a quota never removes a
-//! replica from the ISR.
+//! replicas. Only those that are not in sync have to wait, so that a quota never removes a replica from the ISR. And only
+//! their traffic counts. Apache Kafka counts that of the ISR too, which can leave nothing of the quota for a reassignment.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};

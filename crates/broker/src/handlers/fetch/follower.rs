@@ -65,7 +65,7 @@ impl PartitionRead {
         status.high_watermark = high_watermark.0;
         let mut read_for_it = Self::new(status, records.unwrap_or_default());
         read_for_it.is_held_back = is_held_back;
-        read_for_it.is_throttled = partition.is_throttled_leader();
+        read_for_it.is_throttled = partition.throttles(query.follower);
         let end = read.fetch.leader_end;
         // A follower outside of the ISR joins with one of its fetches.
         read_for_it.is_idle =

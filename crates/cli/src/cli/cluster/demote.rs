@@ -28,8 +28,11 @@ const DIRS_LIMIT: Duration = Duration::from_secs(2);
 type Current<'a> = (&'a TopicPartition, &'a Placed, &'a [i32]);
 
 /// The brokers that are demoted. Those of Apache Kafka hide a config that they do not know, so the others are asked too.
-pub(super) async fn demoted(client: &Client, layout: &Layout) -> Result<Vec<i32>, ClientError> {
-    for (at, broker) in layout.brokers.iter().enumerate() {
+pub(in crate::cli) async fn demoted(
+    client: &Client,
+    running: &[Broker],
+) -> Result<Vec<i32>, ClientError> {
+    for (at, broker) in running.iter().enumerate() {
         let connection = match at {
             0 => client.any().await?,
             _ => client.broker(BrokerId(broker.id)).await?,
@@ -54,7 +57,7 @@ pub(super) async fn run(
     let running = client.running_moves().await?;
     let running = BTreeMap::from_iter(running.iter().map(|it| (&it.partition, it)));
     let layout = Layout::read(client).await?;
-    let mut all = BTreeSet::from_iter(demoted(client, &layout).await?);
+    let mut all = BTreeSet::from_iter(demoted(client, &layout.brokers).await?);
     layout.check_known(brokers.iter().filter(|id| !all.contains(id)))?;
     if cancel {
         all.retain(|id| !brokers.contains(id));

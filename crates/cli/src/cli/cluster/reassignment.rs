@@ -28,6 +28,7 @@ use crate::telemetry::events::words::first_of;
 mod carry_out;
 mod filling;
 mod show;
+mod stall;
 mod steps;
 
 /// How often a command plans again, because new topics need moves too.
@@ -41,7 +42,7 @@ pub(in crate::cli) struct MoveArgs {
     #[arg(long)]
     pub(super) execute: bool,
     /// Bytes per second that each broker may send and receive for the moves, or `off` for no limit. The rate must be
-    /// higher than the rate at which producers write to the moving partitions
+    /// higher than the rate at which producers write to the moving partitions; the command warns if it is not
     #[arg(long, value_name = "RATE", default_value = "50MB", value_parser = rate)]
     pub(super) throttle: u64,
     /// Cancel all moves that are in progress, and remove the throttles
@@ -191,7 +192,7 @@ impl Plan {
             staying: Vec::new(),
             drained: goal.drained().to_vec(),
         };
-        let demoted = match demote::demoted(client, &plan.layout).await {
+        let demoted = match demote::demoted(client, &plan.layout.brokers).await {
             Err(error) if error.code().is_some() => {
                 plan.notes
                     .push(format!("Demoted brokers are not known: {error}"));
@@ -415,7 +416,11 @@ impl Plan {
             .iter()
             .filter(|(it, _)| goal.covers(&it.topic))
         {
-            if let Some(&first) = self.replicas(partition)[1].first() {
+            let is_demoted = |id: &i32| self.staying.iter().any(|it| it.id == *id && it.is_demoted);
+            if let Some(&first) = self.replicas(partition)[1]
+                .first()
+                .filter(|id| !is_demoted(id))
+            {
                 let needs_election = goal.scope() != Scope::Leaving && placed.leader != first;
                 if needs_election || move_of(&self.moves, partition).is_some() {
                     self.leaders.insert(partition.clone(), first);

@@ -204,7 +204,7 @@ impl Fetcher {
             // Nothing can be appended while the leader still sends what another one has written.
             Ok(0) if !records.is_empty() => delayed,
             Ok(appended) => {
-                self.count(partition, appended, now);
+                self.count(partition, &fetched, appended, now);
                 FetchState::Ready
             }
             Err(FollowError::Outdated) => FetchState::Ready,
@@ -223,7 +223,7 @@ impl Fetcher {
                 };
                 match partition.append_as_follower(&again, self.manager.now()) {
                     Ok(appended) => {
-                        self.count(partition, appended, now);
+                        self.count(partition, &fetched, appended, now);
                         state
                     }
                     Err(_) => delayed,
@@ -241,9 +241,18 @@ impl Fetcher {
         }
     }
 
-    fn count(&self, partition: &Partition, bytes: usize, now: Duration) {
+    fn count(
+        &self,
+        partition: &Partition,
+        fetched: &FetchedFromLeader<'_>,
+        bytes: usize,
+        now: Duration,
+    ) {
         self.manager.count_replicated(bytes as u64);
+        // The high watermark never passes a replica in the ISR.
+        let is_catching_up = fetched.fetch_offset < fetched.high_watermark;
         if bytes > 0
+            && is_catching_up
             && let Some(quota) = partition.fetch_quota()
         {
             quota.record(bytes as u64, now);

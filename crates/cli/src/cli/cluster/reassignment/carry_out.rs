@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::Plan;
+use super::stall::{NewReplica, NewReplicas, StallDetector};
 use super::steps::{Place, Step};
 use crate::cli::cluster::cordon;
 use crate::cli::cluster::disks::{self, Directory, Disks};
@@ -171,7 +174,7 @@ impl Plan {
                 eprintln!("Broker {id} cannot be cordoned, so new topics may get replicas on it.");
             }
         }
-        self.wait(client).await
+        self.wait(client, rate).await
     }
 
     async fn look(&self, client: &Client, with_disks: bool) -> Result<Moment, CommandError> {
@@ -233,7 +236,7 @@ impl Plan {
     }
 
     /// Waits until all steps have run, and no other move is running either.
-    async fn wait(&mut self, client: &Client) -> Result<(), CommandError> {
+    async fn wait(&mut self, client: &Client, rate: u64) -> Result<(), CommandError> {
         let mut progress = Progress::new(true);
         let interval = if progress.is_enabled() {
             LIVE_INTERVAL
@@ -244,6 +247,8 @@ impl Plan {
         let mut next_line = Duration::ZERO;
         let mut first = None;
         let mut busy_at = SystemClock.monotonic();
+        let mut detector = StallDetector::default();
+        let mut next_sample = busy_at + INTERVAL;
         loop {
             let now = SystemClock.monotonic();
             let waiting = self.steps.iter().find(|it| !it.is_started);
@@ -269,12 +274,56 @@ impl Plan {
                 progress.show_or_print(&self.progress(&moment, now, &mut first));
                 next_line = now + interval;
             }
+            if now >= next_sample {
+                next_sample = now + INTERVAL;
+                let replicas = self.new_replicas(client, &moment.running).await;
+                if let Some(stall) = detector.observe(now, replicas) {
+                    progress.clear();
+                    eprintln!("{}", stall.warning(rate));
+                }
+            }
             if waiting.is_some() {
                 self.start_next(client, &moment).await?;
             }
             tokio::time::sleep(pause).await;
             pause = (pause + pause / 4).min(interval);
         }
+    }
+
+    /// The sizes of the replicas that the `running` moves add, and of their leaders, as far as the brokers tell them.
+    async fn new_replicas(&self, client: &Client, running: &[Move]) -> NewReplicas {
+        let led = running
+            .iter()
+            .filter_map(|one| Some((one, self.layout.partitions.get(&one.partition)?.leader)));
+        let brokers = led
+            .clone()
+            .flat_map(|(one, leader)| one.added().into_iter().chain([leader]));
+        let mut disks = Disks::new();
+        for id in BTreeSet::from_iter(brokers.filter(|id| self.layout.is_running(*id))) {
+            if let Ok(Ok(dirs)) = timeout(INTERVAL, disks::of_broker(client, id)).await {
+                disks.insert(id, dirs);
+            }
+        }
+        let mut replicas = NewReplicas::new();
+        for (one, leader) in led {
+            let size_on = |id: i32| {
+                disks
+                    .get(&id)?
+                    .iter()
+                    .find_map(|dir| dir.replicas.get(&one.partition).copied())
+            };
+            for id in one.added() {
+                if let Some((leader_bytes, bytes)) = size_on(leader).zip(size_on(id)) {
+                    let replica = NewReplica {
+                        leader,
+                        leader_bytes,
+                        bytes,
+                    };
+                    replicas.insert((one.partition.clone(), id), replica);
+                }
+            }
+        }
+        replicas
     }
 
     /// `first` keeps the time of the first line and the bytes that were left then.

@@ -501,3 +501,36 @@ fn a_follower_learns_a_high_watermark_that_arrived_while_another_broker_led() {
     assert!(cluster.metadata.elect(ONE));
     cluster.until("all know of the commit", Simulation::is_settled);
 }
+
+#[test]
+fn only_a_replica_that_catches_up_uses_the_replication_quotas() {
+    let mut cluster = Simulation::calm();
+    for side in ["leader", "follower"] {
+        cluster
+            .metadata
+            .configure(&format!("{side}.replication.throttled.replicas"), "*");
+    }
+    let fetched = |cluster: &Simulation, id| {
+        let quotas = cluster.running(id).unwrap().manager.replication_quotas();
+        quotas.follower.byte_rate(cluster.clock.monotonic())
+    };
+    cluster.metadata.reassign(&[ONE, TWO]);
+    cluster.until("broker 3 has no replica", |it| {
+        let topic = it.running(THREE).unwrap().manager.topic(TOPIC).unwrap();
+        topic.partitions().next().is_none()
+    });
+    cluster.write().unwrap();
+    let leader = cluster.replica(ONE);
+    let end = leader.reader().log_end_offset();
+    cluster.until("the record is committed", |_| {
+        leader.offsets().high_watermark == end
+    });
+    assert!(cluster.replica(TWO).is_throttled_follower());
+    assert!(!leader.throttles(TWO) && leader.throttles(THREE));
+
+    cluster.metadata.reassign(&BROKERS);
+    cluster.until("broker 3 is in sync", |_| leader.is_in_sync(THREE));
+    assert!(fetched(&cluster, THREE) > 0.0);
+    assert!(fetched(&cluster, TWO) < f64::EPSILON);
+    assert!(!leader.throttles(THREE));
+}
