@@ -207,7 +207,7 @@ class History:
         elif kind == "BrokerRegistrationChange":
             broker = self.brokers[record["broker_id"]]
             broker["fenced"] = {FENCE: True, UNFENCE: False}.get(record.get("fenced", 0), broker["fenced"])
-            broker.update({key: record[key] for key in ("in_controlled_shutdown", "log_dirs") if key in record})
+            broker.update({key: record[key] for key in ("in_controlled_shutdown", "log_dirs", "cordoned") if key in record})
         elif kind == "Partition":
             self.partitions[record["topic_id"]] = {"elr": [], "last_known_elr": [], **record}
         elif kind == "RemoveTopic":
@@ -301,6 +301,10 @@ class History:
         if self.is_active(broker := self.broker()):
             self.heartbeat(broker, cordoned=self.brokers[broker]["log_dirs"][:self.rng.choice([0, 0, 0, 1, 2])])
 
+    def is_cordoned(self, broker: int) -> bool:
+        known = self.brokers.get(broker, {})
+        return bool(known.get("cordoned")) and set(known["log_dirs"]) <= set(known["cordoned"])
+
     def create_topic(self) -> None:
         topic = {"name": self.topic(), "num_partitions": -1, "replication_factor": -1, "assignments": [{"broker_ids": self.replicas()}],
                  "configs": [{"name": "min.insync.replicas", "value": self.rng.choice("123")}]}
@@ -341,6 +345,9 @@ class History:
         known = self.partitions.get(name)
         if known and replicas and set(replicas) <= set(known["replicas"]) and not set(known["adding"]) <= set(replicas):
             replicas = None
+        # Only Ottla lets a cordoned broker keep its replica.
+        if known and replicas and any(self.is_cordoned(one) for one in replicas if one in known["replicas"]):
+            return
         topic = {"name": name, "partitions": [{"replicas": replicas}]}
         self.call(schema.ALTER_PARTITION_REASSIGNMENTS, 0, lambda _: {"timeout_ms": 30000, "topics": [topic]})
 

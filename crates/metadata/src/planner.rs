@@ -8,7 +8,7 @@
 //! 4. Brokers have equally many replicas of each topic, and then of all topics together (`spread`).
 //! 5. Replicas take about the same share of each broker's disks (`shares`).
 //! 6. Brokers are the preferred leaders of equally many partitions, except for those that are demoted. This only changes
-//!    the order of replicas.
+//!    the order of replicas. But no move leaves a partition with only demoted brokers while another one has room for it.
 //!
 //! Topics are counted in *tiers*, each of which counts what the earlier ones have put on the brokers, but not the later ones.
 //! Internal topics come last, so that their many idle partitions do not make up for busy ones. Topics with few replicas come
@@ -185,6 +185,21 @@ impl<'a> Plan<'a> {
                 || self.in_rack(partition, to) < self.in_rack(partition, from))
     }
 
+    /// Whether the partition has a broker that is not demoted after such a move.
+    fn keeps_leader(&self, partition: usize, from: usize, to: usize) -> bool {
+        let may_lead = |at: &usize| self.brokers.get(*at).is_some_and(|it| !it.is_demoted);
+        may_lead(&to)
+            || self.now[partition]
+                .iter()
+                .filter(|at| **at != from)
+                .any(may_lead)
+    }
+
+    /// Whether a replica may move only to even out counts or bytes.
+    fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
+        self.keeps_racks(partition, from, to) && self.keeps_leader(partition, from, to)
+    }
+
     fn fits(&self, partition: usize, broker: usize) -> bool {
         self.bytes[partition] <= self.rooms[broker]
     }
@@ -283,7 +298,13 @@ impl<'a> Plan<'a> {
         let crowding = |at: &usize| (self.in_rack(partition, *at), of_topic[*at], total[*at]);
         let free = (0..total.len()).filter(|broker| !replicas.contains(broker));
         if replicas.contains(&LEAVING) {
-            let to = free.min_by_key(|at| (!self.fits(partition, *at), crowding(at)))?;
+            let to = free.min_by_key(|at| {
+                (
+                    !self.fits(partition, *at),
+                    !self.keeps_leader(partition, LEAVING, *at),
+                    crowding(at),
+                )
+            })?;
             return Some((LEAVING, to));
         }
         let from = replicas.iter().copied().max_by_key(crowding)?;
@@ -291,7 +312,8 @@ impl<'a> Plan<'a> {
         if self.scope != Scope::All || together == 1 {
             return None;
         }
-        let with_room = free.filter(|at| self.fits(partition, *at));
+        let with_room =
+            free.filter(|at| self.fits(partition, *at) && self.keeps_leader(partition, from, *at));
         let to = with_room.min_by_key(crowding)?;
         (self.in_rack(partition, to) + 1 < together).then_some((from, to))
     }

@@ -12,7 +12,7 @@ use replicate::Wanted;
 mod clients;
 mod config;
 mod cordon;
-mod demote;
+pub(super) mod demote;
 mod disks;
 pub(super) mod events;
 mod give_up_disk;

@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
 };
 use serde_json::{Value, json};
 
-use super::cluster::is_drained;
+use super::cluster::{demote, is_drained, layout};
 use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
@@ -27,6 +27,7 @@ use crate::client::{
     topic_partition,
 };
 use crate::cluster_health::ExpiredRecords;
+use crate::metadata::internal_topic;
 use crate::partition::trash::ONLY;
 
 mod deleted;
@@ -119,6 +120,9 @@ pub(super) enum TopicCommand {
         /// Config to reset to its default; repeatable
         #[arg(long = "delete-config", value_name = "KEY")]
         deleted: Vec<String>,
+        /// Make the change even if it breaks an internal topic, and loses committed offsets or transactions
+        #[arg(long)]
+        force: bool,
         /// Name of the topic
         topic: String,
     },
@@ -153,6 +157,9 @@ pub(super) enum TopicCommand {
         /// Succeed if a topic does not exist
         #[arg(long)]
         if_exists: bool,
+        /// Also delete internal topics, with all committed offsets or transactions in them
+        #[arg(long)]
+        force: bool,
         /// Names of topics
         #[arg(required = true)]
         topics: Vec<String>,
@@ -239,8 +246,9 @@ pub(super) fn run(command: TopicCommand) -> Exit {
             replication_factor,
             configs,
             deleted,
+            force,
             topic,
-        } => connect::run(&common.connect, async |client| {
+        } => connect::run(&common.connect.forcing(force), async |client| {
             let is_same = partitions.is_none() && replication_factor.is_none();
             if is_same && configs.is_empty() && deleted.is_empty() {
                 return Err(CommandError::Config(
@@ -264,8 +272,15 @@ pub(super) fn run(command: TopicCommand) -> Exit {
             common,
             id,
             if_exists,
+            force,
             topics,
-        } => connect::run(&common.connect, async |client| {
+        } => connect::run(&common.connect.forcing(force), async |client| {
+            let mut refusals = topics
+                .iter()
+                .filter_map(|name| internal_topic::check_deletion(name).err());
+            if let Some(refusal) = refusals.next().filter(|_| !force) {
+                return Err(CommandError::Failed(refusal));
+            }
             let report = |result: &str, name: &str| done(result, name, common.json);
             match (id, &topics[..]) {
                 (None, _) => delete(&client, &topics, if_exists, &report).await,
@@ -550,7 +565,14 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
         let reason = format!("replicas of topic {name} are being moved already: try again later");
         return Err(ClientError::Invalid(reason).into());
     }
-    let mut assigned = replicas::assign(&topic, &brokers, factor);
+    let demoted = match demote::demoted(client, &layout::running_brokers(&metadata)).await {
+        Err(error) if error.code().is_some() => {
+            connect::notice(&format!("demoted brokers are not known: {error}"));
+            Vec::new()
+        }
+        demoted => demoted?,
+    };
+    let mut assigned = replicas::assign(&topic, &brokers, factor, &demoted);
     let (mut moves, mut leaders) = (Vec::new(), BTreeMap::new());
     for one in topic {
         let partition = topic_partition(name, one.partition);

@@ -58,6 +58,7 @@ impl<'a> Replacements<'a> {
             let neighbours =
                 plan.in_rack(partition, *to) - usize::from(plan.racks[*to] == plan.racks[from]);
             (
+                !plan.keeps_leader(partition, from, *to),
                 neighbours,
                 counts.in_topic(partition, *to),
                 counts.in_total(partition, *to),

@@ -194,7 +194,7 @@ impl Shares<'_, '_> {
         let movable = |from: usize, to: usize, sizes: Range<i64>| {
             let held = self.held[from].iter().copied();
             let sized = held.filter(|one| sizes.contains(&self.plan.bytes[*one]));
-            Vec::from_iter(sized.filter(|one| self.plan.keeps_racks(*one, from, to)))
+            Vec::from_iter(sized.filter(|one| self.plan.may_move(*one, from, to)))
         };
         let givable = movable(giver, taker, smallest.unwrap_or(0) + 1..i64::MAX);
         let returnable = movable(taker, giver, 0..largest).into_iter();

@@ -300,7 +300,7 @@ impl<'a, 'p> Spread<'a, 'p> {
                 replicas[0] == from && replicas.contains(&to) && !plan.brokers[to].is_demoted
             }
             Item::NewReplica | Item::Replica => {
-                plan.keeps_racks(partition, from, to) && plan.fits(partition, to)
+                plan.may_move(partition, from, to) && plan.fits(partition, to)
             }
         }
     }

@@ -354,3 +354,21 @@ fn steps_grow_with_the_replicas_whatever_the_size_of_the_topics() {
     assert!(many <= few + few / 4, "{steps_per_partition:?}");
     assert!(many < 4 * brokers.len().pow(2), "{steps_per_partition:?}");
 }
+
+#[test]
+fn no_move_leaves_a_partition_with_only_demoted_brokers() {
+    for seed in seeds(200) {
+        let mut random = Random(seed);
+        let racks = Vec::from_iter((0..5).map(|_| random.index(3)));
+        let mut brokers = brokers(&racks);
+        let demoted = [3, 4];
+        brokers[3..].iter_mut().for_each(|it| it.is_demoted = true);
+        let factor = 1 + random.index(3);
+        let before = partitions(&mut random, 20, 3, factor);
+        for (staying, scope) in [(&brokers[..], Scope::All), (&brokers[1..], Scope::Leaving)] {
+            let after = plan(&before, staying, scope);
+            check_valid(&before, &after, staying);
+            assert_eq!(demoted.map(|id| led_by(&after, id)), [0, 0], "seed {seed}");
+        }
+    }
+}

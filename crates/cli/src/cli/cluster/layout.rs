@@ -87,7 +87,7 @@ impl Layout {
 }
 
 /// The brokers in metadata, by id.
-pub(super) fn running_brokers(metadata: &MetadataResponse) -> Vec<Broker> {
+pub(in crate::cli) fn running_brokers(metadata: &MetadataResponse) -> Vec<Broker> {
     let mut brokers = Vec::new();
     for broker in &metadata.brokers {
         let (id, rack) = (broker.node_id.0, broker.rack.as_deref().map(str::to_owned));

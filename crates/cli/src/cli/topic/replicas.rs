@@ -1,6 +1,6 @@
 //! Chooses brokers for a new replication factor. Replicas stay where they are; new ones go to racks that the partition does not
 //! have yet, and there to the brokers with the fewest replicas of the topic. The preferred leaders of the partitions that
-//! change are spread over the brokers, with as few moves as that takes.
+//! change are spread over the brokers, with as few moves as that takes. Demoted brokers come last.
 
 use std::collections::BTreeMap;
 
@@ -25,13 +25,14 @@ pub(super) fn assign(
     topic: &[Replicas],
     candidates: &[Candidate],
     factor: usize,
+    demoted: &[i32],
 ) -> BTreeMap<i32, Vec<i32>> {
     let all = topic
         .iter()
         .map(|partition| (partition, partition.brokers.clone()));
     let mut assigned: Vec<_> = all.collect();
     // The leaders are chosen first, so that they are among the replicas that stay.
-    spread_leaders(&mut assigned, candidates, |before, broker| {
+    spread_leaders(&mut assigned, candidates, demoted, |before, broker| {
         before.brokers.len() > factor && before.in_sync.contains(&broker)
     });
     for (partition, brokers) in &mut assigned {
@@ -59,6 +60,10 @@ pub(super) fn assign(
                 let replicas = load.get(&candidate.id).copied().unwrap_or(0);
                 // Brokers with equally many take turns.
                 (
+                    brokers
+                        .iter()
+                        .chain([&candidate.id])
+                        .all(|id| demoted.contains(id)),
                     has_rack,
                     replicas,
                     (at + candidates.len() - turn % candidates.len()) % candidates.len(),
@@ -69,7 +74,7 @@ pub(super) fn assign(
             *load.entry(next.id).or_default() += 1;
         }
     }
-    spread_leaders(&mut assigned, candidates, |before, _| {
+    spread_leaders(&mut assigned, candidates, demoted, |before, _| {
         before.brokers.len() < factor
     });
     let changed = assigned.into_iter();
@@ -79,14 +84,19 @@ pub(super) fn assign(
         .collect::<BTreeMap<_, _>>()
 }
 
-/// Put another replica first wherever that evens out the number of partitions that each broker leads.
+/// Put the `demoted` brokers last, and another replica first wherever that evens out the number of partitions that each broker leads.
 fn spread_leaders(
     assigned: &mut [(&Replicas, Vec<i32>)],
     candidates: &[Candidate],
+    demoted: &[i32],
     may_lead: impl Fn(&Replicas, i32) -> bool,
 ) {
+    for (_, brokers) in assigned.iter_mut() {
+        brokers.sort_by_key(|id| demoted.contains(id));
+    }
     let mut led: BTreeMap<i32, usize> = candidates
         .iter()
+        .filter(|broker| !demoted.contains(&broker.id))
         .map(|broker| (broker.id, 0))
         .collect::<BTreeMap<_, _>>();
     for leader in assigned.iter().filter_map(|(_, brokers)| brokers.first()) {
@@ -145,7 +155,7 @@ mod tests {
     #[test]
     fn new_replicas_are_spread() {
         let single = topic(&[&[1][..]; 6]);
-        let all = assign(&single, &candidates(&["", "", "", "", ""]), 3);
+        let all = assign(&single, &candidates(&["", "", "", "", ""]), 3, &[]);
         let mut load = BTreeMap::<i32, usize>::new();
         for brokers in all.values() {
             assert!(brokers.contains(&1) && brokers.len() == 3, "{brokers:?}");
@@ -154,7 +164,7 @@ mod tests {
                 .for_each(|broker| *load.entry(*broker).or_default() += 1);
         }
         assert_eq!(load, [(1, 6), (2, 3), (3, 3), (4, 3), (5, 3)].into());
-        assert!(assign(&single, &candidates(&[""]), 1).is_empty());
+        assert!(assign(&single, &candidates(&[""]), 1, &[]).is_empty());
     }
 
     #[test]
@@ -162,7 +172,7 @@ mod tests {
         let three = candidates(&["", "", ""]);
         for partitions in 1..=50 {
             for (brokers, factor) in [(&[1][..], 2), (&[1], 3), (&[1, 2, 3], 2), (&[1, 2, 3], 1)] {
-                let assigned = assign(&topic(&vec![brokers; partitions]), &three, factor);
+                let assigned = assign(&topic(&vec![brokers; partitions]), &three, factor, &[]);
                 let led = [1, 2, 3].map(|id| assigned.values().filter(|all| all[0] == id).count());
                 let (least, most) = (led.iter().min().unwrap(), led.iter().max().unwrap());
                 assert!(
@@ -171,17 +181,27 @@ mod tests {
                 );
             }
         }
-        let even = assign(&topic(&[&[1], &[1], &[2], &[2], &[3], &[3]]), &three, 3);
+        let even = assign(
+            &topic(&[&[1], &[1], &[2], &[2], &[3], &[3]]),
+            &three,
+            3,
+            &[],
+        );
         let leaders: Vec<_> = even.values().map(|brokers| brokers[0]).collect();
         assert_eq!(leaders, [1, 1, 2, 2, 3, 3], "no leader moves without need");
     }
 
     #[test]
     fn racks_come_first() {
-        let assigned = assign(&topic(&[&[1], &[3]]), &candidates(&["a", "a", "b", "b"]), 2);
+        let assigned = assign(
+            &topic(&[&[1], &[3]]),
+            &candidates(&["a", "a", "b", "b"]),
+            2,
+            &[],
+        );
         assert!([3, 4].contains(&assigned[&0][1]), "{assigned:?}");
         assert!([1, 2].contains(&assigned[&1][1]), "{assigned:?}");
-        let all = assign(&topic(&[&[1]]), &candidates(&["a", "a"]), 2);
+        let all = assign(&topic(&[&[1]]), &candidates(&["a", "a"]), 2, &[]);
         assert_eq!(
             all[&0],
             [1, 2],
@@ -194,9 +214,27 @@ mod tests {
         let mut topic = topic(&[&[1, 2, 3], &[2, 3, 1], &[3]]);
         topic[0].in_sync = vec![1, 3];
         topic[1].in_sync = vec![3, 1];
-        let assigned = assign(&topic, &candidates(&["", "", ""]), 2);
+        let assigned = assign(&topic, &candidates(&["", "", ""]), 2, &[]);
         assert_eq!(assigned[&0], [1, 3]);
         assert_eq!(assigned[&1], [3, 1]);
         assert_eq!(assigned[&2], [2, 3], "broker 2 has the fewest");
+    }
+
+    #[test]
+    fn a_demoted_broker_leads_nothing_with_more_replicas_or_with_fewer() {
+        let three = candidates(&["", "", ""]);
+        let layouts: [&[i32]; 5] = [&[1], &[3], &[1, 3], &[2, 1, 3], &[3, 1, 2]];
+        for brokers in layouts {
+            for factor in (1..=3).filter(|it| *it != brokers.len()) {
+                let assigned = assign(&topic(&[brokers; 6]), &three, factor, &[3]);
+                assert_eq!(assigned.len(), 6);
+                for after in assigned.values() {
+                    assert_eq!(after.len(), factor);
+                    let place = after.iter().position(|id| *id == 3);
+                    let is_last = place.is_none_or(|at| at > 0 && at + 1 == factor);
+                    assert!(is_last, "{brokers:?} to {after:?}");
+                }
+            }
+        }
     }
 }

@@ -7,6 +7,7 @@ use ottla_protocol::ids::BrokerId;
 
 use super::hindrance::Hindrance;
 use super::{PartitionId, Replacement, View};
+use crate::config::healing::{DEMOTED_BROKERS, demoted_brokers};
 use crate::metadata::image::PartitionRegistration;
 use crate::planner::{Broker, Disk, Partition, Replacements};
 
@@ -51,6 +52,8 @@ impl<'a> Survey<'a> {
             brokers: Vec::new(),
             reported: HashMap::new(),
         };
+        let demoted = view.image.configs.all_brokers().get(DEMOTED_BROKERS);
+        let demoted = demoted_brokers(demoted.map(String::as_str));
         for registered in view.image.cluster.brokers() {
             let id = registered.id();
             let mut disks = Vec::new();
@@ -68,7 +71,7 @@ impl<'a> Survey<'a> {
                 id: id.0,
                 rack: registered.record().rack.as_deref().map(str::to_owned),
                 disks,
-                is_demoted: false,
+                is_demoted: demoted.contains(&id.0),
             });
         }
         survey.brokers.sort_by_key(|broker| broker.id);
