@@ -21,6 +21,8 @@ SETTINGS = {
     "broker.heartbeat.interval.ms": "500", "replica.fetch.backoff.ms": "250", "replica.lag.time.max.ms": "10000",
     # The records of an idle controller would take a third of the CPU time.
     "metadata.max.idle.interval.ms": "0",
+    # Other tests share the disk, and their flushes must not make the status unhealthy.
+    "ottla.disk.slow.ms": "0", "ottla.disk.hang.ms": "0",
     # A copy takes several fetches, so that a throttle has an effect on a small partition.
     "replica.fetch.max.bytes": "8192", "replication.quota.window.num": "2",
 }

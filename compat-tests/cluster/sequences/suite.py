@@ -31,6 +31,7 @@ REGRESSIONS = {
     "a removed replica blocks the election": "combined; reassign a 0 2; kill 2 & add-dir 2; start 2",
     "a move stops the writes": "separate; stop 3; reassign a 0 3; start 3",
     "a cancel keeps earlier additions": "separate; stop 3; reassign a 0 3; reassign a 0 2,3; cancel a 0; start 3",
+    "a former voter cannot restart": "combined; remove-voter 1; stop 1; start 1",
     "an upgrade inherits the ELR": "combined; reassign a 0 2; upgrade 1; upgrade 3; upgrade 2; stop 2; reassign a 0 2,1; start 2",
 }
 
