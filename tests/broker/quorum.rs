@@ -6,6 +6,7 @@ mod absent_nodes;
 mod credentials;
 mod damaged_replicas;
 mod debugging_offsets;
+mod disaster_recovery;
 mod events;
 mod healing;
 mod late_replicas;

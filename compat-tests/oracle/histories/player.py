@@ -72,6 +72,8 @@ class Player:
         self.configs: dict[str, Any] = {}
         self.first_configs: dict[str, Any] = {}
         self.producers: dict[str, Producer] = {}
+        # Transactional ids end with it.
+        self.suffix = ""
         self.groups: dict[str, Group] = {}
         self.last_batch: tuple[int, bytes, Entry] | None = None
 
@@ -106,7 +108,7 @@ class Player:
 
     def producer(self, by: str) -> Producer:
         if by not in self.producers:
-            self.producers[by] = Producer(None if by in ("plain", "idempotent") else f"{self.topic}-{by}")
+            self.producers[by] = Producer(None if by in ("plain", "idempotent") else f"{self.topic}-{by}{self.suffix}")
             if by != "plain":
                 self.initialize(self.producers[by])
         return self.producers[by]
@@ -274,6 +276,15 @@ class Player:
         self.stop_consumers()
         for by in [by for by, producer in self.producers.items() if producer.transaction]:
             self.fence(by)
+
+    def prepare_for_restore(self) -> None:
+        """A restore fences the transactional producers, and replaces their producer ids. With new transactional ids, they get new
+        producer ids from Apache Kafka too."""
+        self.stop_consumers()
+        if not self.is_stuck:
+            self.stop_applications()
+        self.producers = {by: producer for by, producer in self.producers.items() if not producer.name}
+        self.suffix += "-restored"
 
     def store(self, group: str, partition: int, offset: int, by: str | None = None, member: Member | None = None) -> int:
         where, ledger = self.existing(partition)

@@ -80,7 +80,7 @@ class Round:
     def operate(self, step: Step) -> None:
         if step.action == "restore":
             for player in self.players:
-                player.stop_consumers()
+                player.prepare_for_restore()
         away, disk = set(self.side.down), step.arguments.get("disk")
         getattr(self.side, step.action)(**step.arguments)
         self.side.reconnect()

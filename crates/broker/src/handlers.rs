@@ -82,6 +82,7 @@ mod ottla_health;
 mod ottla_lag;
 mod ottla_mirror;
 mod ottla_missing_dirs;
+mod ottla_open_transactions;
 mod ottla_status;
 mod partition_view;
 mod produce;
@@ -271,6 +272,7 @@ static OWN_APIS: &[Api] = &[
     api::<ottla_lag::OttlaLag>(),
     api::<ottla_missing_dirs::OttlaMissingDirs>(),
     api::<ottla_mirror::OttlaMirror>(),
+    api::<ottla_open_transactions::OttlaOpenTransactions>(),
     ottla_status::API,
 ];
 

@@ -1,7 +1,7 @@
 //! Background jobs of the broker: flushes, checkpoints, retention, compaction, file deletion, moves between data
 //! directories and reports of where partitions are, retries for offline partitions, the removal of expired delegation
 //! tokens, the return of deleted topics, tiered storage, the scrubbing and repairing of replicas, the reports for
-//! healing, and the periodic tasks of a controller.
+//! healing, the search for hanging transactions, and the periodic tasks of a controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ pub mod cleaner;
 mod controller_tasks;
 mod delegation_tokens;
 mod deletion_gate;
+pub(crate) mod hanging_transactions;
 pub(crate) mod healing;
 mod moves;
 pub(crate) mod replica_health;

@@ -265,6 +265,7 @@ impl RunningBroker {
         warnings::register(&broker);
         catch_up::register(&broker);
         housekeeping::start(&broker);
+        housekeeping::hanging_transactions::start(&broker, other_brokers.clone());
         housekeeping::replica_health::start(&broker, other_brokers.clone());
         if let Some((others, membership)) = other_brokers.clone().zip(membership.as_ref()) {
             housekeeping::healing::start(&broker, others, membership.disk_reporter());

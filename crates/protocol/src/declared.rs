@@ -25,6 +25,8 @@ pub mod ottla_lag;
 pub mod ottla_mirror;
 #[doc(hidden)]
 pub mod ottla_missing_dirs;
+#[doc(hidden)]
+pub mod ottla_open_transactions;
 pub mod ottla_presence;
 pub mod ottla_problems;
 pub mod ottla_raft;
@@ -100,6 +102,7 @@ static OWN: &[DeclaredApi] = &[
     api::<ottla_health::OttlaHealthRequest>(),
     api::<ottla_problems::OttlaProblemsRequest>(),
     api::<ottla_missing_dirs::OttlaMissingDirsRequest>(),
+    api::<ottla_open_transactions::OttlaOpenTransactionsRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),
     api::<ottla_presence::OttlaPresenceRequest>().large(),
     api::<ottla_disks::OttlaDisksRequest>().large(),

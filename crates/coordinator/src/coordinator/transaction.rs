@@ -22,6 +22,7 @@ mod init_producer_id;
 mod last_epoch;
 mod memory;
 pub mod metadata;
+mod restore;
 mod timeout;
 mod transactional_id_expiration;
 
@@ -44,6 +45,7 @@ use self::state::TransactionState;
 use super::shard::{
     AppendFailure, Deadline, Effect, EffectOf, Now, RecordOrigin, ReplyTo, Shard, TimerTable,
 };
+use crate::metadata::controller::restore::ClusterRestore;
 use crate::telemetry::log::Repeats;
 
 /// How long the EndTxn response is held back for the markers, ms.
@@ -71,7 +73,7 @@ pub type VersionLevel = Arc<dyn Fn() -> i16 + Send + Sync>;
 /// Identifies a timer and the action to take when it fires.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum TimerKey {
-    /// Abort a transaction that has exceeded its timeout.
+    /// Abort a transaction that has exceeded its timeout, or replace a restored producer id.
     Abort(Arc<str>),
     /// Send the EndTxn response, although the markers are not written yet.
     EndTxnResponse(Arc<str>),
@@ -93,6 +95,7 @@ pub struct TransactionShard {
     /// EndTxn requests whose response waits for the markers, and the outcome to return. Also InitProducerId requests that
     /// abort the transaction of a previous producer.
     pending_responses: HashMap<Arc<str>, (ReplyTo, Result<(), ResponseError>)>,
+    restore: Option<ClusterRestore>,
 }
 
 impl TransactionShard {
@@ -107,6 +110,7 @@ impl TransactionShard {
             transactions: HashMap::new(),
             memory: TransactionMemory::new(&TransactionLimits::new(i64::MAX)),
             pending_responses: HashMap::new(),
+            restore: None,
         }
     }
 
@@ -166,6 +170,7 @@ impl TransactionShard {
         let metadata = self.transactions.get(id);
         let action = match metadata {
             None => Err(ResponseError::InvalidProducerIdMapping),
+            Some(_) if self.is_restored(id) => Err(ResponseError::ProducerFenced),
             Some(metadata) => end_txn::validate(
                 metadata,
                 producer.id,
@@ -321,7 +326,11 @@ impl Shard for TransactionShard {
                 new_id,
             } => self.end_transaction(&producer, committed, client_version, new_id, reply_to),
             TransactionRequest::AbortTimedOut(producer, new_id) => {
-                self.abort_timed_out(&producer, new_id);
+                if self.is_restored(&producer.transactional_id) {
+                    self.replace_restored(&producer.transactional_id, new_id);
+                } else {
+                    self.abort_timed_out(&producer, new_id);
+                }
                 self.reply(reply_to, TransactionResponse::Done(Ok(())));
             }
             TransactionRequest::MarkersWritten(producer) => {
@@ -352,6 +361,7 @@ impl Shard for TransactionShard {
         self.now = now;
         match self.timers.pop(now.monotonic) {
             None => {}
+            Some(TimerKey::Abort(id)) if self.is_restored(&id) => self.request_producer_id(&id),
             Some(TimerKey::Abort(id)) => self.time_out(&id),
             Some(TimerKey::EndTxnResponse(id)) => self.send_pending_response(&id),
             Some(TimerKey::Complete(id)) => {
@@ -425,8 +435,12 @@ impl Shard for TransactionShard {
         self.set_timer(TimerKey::Expire, self.config.expiration_check_interval_ms);
         let ids: Vec<_> = self.transactions.keys().cloned().collect();
         for id in ids {
-            self.set_abort_timer(&id);
-            self.write_markers(&id);
+            if self.is_restored(&id) {
+                self.request_producer_id(&id);
+            } else {
+                self.set_abort_timer(&id);
+                self.write_markers(&id);
+            }
         }
     }
 

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `active_controller` | claims an epoch, works in rounds, resigns |
 //! | `claim` | the records with which a leader begins its epoch and follows changes of the voters |
+//! | `quorum_recovery` | what the first claim after `ottla quorum recover` reverts |
 //! | `replica` | the state machine: applies entries to the log and the image, writes and loads snapshots |
 //! | `applied` | what a voter has applied, for those who read it |
 //! | `leadership` | which leader a voter names to brokers |
@@ -27,6 +28,7 @@ pub mod details;
 mod entry;
 #[doc(hidden)]
 pub mod leadership;
+pub(crate) mod quorum_recovery;
 #[doc(hidden)]
 pub mod raft_tail;
 #[doc(hidden)]

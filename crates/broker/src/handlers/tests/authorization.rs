@@ -634,6 +634,14 @@ async fn the_lag_at_offsets_is_for_brokers() {
 }
 
 #[tokio::test]
+async fn open_transactions_are_for_brokers() {
+    let request =
+        ottla_protocol::declared::ottla_open_transactions::OttlaOpenTransactionsRequest::default();
+    let (needs, denied) = ([(ClusterAction, Cluster)], E::ClusterAuthorizationFailed);
+    check(0, request, &needs, denied, |response| response.error_code).await;
+}
+
+#[tokio::test]
 async fn missing_directories_are_for_those_who_may_alter_the_cluster() {
     for gives_up in [false, true] {
         let request =

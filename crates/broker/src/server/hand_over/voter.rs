@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::Timestamp;
 use ottla_quorum::{DIR_NAME, Summary};
+use ottla_storage::backup::restored;
 use ottla_storage::fs::{Fs, remove_if_exists};
 use ottla_storage::own_files::LATE_REPLICAS;
 
@@ -15,7 +16,7 @@ use crate::metadata::format::METADATA_DIR;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::voter::replica::{has_records, set_aside};
-use crate::metadata::voter::voter_state::VoterState;
+use crate::metadata::voter::voter_state::{Recovery, VoterState};
 use crate::server::embedded_controller::failed;
 
 /// What a node would start a new quorum with.
@@ -75,13 +76,17 @@ pub(crate) fn recover_quorum(
     };
     let inspect = || ottla_quorum::inspect(Arc::clone(fs), &dir).map_err(failed);
     if inspect()?.is_some_and(|files| files.last_entry.is_some()) {
+        let mut recovery = None;
         // If its copy of the metadata cannot be read, the replicas wait.
         if execute && let Ok(node) = StoppedNode::open(fs, config, now) {
             give_up_witnesses(&**fs, config, &node.image)?;
+            // Only the start of a broker removes the mark of a backup.
+            let is_restore = config.is_broker() && is_backup(&**fs, &node).map_err(io)?;
+            recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
         }
         let _locked = lock_dirs(fs, config)?;
         if execute {
-            recovered.write(&**fs, &dir).map_err(io)?;
+            recovered.write_with(recovery, &**fs, &dir).map_err(io)?;
             let before = ottla_quorum::recover(Arc::clone(fs), &dir).map_err(failed)?;
             return Ok(Survivor::Voter(before));
         }
@@ -96,15 +101,39 @@ pub(crate) fn recover_quorum(
     let end = node.image.provenance.last_contained_offset.0 + 1;
     if execute {
         give_up_witnesses(&**fs, config, &node.image)?;
+        // A node that is only a controller has Raft files, unless it was restored.
+        let is_restore = !config.is_broker() || is_backup(&**fs, &node).map_err(io)?;
+        let recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
         let records = node.records();
         let log = node.log.hand_over(node.dirs.identity().voters(), records);
         // The mark comes first: without it, the snapshot would be that of a single node which has lost nothing.
-        recovered.write(&**fs, &dir).map_err(io)?;
+        recovered.write_with(recovery, &**fs, &dir).map_err(io)?;
         remove_raft_files(&**fs, &dir)?;
         log.write_to(&config.metadata_log_dir(), now)
             .map_err(failed)?;
     }
     Ok(Survivor::Copy(end))
+}
+
+fn is_backup(fs: &dyn Fs, node: &StoppedNode) -> std::io::Result<bool> {
+    restored::recognize(fs, node.dirs.log_dirs())
+}
+
+/// The recovery of a survivor whose metadata log in `dir` leads to `image`. An unfinished one continues: a start may have
+/// added uncommitted entries to that log since.
+fn recovery_of(
+    fs: &dyn Fs,
+    dir: &Path,
+    image: &MetadataImage,
+    is_restore: bool,
+) -> std::io::Result<Recovery> {
+    let epoch = image.provenance.last_contained_epoch;
+    let unfinished = Recovery::read(fs, dir)?.filter(|it| !it.is_claimed(epoch));
+    Ok(unfinished.unwrap_or(Recovery {
+        epoch,
+        committed_end: image.provenance.last_contained_offset.plus(1),
+        is_restore,
+    }))
 }
 
 /// Let the survivor lead with the logs that it has, if no other broker can have survived. After a crash, it would otherwise

@@ -1,12 +1,15 @@
 //! The transaction coordinator of this broker: runs the shards of `__transaction_state`, routes requests to them, and
 //! executes their tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_open_transactions::{
+    OttlaOpenTransactionsResponse, PartitionTransaction,
+};
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, ProducerEpoch, ProducerId};
 
 use super::last_epoch::LastEpochShard;
@@ -24,6 +27,7 @@ use crate::coordinator::group::coordinator::GroupCoordinator;
 use crate::coordinator::group::partition_for;
 use crate::coordinator::runtime::{CoordinatorRuntime, CurrentRuntime, ShardContext};
 use crate::metadata::cache::MetadataCache;
+use crate::metadata::controller::restore::ClusterRestore;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::metadata_publisher::MetadataPublisher;
@@ -158,9 +162,12 @@ impl TransactionCoordinator {
             }),
         };
         let (config, limits) = (Arc::clone(config), self.limits.clone());
+        // A single node fences its producers before the coordinator starts.
+        let cluster = (self.dependencies.others.as_ref()).map(|it| Arc::clone(&it.metadata));
         let new_shard = move || {
+            let restore = (cluster.as_ref()).and_then(|it| ClusterRestore::of(&it.load()));
             let shard = TransactionShard::new(Arc::clone(&config), Arc::clone(&level) as _);
-            LastEpochShard(shard.limited_by(&limits))
+            LastEpochShard(shard.limited_by(&limits).after(restore))
         };
         let (shutdown, runtime) = (shutdown.clone(), self.runtime.clone());
         let partitions = topic.partition_count();
@@ -353,6 +360,36 @@ impl TransactionCoordinator {
             }
         }
         Ok(listed)
+    }
+
+    /// Which of the transactions that are `open` in partitions the shards of this broker will end. A shard that is not
+    /// available is left out of the answer.
+    #[doc(hidden)]
+    pub async fn find_open(&self, open: &[PartitionTransaction]) -> OttlaOpenTransactionsResponse {
+        let mut response = OttlaOpenTransactionsResponse::default();
+        let Some(shards) = self.shards.active() else {
+            return response;
+        };
+        let mut unfinished = HashMap::new();
+        for shard in shards.led() {
+            let listed = shards.ask(shard, TransactionRequest::List).await;
+            let Ok(TransactionResponse::Described(listed)) = listed else {
+                continue;
+            };
+            response.coordinators.extend(i32::try_from(shard).ok());
+            // Only a transaction that is ongoing or prepared has partitions.
+            let all = listed.into_iter().filter_map(|(_, it)| it);
+            let with_partitions = all.filter(|it| !it.partitions.is_empty());
+            unfinished.extend(with_partitions.map(|it| (it.producer_id.0, it.partitions)));
+        }
+        for (index, wanted) in (0..).zip(open) {
+            let partitions = unfinished.get(&wanted.producer_id);
+            let of_topic = partitions.and_then(|it| it.get(wanted.topic.as_str()));
+            if of_topic.is_some_and(|it| it.contains(&wanted.partition.0)) {
+                response.known.push(index);
+            }
+        }
+        response
     }
 
     async fn ask(

@@ -32,6 +32,9 @@ impl TransactionShard {
     ) -> Result<&TransactionMetadata, ResponseError> {
         let metadata = self.transactions.get(&producer.transactional_id);
         let metadata = metadata.ok_or(ResponseError::InvalidProducerIdMapping)?;
+        if self.is_restored(&producer.transactional_id) {
+            return Err(ResponseError::ProducerFenced);
+        }
         if metadata.state.is_prepared() && metadata.next_producer() == (producer.id, producer.epoch)
         {
             return Err(ResponseError::ConcurrentTransactions);

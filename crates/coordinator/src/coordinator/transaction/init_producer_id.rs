@@ -35,7 +35,7 @@ impl TransactionShard {
             (None, Some(new_id)) => TransactionMetadata::new(new_id, timeout_ms),
             (None, None) => return self.reply(reply_to, TransactionResponse::NeedsProducerId),
         };
-        if metadata.state.is_prepared() {
+        if metadata.state.is_prepared() || self.is_restored(id) {
             let error = ResponseError::ConcurrentTransactions;
             return self.reply(reply_to, TransactionResponse::Producer(Err(error)));
         }

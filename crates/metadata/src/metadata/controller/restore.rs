@@ -4,6 +4,9 @@
 //! So both are computed from the clock, which no restore sets back: 1,000 producer ids for each millisecond since 1970,
 //! and one leader epoch for each second since 2020. Ids are never used up that fast. Epochs can be, by starts in quick
 //! succession, so a start waits for the clock ([`leader_epoch_wait`]).
+//!
+//! A recovery of the quorum makes the same jump. If the cluster was also restored from backups, the next producer id says so
+//! ([`ClusterRestore`]), because Kafka's metadata records have no other place for it.
 
 use std::time::Duration;
 
@@ -26,6 +29,46 @@ const SKIPPED_EPOCHS: i64 = 10_000;
 const FASTER_IDS_SINCE: i64 = 1_796_083_200_000;
 #[doc(hidden)]
 pub const SCHEMA_IDS_PER_SECOND: i64 = 4;
+
+/// The last three digits of the next producer id in a cluster that was restored from backups. Ids are allocated in blocks of
+/// 1,000, so these digits stay until the next jump.
+const CLUSTER_RESTORE_MARK: i64 = 999;
+/// The producer ids of one second, which is less than the time between two restores.
+const RECENT_IDS: i64 = 1000 * PRODUCER_IDS_PER_MS;
+
+/// The restore of a whole cluster. Each node's backup is from its own moment, so coordinators and partitions may disagree on
+/// the epoch, the sequences and the transactions of every producer id from before it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClusterRestore {
+    next_id: i64,
+}
+
+impl ClusterRestore {
+    /// The restore, if the last recovery of this cluster's quorum was part of one.
+    pub fn of(image: &MetadataImage) -> Option<Self> {
+        Self::at(image.producer_ids.next_producer_id())
+    }
+
+    /// As [`Self::of`], for a cluster with this next producer id.
+    pub fn at(ProducerId(next_id): ProducerId) -> Option<Self> {
+        let is_marked = next_id >= EPOCHS_SINCE * PRODUCER_IDS_PER_MS
+            && next_id % PRODUCER_IDS_PER_MS == CLUSTER_RESTORE_MARK;
+        is_marked.then_some(Self { next_id })
+    }
+
+    /// True for every id from before the restore. It is also true for a later one once a million others have followed it.
+    pub fn may_follow(self, id: ProducerId) -> bool {
+        id.0 < self.next_id - RECENT_IDS
+    }
+
+    /// Whether the state of a producer id, which was last changed at `updated_at`, comes from a backup.
+    pub fn has_restored(self, id: ProducerId, updated_at: Timestamp) -> bool {
+        let is_before_any_jump = id.0 < EPOCHS_SINCE * PRODUCER_IDS_PER_MS;
+        let restored_at = self.next_id / PRODUCER_IDS_PER_MS;
+        is_before_any_jump || self.may_follow(id) && updated_at.0 < restored_at
+    }
+}
 
 /// Whether this cluster has ever been restored: no other one gets to such producer ids.
 pub fn was_restored(image: &MetadataImage) -> bool {
@@ -73,15 +116,34 @@ fn wait_for_second(second: i32, now: Timestamp) -> Duration {
 
 /// The records with which `broker`, which has just registered, continues after a restore.
 pub fn records(image: &MetadataImage, broker: BrokerId, now: Timestamp) -> Vec<MetadataRecord> {
+    jump(image, broker, next_id_after_jump(image, now), now)
+}
+
+/// As [`records`], for the quorum of a cluster whose nodes were restored from backups.
+pub(crate) fn records_of_cluster(
+    image: &MetadataImage,
+    broker: BrokerId,
+    now: Timestamp,
+) -> Vec<MetadataRecord> {
+    let next = next_id_after_jump(image, now);
+    let marked = (next - next % PRODUCER_IDS_PER_MS).saturating_add(CLUSTER_RESTORE_MARK);
+    jump(image, broker, marked, now)
+}
+
+fn next_id_after_jump(image: &MetadataImage, now: Timestamp) -> i64 {
     let next = image.producer_ids.next_producer_id().0;
     let by_time = now
         .0
         .clamp(EPOCHS_SINCE, i64::MAX / 2 / PRODUCER_IDS_PER_MS)
         * PRODUCER_IDS_PER_MS;
-    let next = match by_time > next {
-        true => by_time,
-        false => next.saturating_add(SKIPPED_IDS),
-    };
+    if by_time > next {
+        by_time
+    } else {
+        next.saturating_add(SKIPPED_IDS)
+    }
+}
+
+fn jump(image: &MetadataImage, broker: BrokerId, next: i64, now: Timestamp) -> Vec<MetadataRecord> {
     let mut records = vec![next_producer_id(image, broker, ProducerId(next))];
     for topic in image.topics.iter() {
         records.extend(topic.partitions().map(|(index, old)| {
@@ -254,6 +316,28 @@ mod tests {
                 assert!(is_quick || restored_at < FASTER_IDS_SINCE, "seed {seed}");
             }
         }
+    }
+
+    #[test]
+    fn the_restore_of_a_cluster_tells_restored_producers_from_later_ones() {
+        let mut image = new_cluster();
+        restore(&mut image, NOW);
+        assert_eq!(ClusterRestore::of(&image), None, "only a recovery");
+        let (earlier, restored_at) = (ProducerId(state(&image).0), NOW + 5000);
+        for record in records_of_cluster(&image, NODE, Timestamp(restored_at)) {
+            image.replay(&record).unwrap();
+        }
+        let later = ProducerId(state(&image).0);
+        for blocks in [0, 1, 5000] {
+            let next = next_producer_id(&image, NODE, ProducerId(later.0 + 1000 * blocks));
+            image.replay(&next).unwrap();
+            let restore = ClusterRestore::of(&image).unwrap();
+            assert!(restore.has_restored(ProducerId(7), Timestamp(i64::MAX)));
+            assert!(restore.has_restored(earlier, Timestamp(NOW + 1000)));
+            assert!(!restore.has_restored(later, Timestamp(restored_at + blocks)));
+        }
+        restore(&mut image, NOW + 60_000);
+        assert_eq!(ClusterRestore::of(&image), None);
     }
 
     #[test]

@@ -18,9 +18,10 @@ use super::claim::Seats;
 use super::entry::Entry;
 use super::leadership::Tenure;
 use super::replica::{APPLIED, Replica};
+use super::voter_state::LOST_EPOCHS;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
-use crate::metadata::controller::{BrokerHeartbeatManager, Controller, restore};
+use crate::metadata::controller::{BrokerHeartbeatManager, Controller};
 use crate::metadata::controller_client::ControllerCall;
 use crate::metadata::error::MetadataError;
 use crate::metadata::loader::MetadataLoader;
@@ -33,9 +34,6 @@ use crate::metadata::size_limit::SizeLimit;
 use crate::telemetry::events::{Action, EventLog, NewEvent};
 use crate::telemetry::log::Repeats;
 
-/// The epochs that the first claim after `ottla quorum recover` leaves out. Brokers may have seen them, with records that
-/// are lost.
-const LOST_EPOCHS: i32 = 10_000;
 /// The pause after a claim that has failed.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -125,7 +123,7 @@ impl ActiveController {
     /// Begin the next epoch, and give every running broker a full session.
     async fn claim(&mut self, mandate: Mandate, seats: &Seats) -> Result<(), Failure> {
         let (applied, own) = (self.applied()?, self.config.node_id());
-        let is_recovered = self.replica.is_recovered();
+        let is_recovered = self.replica.awaits_recovery(applied.end.epoch);
         let step = if is_recovered { LOST_EPOCHS } else { 1 };
         let epoch = applied.end.epoch.0.checked_add(step).map(LeaderEpoch);
         let epoch = epoch.ok_or_else(|| refused("the highest possible epoch is reached"))?;
@@ -134,7 +132,8 @@ impl ActiveController {
         control.extend(seats.control_records(applied.kraft_version, &applied.voters));
         let (mut records, now) = (seats.registrations(&applied.image), self.clock.now());
         if is_recovered {
-            records.extend(restore::records(&applied.image, own, now));
+            let recovery = self.replica.recovery_records(&applied.image, now);
+            records.extend(recovery.map_err(refused)?);
         }
         records.extend(self.repairs(&applied, &records, now));
         self.commit(tenure, &applied, (&control, &records), now)
@@ -142,7 +141,9 @@ impl ActiveController {
         if is_recovered {
             self.replica.complete_recovery();
         }
-        (self.heartbeats).activate(&applied.image.cluster, self.clock.monotonic());
+        // A recovery can change which brokers are fenced.
+        let claimed = self.applied()?;
+        (self.heartbeats).activate(&claimed.image.cluster, self.clock.monotonic());
         self.tenure.send_replace(Some(tenure));
         let text = format!("node {own} is the active controller, in epoch {epoch}");
         (self.event_log).record(NewEvent::new(Action::ControllerElected, &text));

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use ottla_protocol::ids::{BrokerId, Offset, Timestamp};
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use ottla_quorum::{Founded, KafkaLog, Origin, SnapshotWriter, StateMachine};
 use ottla_storage::fs::{EntryKind, File, Fs, OpenMode, read_up_to};
 use ottla_storage::inspect::FileKind;
@@ -19,19 +19,22 @@ use tokio::sync::watch;
 use super::applied::Applied;
 use super::counters::VoterCounters;
 use super::entry::{Entry, LogEnd};
-use super::voter_state::VoterState;
+use super::quorum_recovery::revert_uncommitted;
+use super::voter_state::{Recovery, VoterState};
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::lock::lock;
 use crate::metadata::cache::MetadataCache;
+use crate::metadata::controller::restore;
 use crate::metadata::delta::MetadataDelta;
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, ReplayError};
 use crate::metadata::loader::MetadataLoader;
 use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::quorum_state::QuorumState;
 use crate::metadata::raft_batch::Content;
 use crate::metadata::raft_log::MetadataLogConfig;
 use crate::metadata::raft_log::voter_log::{VoterLog, io_error, kind_of};
+use crate::metadata::record::MetadataRecord;
 use crate::metadata::record::control::ControlRecord;
 use crate::metadata::snapshot::SnapshotId;
 use crate::metadata::snapshot::download::SnapshotDownload;
@@ -91,6 +94,16 @@ pub struct Replica {
     /// Held while a snapshot is written: one of the leader can have the same name.
     writing: Mutex<()>,
     is_recovered: AtomicBool,
+    recovery: Mutex<Option<PendingRecovery>>,
+}
+
+/// A recovery that waits for its claim.
+#[derive(Clone)]
+struct PendingRecovery {
+    found: Recovery,
+    /// The metadata before the last entry, if that one is not known to be committed. A controller decides only on what is
+    /// committed, so all earlier entries are.
+    committed: Option<Arc<MetadataImage>>,
 }
 
 struct Loaded {
@@ -118,6 +131,7 @@ impl Replica {
             positions: Mutex::default(),
             writing: Mutex::default(),
             is_recovered: AtomicBool::new(false),
+            recovery: Mutex::default(),
             with,
         })
     }
@@ -152,14 +166,50 @@ impl Replica {
         }
     }
 
-    /// Whether the next claim has to make up for `ottla quorum recover`.
+    /// Whether `quorum-state` has the mark of `ottla quorum recover`.
     pub(super) fn is_recovered(&self) -> bool {
         self.is_recovered.load(Ordering::Relaxed)
     }
 
-    /// Such a claim is committed. If the file keeps its mark, the claim after the next start only skips epochs again.
+    /// Whether the next claim has to make up for a recovery, in a log that has reached `epoch`.
+    pub(super) fn awaits_recovery(&self, epoch: LeaderEpoch) -> bool {
+        if self.recovery().is_some_and(|it| it.found.is_claimed(epoch)) {
+            self.complete_recovery();
+        }
+        self.is_recovered()
+    }
+
+    /// The records of that claim.
+    pub(super) fn recovery_records(
+        &self,
+        latest: &MetadataImage,
+        now: Timestamp,
+    ) -> Result<Vec<MetadataRecord>, ReplayError> {
+        let own = self.with.config.node_id();
+        let recovery = self.recovery();
+        let committed = recovery.as_ref().and_then(|it| it.committed.as_deref());
+        let mut records = committed.map_or_else(Vec::new, |it| revert_uncommitted(it, latest, own));
+        let mut image = latest.clone();
+        for record in &records {
+            image.replay(record)?;
+        }
+        if recovery.is_some_and(|it| it.found.is_restore) {
+            records.extend(restore::records_of_cluster(&image, own, now));
+        } else {
+            records.extend(restore::records(&image, own, now));
+        }
+        Ok(records)
+    }
+
+    /// Earlier releases have saved no details of a recovery.
+    fn recovery(&self) -> Option<PendingRecovery> {
+        lock(&self.recovery).clone()
+    }
+
+    /// Such a claim is committed. If the file keeps its mark, the next claim sees that by the epoch.
     pub(super) fn complete_recovery(&self) {
         self.is_recovered.store(false, Ordering::Relaxed);
+        *lock(&self.recovery) = None;
         if let Err(error) = self.save(None) {
             ottla_runtime::warn!(%error, "cannot write quorum-state");
         }
@@ -180,7 +230,8 @@ impl Replica {
             last_leader,
             is_recovered: self.is_recovered(),
         };
-        state.write(&*self.with.fs, &self.with.dir)
+        let recovery = self.recovery().map(|pending| pending.found);
+        state.write_with(recovery, &*self.with.fs, &self.with.dir)
     }
 
     fn load(&self, id: SnapshotId, leader: Option<BrokerId>) -> io::Result<()> {
@@ -215,6 +266,11 @@ impl Replica {
         if entry.expected != (LogEnd { epoch, offset }) {
             *guard = Some(loaded);
             return Ok(Bytes::new());
+        }
+        if let Some(pending) = &mut *lock(&self.recovery)
+            && offset >= pending.found.committed_end
+        {
+            pending.committed = Some(Arc::clone(loaded.loader.pending().previous()));
         }
         let applied_at = self.with.clock.now();
         for (batch, content) in entry.batches {
@@ -289,6 +345,10 @@ impl StateMachine for Machine {
         let Dependencies { fs, dir, .. } = &self.replica.with;
         let is_recovered = VoterState::read(&**fs, dir)?.is_some_and(|it| it.is_recovered);
         (self.replica.is_recovered).store(is_recovered, Ordering::Relaxed);
+        *lock(&self.replica.recovery) = Recovery::read(&**fs, dir)?.map(|found| PendingRecovery {
+            found,
+            committed: None,
+        });
         Ok(match self.dirs.cluster_id() {
             None => Origin::Empty,
             Some(id) if has_records(&**fs, dir)? => Origin::Metadata(id),
@@ -323,6 +383,7 @@ impl StateMachine for Machine {
             );
         }
         (self.replica.is_recovered).store(false, Ordering::Relaxed);
+        *lock(&self.replica.recovery) = None;
         self.replica.save(None)
     }
 

@@ -6,11 +6,45 @@
 use std::io;
 use std::path::Path;
 
-use ottla_protocol::ids::BrokerId;
+use ottla_protocol::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_storage::fs::{Fs, write_atomically};
 use serde_json::json;
 
 use crate::metadata::quorum_state::{OF_VOTER, QuorumState};
+
+/// The epochs that the first claim after `ottla quorum recover` leaves out. Brokers may have seen them, with records that
+/// are lost.
+pub(super) const LOST_EPOCHS: i32 = 10_000;
+
+/// What `ottla quorum recover` has found, for the first claim after it. The file has it while it has the mark of a recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recovery {
+    /// The last epoch of the survivor's metadata log.
+    pub epoch: LeaderEpoch,
+    /// The end of that log. The survivor does not know whether later Raft entries were committed.
+    pub committed_end: Offset,
+    /// The survivor was restored from a backup, and so were the other nodes.
+    pub is_restore: bool,
+}
+
+impl Recovery {
+    /// Read it from the file in the directory `dir` of a metadata log.
+    pub fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
+        Ok(QuorumState::of_voter(fs, dir)?.and_then(|json| {
+            let recovery = &json["recovery"];
+            Some(Self {
+                epoch: LeaderEpoch(recovery["epoch"].as_i64()?.try_into().ok()?),
+                committed_end: Offset(recovery["committedEnd"].as_i64()?),
+                is_restore: recovery["restore"] == true,
+            })
+        }))
+    }
+
+    /// Whether a metadata log that has reached `epoch` has the claim already. A crash can leave the mark in the file.
+    pub fn is_claimed(self, epoch: LeaderEpoch) -> bool {
+        epoch.0 >= self.epoch.0.saturating_add(LOST_EPOCHS)
+    }
+}
 
 /// The content of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,12 +69,24 @@ impl VoterState {
 
     /// Replace the file durably.
     pub fn write(self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        let json = json!({
+        self.write_with(None, fs, dir)
+    }
+
+    /// As [`Self::write`], with the details of a recovery.
+    pub fn write_with(self, recovery: Option<Recovery>, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+        let mut json = json!({
             "writtenBy": "a voter of Ottla; see `ottla quorum leave`",
             "leaderId": self.last_leader.map_or(-1, |leader| leader.0),
             "recovered": self.is_recovered,
             "data_version": OF_VOTER,
         });
+        if let Some(recovery) = recovery.filter(|_| self.is_recovered) {
+            json["recovery"] = json!({
+                "epoch": recovery.epoch.0,
+                "committedEnd": recovery.committed_end.0,
+                "restore": recovery.is_restore,
+            });
+        }
         write_atomically(fs, &QuorumState::path(dir), json.to_string().as_bytes())
     }
 }

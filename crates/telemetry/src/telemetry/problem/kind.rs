@@ -105,7 +105,7 @@ kinds! {
     CompactionStopped "compaction_stopped" Warning false "partitions are not compacted" "";
     RetentionFailing "retention_failing" Warning false "expired records are not deleted"
         "The disk fills up meanwhile. The broker tries again at its next retention check.";
-    TransactionHanging "transaction_hanging" Warning true "transactions are open for longer than any may be"
+    TransactionHanging "transaction_hanging" Problem true "transactions hang"
         "Consumers with read_committed and compaction stop there. `ottla transaction list --hanging` shows the transactions that no coordinator will end.";
 
     // The services of a node.

@@ -28,6 +28,7 @@ use crate::coordinator::transaction::message::{
 use crate::coordinator::transaction::metadata::TransactionMetadata;
 use crate::coordinator::transaction::state::Partitions;
 use crate::coordinator::transaction::{TransactionConfig, TransactionShard};
+use crate::metadata::controller::restore::ClusterRestore;
 use crate::partition::disk_space::DiskSpace;
 use crate::partition::flusher::Flusher;
 use crate::partition::topic_rules::TopicRules;
@@ -55,7 +56,7 @@ pub(super) struct World {
     /// By ticket, each with the length of the log that has to be committed before it is sent.
     pub(super) responses: BTreeMap<u64, (TransactionResponse, usize)>,
     next_ticket: u64,
-    next_producer_id: i64,
+    pub(super) next_producer_id: i64,
 }
 
 fn shard(level: i16) -> LastEpochShard {
@@ -145,7 +146,12 @@ impl World {
 
     /// Replace the shard with a new one loaded from the log, as after a crash: pending responses and tasks are lost.
     pub(super) fn restart(&mut self) {
-        self.shard = shard(self.level);
+        self.restart_after(None);
+    }
+
+    /// As [`Self::restart`], in a cluster that may have been restored from backups.
+    pub(super) fn restart_after(&mut self, restore: Option<ClusterRestore>) {
+        self.shard = LastEpochShard(shard(self.level).0.after(restore));
         for (at, record) in self.log.iter().enumerate() {
             replay(&mut self.shard, at, record);
         }

@@ -1,0 +1,64 @@
+//! Fences the transactional producers of a cluster that was restored from backups.
+//!
+//! The backup of a partition may be older or newer than that of its coordinator. What is open there may be another
+//! transaction than the one that the coordinator knows, and any later epoch may have been used. So the coordinator writes no
+//! marker for a restored producer id, not even for a prepared commit. It gives each transactional id a new producer id, and
+//! refuses its requests until then. The leaders of the partitions abort what is left open
+//! (`housekeeping/hanging_transactions.rs`).
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::{ProducerEpoch, ProducerId};
+
+use super::message::{AfterAppend, Task};
+use super::metadata::TransactionMetadata;
+use super::{TimerKey, TransactionShard, current_producer};
+use crate::coordinator::shard::Effect;
+use crate::metadata::controller::restore::ClusterRestore;
+
+/// Delay before the next attempt, if there was no new producer id or the write has failed, ms.
+const RETRY_MS: i64 = 2_000;
+
+impl TransactionShard {
+    /// The same empty shard, in a cluster that may have been restored.
+    pub(super) fn after(mut self, restore: Option<ClusterRestore>) -> Self {
+        self.restore = restore;
+        self
+    }
+
+    /// Whether the transactional id still has the producer id from a backup.
+    pub(super) fn is_restored(&self, id: &str) -> bool {
+        self.restore.is_some_and(|restore| {
+            let metadata = self.transactions.get(id);
+            metadata.is_some_and(|it| restore.has_restored(it.producer_id, it.updated_at))
+        })
+    }
+
+    /// Ask for the producer id that [`Self::replace_restored`] needs.
+    pub(super) fn request_producer_id(&mut self, id: &Arc<str>) {
+        if let Some(metadata) = self.transactions.get(id) {
+            let task = Task::NewProducerId(current_producer(id, metadata));
+            self.effects.push_back(Effect::Spawn(task));
+            self.set_timer(TimerKey::Abort(Arc::clone(id)), RETRY_MS);
+        }
+    }
+
+    /// Continue with `new_id` and without a transaction.
+    pub(super) fn replace_restored(&mut self, id: &str, new_id: ProducerId) {
+        let Some(old) = self.transactions.get(id) else {
+            return;
+        };
+        let new = TransactionMetadata {
+            // Without an epoch, any producer could continue as this one.
+            producer_epoch: ProducerEpoch(0),
+            updated_at: self.now.wall,
+            ..TransactionMetadata::new(new_id, old.timeout_ms)
+        };
+        let version = i16::from((self.level)() >= 1);
+        self.effects.push_back(Effect::Append {
+            records: vec![new.to_record(id, version)],
+            // The old state is gone as that of an expired id, and nothing waits for the outcome.
+            then: AfterAppend::Expired,
+        });
+    }
+}

@@ -1,0 +1,146 @@
+//! The procedures of the manual: the recovery of a quorum, and the restore of a cluster from its backups.
+
+use ottla_protocol::messages::CreateTopicsRequest;
+use ottla_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use ottla_tests::client::{Client, topic_name};
+use ottla_tests::transactions::{TransactionalProducer, Version};
+
+use super::*;
+
+/// Longer than the tests, so that no transaction times out.
+const TIMEOUT_MS: i32 = 900_000;
+
+#[test]
+fn a_survivor_leads_although_it_has_proposed_its_own_shutdown() {
+    let mut nodes = cluster();
+    write(&nodes[0], "a");
+    healthy(&nodes[0]);
+    let mut survivor = nodes.remove(has_voters(&nodes[0], &[1, 2, 3]));
+    // A leader notices hung voters only after its next proposal.
+    nodes.iter().for_each(|lost| lost.signal("STOP"));
+    survivor.stop();
+    for lost in &mut nodes {
+        lost.kill();
+        fs::remove_dir_all(lost.data_dir()).unwrap();
+    }
+    survivor.offline("quorum recover --execute").unwrap();
+    survivor.start();
+    has(&survivor, &["a"]);
+    start(&mut nodes);
+    healthy(&survivor);
+    has(&nodes[0], &["a"]);
+}
+
+/// Create a topic whose only replica is on `node`, and wait until all `nodes` know it.
+async fn create_on(nodes: &[Node], node: &Node, topic: &str) {
+    let assignment = CreatableReplicaAssignment::default().with_broker_ids(vec![node.id.into()]);
+    let new = CreatableTopic::default()
+        .with_name(topic_name(topic))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(vec![assignment]);
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![new])
+        .with_timeout_ms(60_000);
+    let response = Client::connect(node.addr()).await.call(7, &request).await;
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    for node in nodes {
+        eventually(|| node.ask(&format!("topic describe {topic}"), ""));
+    }
+}
+
+/// The producer, with a connection to `node`.
+async fn at<'a>(
+    node: &Node,
+    producer: &'a mut TransactionalProducer,
+) -> &'a mut TransactionalProducer {
+    producer.client = Client::connect(node.addr()).await;
+    producer
+}
+
+async fn begin(node: &Node, version: Version) -> TransactionalProducer {
+    let client = Client::connect(node.addr()).await;
+    TransactionalProducer::begin(client, "p", version, TIMEOUT_MS).await
+}
+
+async fn write_at(node: &Node, producer: &mut TransactionalProducer, topic: &str, value: &str) {
+    let producer = at(node, producer).await;
+    assert_eq!(producer.write(topic, 0, &[value]).await.0, 0, "{value}");
+}
+
+#[tokio::test]
+async fn no_transaction_outlasts_the_restore_of_backups_from_different_moments() {
+    let mut nodes = Node::voters(OTTLA, 3);
+    start(&mut nodes);
+    let [older, coordinator, newer] = &nodes[..] else {
+        panic!("three nodes");
+    };
+    create_on(&nodes, coordinator, "__transaction_state").await;
+    create_on(&nodes, older, "__consumer_offsets").await;
+    create_on(&nodes, older, "older").await;
+    create_on(&nodes, newer, "newer").await;
+    let backups = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let run = |node: &Node, command: &str| {
+        let folder = backups[node.id as usize - 1].path().display();
+        node.offline(&format!("{command} {folder}")).unwrap();
+    };
+
+    let mut producer = begin(coordinator, Version::V2).await;
+    write_at(older, &mut producer, "older", "aborted").await;
+    assert_eq!(producer.commit_offset("g", "older", 77).await, 0);
+    run(older, "backup");
+    assert_eq!(at(coordinator, &mut producer).await.end(false).await, 0);
+    write_at(newer, &mut producer, "newer", "committed").await;
+    run(coordinator, "backup");
+    assert_eq!(at(coordinator, &mut producer).await.end(true).await, 0);
+    write_at(newer, &mut producer, "newer", "open").await;
+    run(newer, "backup");
+
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter().for_each(|node| run(node, "restore"));
+    nodes[2].offline("quorum recover --execute").unwrap();
+    for node in &nodes[..2] {
+        node.offline("quorum leave").unwrap();
+    }
+    start(&mut nodes);
+    nodes.iter().for_each(healthy);
+
+    let mut producer = begin(&nodes[1], Version::V2).await;
+    write_at(&nodes[0], &mut producer, "older", "after").await;
+    write_at(&nodes[2], &mut producer, "newer", "after").await;
+    assert_eq!(at(&nodes[1], &mut producer).await.end(true).await, 0);
+    for (topic, expected) in [("older", "after\n"), ("newer", "committed\nafter\n")] {
+        let read = eventually(|| {
+            let read = nodes[0].ask(&format!("consume {topic}"), "")?;
+            read.contains("after").then(|| read.clone()).ok_or(read)
+        });
+        assert_eq!(read, expected);
+    }
+    eventually(|| {
+        let hanging = nodes[0].ask("transaction list --hanging --json", "")?;
+        hanging.is_empty().then_some(()).ok_or(hanging)
+    });
+    let (Ok(group) | Err(group)) = nodes[0].ask("group describe g", "");
+    assert!(!group.contains(" 77 "), "{group}");
+}
+
+#[tokio::test]
+async fn a_hanging_transaction_makes_the_status_unhealthy_until_it_is_aborted() {
+    let unverified = ["transaction.partition.verification.enable=false"];
+    let node = Node::new(OTTLA, 1).with(&unverified).started();
+    create(&node, "t", 1);
+    create(&node, "known", 1);
+    let mut producer = begin(&node, Version::V1).await;
+    assert_eq!(producer.write("known", 0, &["open"]).await.0, 0);
+    // It never tells its coordinator about this partition.
+    assert_eq!(producer.produce(11, "t", 0, &["hanging"]).await.0, 0);
+    let status = eventually(|| match node.ask("cluster status", "") {
+        Ok(healthy) => Err(healthy),
+        Err(unhealthy) => Ok(unhealthy),
+    });
+    assert!(status.contains("hangs in t-0"), "{status}");
+    assert!(!status.contains("known-0"), "{status}");
+    let abort = format!("transaction abort --hanging {}", producer.producer_id);
+    node.ask(&abort, "").unwrap();
+    healthy(&node);
+}
