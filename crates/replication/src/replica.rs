@@ -13,6 +13,8 @@ pub mod fetcher_manager;
 mod fetcher_task;
 pub mod health_exchange;
 mod patience;
+#[doc(hidden)]
+pub mod removed_replicas;
 pub mod repair;
 
 #[cfg(test)]

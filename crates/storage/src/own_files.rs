@@ -103,6 +103,7 @@ own_files! {
     SEGMENT_LIST "ottla.segments" Log LeftOut Nothing "the segments that a replicated log must have, and when a compacted one was last in sync";
     DIRTY "ottla.dirty" Log Copied Nothing "has compaction begin at the start of a log that was repaired";
     SPLITS "ottla.splits" Log Copied Nothing "the segments that count as one, because a backup or a repair has split them";
+    HIGH_WATERMARK "ottla.high-watermark" Log LeftOut Nothing "the high watermark of a log at the time it became a stray";
     JOURNAL_MARK "*.journal.cleaned" Log LeftOut Nothing "ties entries of the journal to the log";
     REMOVED "*.removed" Log LeftOut Nothing "what recovery, a truncation or `ottla log repair` has removed";
     RAFT "raft" MetadataLog LeftOut Nothing "the directory with the Raft files of a voter";

@@ -16,6 +16,7 @@ use forwarding::Forwarding;
 use preprocess::Preprocess;
 
 pub(super) mod forwarding;
+mod min_insync_replicas;
 pub(super) mod preprocess;
 
 /// The AlterConfigs API.
@@ -41,7 +42,7 @@ impl Handler for AlterConfigs {
         };
         let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
         let preprocess = Preprocess::new(broker, context, keys, validate_only);
-        let mut forwarding = Forwarding::new(preprocess);
+        let mut forwarding = Forwarding::new(broker, preprocess);
         request.resources.retain(|resource| {
             let configs: Vec<_> = resource.configs.iter().map(RequestedConfig::from).collect();
             forwarding.forwards(key(resource), &configs, false)

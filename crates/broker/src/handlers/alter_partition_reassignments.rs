@@ -5,6 +5,7 @@
 use std::ops::RangeInclusive;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::ids::{BrokerId, PartitionIndex};
 use ottla_protocol::kafka_protocol::protocol::StrBytes;
 use ottla_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -16,6 +17,7 @@ use ottla_protocol::messages::{
 use super::{Errors, Handler, ThrottleTime};
 use crate::broker::Broker;
 use crate::metadata::controller::error_text;
+use crate::metadata::image::stale_elr;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
 
@@ -41,16 +43,58 @@ impl Handler for AlterPartitionReassignments {
         broker: &Broker,
         context: &RequestContext<'_>,
         _: i16,
-        request: AlterPartitionReassignmentsRequest,
+        mut request: AlterPartitionReassignmentsRequest,
     ) -> AlterPartitionReassignmentsResponse {
         if !broker.authorize(context, Operation::Alter, Resource::Cluster) {
             return refused(&request, ResponseError::ClusterAuthorizationFailed);
         }
         let asked = request.clone();
+        let dangerous = take_dangerous(broker, &mut request);
         let controller = broker.controller(context);
-        let response = controller.alter_partition_reassignments(request).await;
-        response.unwrap_or_else(|_| refused(&asked, ResponseError::NotController))
+        let Ok(mut response) = controller.alter_partition_reassignments(request).await else {
+            return refused(&asked, ResponseError::NotController);
+        };
+        for topic in dangerous {
+            match (response.responses.iter_mut()).find(|it| it.name == topic.name) {
+                Some(answered) => answered.partitions.extend(topic.partitions),
+                None => response.responses.push(topic),
+            }
+        }
+        response
     }
+}
+
+/// Remove the partitions from the request that could lose records under its controllers, and return their errors.
+fn take_dangerous(
+    broker: &Broker,
+    request: &mut AlterPartitionReassignmentsRequest,
+) -> Vec<ReassignableTopicResponse> {
+    let image = broker.metadata().image();
+    let config = &broker.metadata().config;
+    let mut responses = Vec::new();
+    for topic in &mut request.topics {
+        let mut errors = Vec::new();
+        topic.partitions.retain(|partition| {
+            let index = partition.partition_index;
+            let target = partition.replicas.iter().flatten();
+            let target = Vec::from_iter(target.map(|id| BrokerId(id.0)));
+            let id = (topic.name.as_str(), PartitionIndex(index));
+            let Err(error) = stale_elr::check_reassignment(&image, config, id, &target) else {
+                return true;
+            };
+            let response = ReassignablePartitionResponse::default()
+                .with_partition_index(index)
+                .with_error_code(error.error.code())
+                .with_error_message(error.text());
+            errors.push(response);
+            false
+        });
+        if !errors.is_empty() {
+            let response = ReassignableTopicResponse::default().with_name(topic.name.clone());
+            responses.push(response.with_partitions(errors));
+        }
+    }
+    responses
 }
 
 /// The error for the whole request and for each partition.

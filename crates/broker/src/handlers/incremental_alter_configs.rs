@@ -55,7 +55,7 @@ impl Handler for IncrementalAlterConfigs {
         };
         let (keys, validate_only) = (request.resources.iter().map(key), request.validate_only);
         let preprocess = Preprocess::new(broker, context, keys, validate_only);
-        let mut forwarding = Forwarding::new(preprocess);
+        let mut forwarding = Forwarding::new(broker, preprocess);
         for resource in undelete_topic::take_resources(&mut request) {
             let undeleted = undelete_topic::alter(broker, context, &resource, validate_only).await;
             forwarding.answer(key(&resource), undeleted);

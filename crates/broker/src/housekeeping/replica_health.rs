@@ -11,6 +11,7 @@ use crate::lock::lock;
 use crate::partition::disk_health::Ailment;
 use crate::partition::manager::PartitionManager;
 use crate::replica::health_exchange::HealthExchange;
+use crate::replica::removed_replicas::RemovedReplicaCheck;
 use crate::replica::repair::{Repair, fetch_from};
 use crate::telemetry::catalogue::PrivateName;
 use crate::telemetry::problem::Problems;
@@ -48,6 +49,15 @@ pub(crate) fn start(broker: &Arc<Broker>, brokers: Option<Arc<Brokers>>) {
     };
     scheduler::every("repair", PERIOD, shutdown, move || repair.run());
     let Some(brokers) = brokers else { return };
+    let removed = RemovedReplicaCheck {
+        partitions: Arc::clone(partitions),
+        metadata: Arc::clone(metadata),
+        own_id,
+        brokers: Arc::clone(&brokers),
+        runtime: tokio::runtime::Handle::current(),
+        shutdown: shutdown.clone(),
+    };
+    scheduler::every("removed replicas", PERIOD, shutdown, move || removed.run());
     let exchange = HealthExchange {
         partitions: Arc::clone(partitions),
         metadata: Arc::clone(metadata),

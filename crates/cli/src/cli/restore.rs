@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ottla_protocol::ids::Offset;
 use ottla_storage::backup::{Backup, Incarnation};
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, OsFs};
@@ -26,7 +27,8 @@ mod whole;
 #[command(mut_arg("command_config", |arg| arg.requires("topic")))]
 pub(super) struct RestoreArgs {
     /// A backup, or a directory or URL that contains backups. If there are several, the command takes the newest. With
-    /// --topic and a directory, it takes the newest backup that has records of the topic
+    /// --topic and a directory, it takes the newest backup that has records of the topic. With --topic, this can also be
+    /// a stray, or the directory of a replica that has kept truncated records
     backup: PathBuf,
     /// Restore only this topic, by writing its records to a running cluster. Without this option, the command replaces
     /// the data directories of a stopped broker
@@ -42,6 +44,14 @@ pub(super) struct RestoreArgs {
     /// Restore even if the topic already has records. The restored records follow the existing ones
     #[arg(long, requires = "topic")]
     append: bool,
+    /// Skip the records before this offset. Only for a stray or the directory of a replica
+    #[arg(
+        long,
+        value_name = "OFFSET",
+        requires = "topic",
+        conflicts_with = "partitions"
+    )]
+    from_offset: Option<i64>,
     #[command(flatten)]
     config: ConfigArgs,
     #[command(flatten)]
@@ -57,6 +67,19 @@ pub(super) fn run(args: &RestoreArgs) -> Exit {
 }
 
 fn restore(args: &RestoreArgs) -> Result<Exit, Failure> {
+    if let Some(name) = &args.topic
+        && source::Source::is_replica(&args.backup)
+    {
+        let from = Offset(args.from_offset.unwrap_or(0));
+        let source = source::Source::read_replica(&args.backup, name, from)?;
+        return Ok(connect::run(&args.common.connect, async |client| {
+            topic::run(&client, &source, args).await
+        }));
+    }
+    if args.from_offset.is_some() {
+        let what = "--from-offset needs a stray or the directory of a replica, not a backup";
+        return Err((Exit::Config, what.to_owned()));
+    }
     let config = load::if_valid(&args.config);
     let near = config
         .as_ref()

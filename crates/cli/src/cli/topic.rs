@@ -34,6 +34,7 @@ mod deleted;
 mod expired;
 mod id;
 mod replicas;
+mod stale_elr;
 mod trim;
 
 /// How long the controller may take.
@@ -586,6 +587,10 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
             after,
         }));
     }
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaderless = partitions.filter(|it| it.leader_id.0 < 0);
+    let leaderless = Vec::from_iter(leaderless.map(|it| it.partition_index));
+    stale_elr::check(client, &moves, &leaderless).await?;
     client.reassign(&moves, false).await?;
     wait_for_removals(client, name, factor).await?;
     match client.elect_preferred(&leaders, CATCH_UP).await? {

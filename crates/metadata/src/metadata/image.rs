@@ -12,6 +12,8 @@ mod features;
 mod quotas;
 mod removed_topics;
 mod security;
+#[doc(hidden)]
+pub mod stale_elr;
 mod topics;
 
 use ottla_protocol::ids::{

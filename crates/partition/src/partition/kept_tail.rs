@@ -26,6 +26,8 @@ pub(super) struct Divergence {
     pub(super) leader_epoch: LeaderEpoch,
     /// `unclean.leader.election.enable`.
     pub(super) allows_unclean: bool,
+    /// The controllers may have taken the leader from a stale ELR (`metadata/image/stale_elr.rs`).
+    pub(super) may_be_stale: bool,
 }
 
 impl Divergence {
@@ -40,7 +42,7 @@ impl Divergence {
         } else if self.from < self.high_watermark {
             Some(TailKind::Committed)
         } else {
-            (!is_direct || self.allows_unclean).then_some(TailKind::Doubtful)
+            (!is_direct || self.allows_unclean || self.may_be_stale).then_some(TailKind::Doubtful)
         }
     }
 }
@@ -105,8 +107,14 @@ mod tests {
                 last_epoch: Some(LeaderEpoch(3)),
                 leader_epoch: LeaderEpoch(leader_epoch),
                 allows_unclean,
+                may_be_stale: false,
             };
             assert_eq!(divergence.tail_kind(), expected, "{divergence:?}");
+            let stale = Divergence {
+                may_be_stale: true,
+                ..divergence
+            };
+            assert_eq!(stale.tail_kind().is_some(), from < 10, "{stale:?}");
         }
     }
 }

@@ -48,6 +48,7 @@ use crate::partition::topic_rules::TopicRules;
 use crate::partition::trash::Trash;
 use crate::telemetry::Telemetry;
 
+mod added_replicas;
 mod covered_dirs;
 mod deleted_topics;
 mod directories;
@@ -61,6 +62,7 @@ mod lost_metadata;
 mod missing_dirs;
 mod moves;
 mod open_logs;
+mod removed_replicas;
 mod replicas;
 mod scrubber;
 mod strays;
@@ -69,6 +71,7 @@ mod trash;
 mod trash_notes;
 mod unsupported_configs;
 
+use added_replicas::AddedReplicas;
 use covered_dirs::CoveredDirs;
 use deleted_topics::DeletedTopics;
 pub use directories::ReplicaDirectory;
@@ -78,6 +81,9 @@ use late_replicas::LateReplicas;
 use losses::Losses;
 use missing_dirs::MissingDirs;
 pub use moves::{AssignReplica, PaceMove};
+#[doc(hidden)]
+pub use removed_replicas::EpochQuery;
+use removed_replicas::RemovedReplicas;
 use scrubber::Scrubber;
 use strays::Strays;
 
@@ -114,6 +120,8 @@ pub struct PartitionManager {
     missing: MissingDirs,
     covered: CoveredDirs,
     strays: Strays,
+    added: AddedReplicas,
+    removed: RemovedReplicas,
     kept_tails: KeptTails,
     scrubber: Scrubber,
     /// The file with the records that recovery has cut off the metadata log of a single node.
@@ -238,6 +246,8 @@ impl PartitionManager {
             missing: MissingDirs::default(),
             covered: CoveredDirs::default(),
             strays: Strays::default(),
+            added: AddedReplicas::default(),
+            removed: RemovedReplicas::default(),
             kept_tails: KeptTails::default(),
             grace,
             trash,
@@ -468,6 +478,8 @@ impl PartitionManager {
         // A lower `min.insync.replicas` may commit records for which no follower is going to ask.
         for topic in self.reconfigured(delta) {
             (topic.with_other_replicas()).for_each(|partition| partition.commit_replicated());
+            // A replica that has stepped aside may lead once unclean elections are allowed.
+            changed.extend(topic.lacks_a_leader().then_some(topic.id));
         }
         self.check_changed(&changed, delta);
     }
@@ -506,10 +518,13 @@ impl PartitionManager {
         let mut slots = Vec::with_capacity(topic.partition_count());
         for (index, registration) in topic.partitions() {
             let assignment = Assignment::of(registration, self.config.node_id());
-            self.note_registration(topic.name(), index, Some(registration));
+            let id = (&**topic.name(), index);
             let known = existing.and_then(|topic| topic.slot(index));
+            self.note_eligibility(id, registration, known.map(|it| &**it), &rules);
+            let must_close = known.is_some_and(|known| known.has_replica() && !known.awaits_log())
+                && self.must_stay_offline(id, registration, &rules);
             slots.push(match known {
-                Some(known) if refusal_changed && assignment.role != Role::None => {
+                Some(known) if must_close || refusal_changed && assignment.role != Role::None => {
                     // Whoever still has the partition learns that it is no longer served. Its log stays.
                     let (role, had_replica) = (Role::None, known.has_replica());
                     known.apply(Assignment { role, ..assignment }, None);
@@ -525,8 +540,9 @@ impl PartitionManager {
                 }
                 known => {
                     if let Some(known) = known.filter(|known| known.has_replica()) {
+                        let before = known.registration();
                         known.apply(assignment, None);
-                        self.delete_log(topic.name(), index);
+                        self.remove_replica((topic, index), existing, before.as_deref(), image);
                     }
                     self.open_slot(topic, index, registration, &rules, false)
                 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 
 use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_protocol::record::BatchHeader;
@@ -27,6 +28,8 @@ pub struct Committed {
     pub times: Option<(Timestamp, Timestamp)>,
     /// Id of the codec of the largest compressed batch, or 0.
     pub codec_id: u8,
+    /// The files are those of a replica, which may end with preallocated space or a torn write.
+    may_be_torn: bool,
 }
 
 impl Committed {
@@ -35,15 +38,40 @@ impl Committed {
     /// # Errors
     /// A segment cannot be read or is damaged.
     pub fn scan(fs: &dyn Fs, log: &BackupLog) -> io::Result<Self> {
+        Self::scan_files(fs, log, false)
+    }
+
+    /// As [`Self::scan`], for the files of a replica. Each of them ends with its last whole batch.
+    #[doc(hidden)]
+    pub fn scan_replica(fs: &dyn Fs, log: &BackupLog) -> io::Result<Self> {
+        Self::scan_files(fs, log, true)
+    }
+
+    /// The next batch of the file at `path`, which must be one of those that were scanned.
+    #[doc(hidden)]
+    pub fn next_batch(&self, walk: &mut BatchWalk<'_>, path: &Path) -> io::Result<Option<Batch>> {
+        let position = walk.position();
+        let is_fault = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+        match next_intact(walk, path) {
+            // A batch with a wrong checksum has moved the walk on.
+            Err(error) if self.may_be_torn && is_fault(&error) && walk.position() == position => {
+                Ok(None)
+            }
+            next => next,
+        }
+    }
+
+    fn scan_files(fs: &dyn Fs, log: &BackupLog, may_be_torn: bool) -> io::Result<Self> {
         let mut found = Self {
             start: log.start,
+            may_be_torn,
             ..Self::default()
         };
         let (mut open, mut largest) = (BTreeMap::<i64, Offset>::new(), 0);
         for (base, path) in &log.segments {
             let file = fs.open(path, OpenMode::Read)?;
             let mut walk = BatchWalk::new(&*file, *base)?;
-            while let Some(batch) = next_intact(&mut walk, path)? {
+            while let Some(batch) = found.next_batch(&mut walk, path)? {
                 let header = batch.header;
                 let (producer, offset) = (header.producer_id().0, header.base_offset());
                 if header.is_control() {

@@ -42,6 +42,7 @@ mod parallel;
 mod preferred_dirs;
 mod recovery_sync;
 mod removal;
+mod removed_replicas;
 mod segment_list;
 mod shared_dirs;
 mod shared_sync;
@@ -61,6 +62,8 @@ use losses::LostRecords;
 pub use losses::MissingLog;
 use recovery_sync::RecoverySync;
 use removal::{PendingDelete, RenamedFiles};
+#[doc(hidden)]
+pub use removed_replicas::StrayRecords;
 use segment_list::SegmentList;
 pub(crate) use shared_dirs::check_targets;
 #[doc(hidden)]

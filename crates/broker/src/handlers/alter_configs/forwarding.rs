@@ -5,19 +5,23 @@ use ottla_protocol::ResponseError;
 use ottla_protocol::messages::AlterConfigsResponse;
 use ottla_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 
+use super::min_insync_replicas;
 use super::preprocess::{Preprocess, ResourceKey};
+use crate::broker::Broker;
 use crate::metadata::controller::{ApiError, RequestedConfig};
 
 /// The resources of one request.
 pub(in crate::handlers) struct Forwarding<'a> {
+    broker: &'a Broker,
     preprocess: Preprocess<'a>,
     answered: Vec<AlterConfigsResourceResponse>,
     forwarded: Vec<ResourceKey>,
 }
 
 impl<'a> Forwarding<'a> {
-    pub(in crate::handlers) fn new(preprocess: Preprocess<'a>) -> Self {
+    pub(in crate::handlers) fn new(broker: &'a Broker, preprocess: Preprocess<'a>) -> Self {
         Self {
+            broker,
             preprocess,
             answered: Vec::new(),
             forwarded: Vec::new(),
@@ -42,7 +46,12 @@ impl<'a> Forwarding<'a> {
         configs: &[RequestedConfig<'_>],
         is_incremental: bool,
     ) -> bool {
-        let Some(result) = self.preprocess.result(&key, configs, is_incremental) else {
+        let result = self.preprocess.result(&key, configs, is_incremental);
+        let refusal = || {
+            let resource = (key.0, key.1.as_str());
+            min_insync_replicas::check(self.broker, resource, configs, is_incremental).err()
+        };
+        let Some(result) = result.or_else(|| refusal().map(Err)) else {
             self.forwarded.push(key);
             return true;
         };

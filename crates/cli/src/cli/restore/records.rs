@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use ottla_protocol::compression::Compression;
 use ottla_protocol::record::ValidBatch;
-use ottla_storage::backup::{BackupLog, Committed, next_intact};
+use ottla_storage::backup::{BackupLog, Committed};
 use ottla_storage::fs::OpenMode;
 use ottla_storage::inspect::{Batch, BatchWalk};
 use ottla_storage::{Fs, OsFs};
@@ -29,7 +29,7 @@ pub(super) async fn write(
         for (base, path) in &log.segments {
             let file = OsFs.open(path, OpenMode::Read)?;
             let mut walk = BatchWalk::new(&*file, *base)?;
-            while let Some(batch) = next_intact(&mut walk, path)? {
+            while let Some(batch) = committed.next_batch(&mut walk, path)? {
                 if !committed.contains(&batch.header) {
                     continue;
                 }

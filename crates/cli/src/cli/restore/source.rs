@@ -16,6 +16,8 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::offline;
 use crate::metadata::topic_name::{self, CLUSTER_METADATA};
 
+mod replica;
+
 /// A topic in a backup, whose logs have been checked.
 pub(super) struct Source {
     pub(super) name: String,

@@ -12,7 +12,7 @@ use ottla_storage::error::OpenError;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-use super::PartitionManager;
+use super::{PartitionManager, added_replicas};
 use crate::lock::lock;
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, TopicImage};
@@ -94,6 +94,10 @@ impl PartitionManager {
     /// A replica is about to be reported as lost.
     fn note_lost_replica(&self, topic: &Topic, registered: &TopicImage, index: PartitionIndex) {
         let registration = registered.partition(index);
+        let id = (&*topic.name, index);
+        if registration.is_some_and(|known| self.must_not_lead(id, known, &topic.rules())) {
+            return;
+        }
         if registration.is_some_and(|known| known.is_directory_lost(self.config.node_id())) {
             if let Ok(partition) = topic.replica(index) {
                 partition
@@ -161,7 +165,12 @@ impl PartitionManager {
                 // The log is being opened, or its directory has failed, which the heartbeats report.
                 None => return None,
             };
-            let directory = match health.directory_report(broker, registration, cluster) {
+            let report = if self.must_not_lead((&topic.name, index), registration, &topic.rules()) {
+                added_replicas::directory_report(registration, broker)
+            } else {
+                health.directory_report(broker, registration, cluster)
+            };
+            let directory = match report {
                 DirectoryReport::Unchanged => return None,
                 DirectoryReport::Lost => DIRECTORY_LOST,
                 DirectoryReport::Own => {

@@ -5,6 +5,7 @@ use ottla_storage::TailKind;
 use ottla_storage::error::AppendError;
 
 use super::PartitionManager;
+use crate::metadata::controller::controllers_derive_elr;
 use crate::partition::Partition;
 use crate::partition::kept_tail::Divergence;
 
@@ -26,6 +27,11 @@ impl PartitionManager {
             last_epoch: reader.epoch_at(end.plus(-1)),
             leader_epoch,
             allows_unclean: partition.rules().allows_unclean_election,
+            // A leader from the ELR is alone in the ISR, and only a higher minimum lets a stale entry outlast an ISR.
+            may_be_stale: partition.min_isr() > 1
+                && (self.registration(&partition.id)).is_some_and(|it| it.isr.len() == 1)
+                && !self.config.is_single_node()
+                && !controllers_derive_elr(&self.replicas.cluster()),
         };
         let Some(kind) = divergence.tail_kind() else {
             return self.logs.truncate_to(log, from, self.now());

@@ -7,6 +7,7 @@
 //! | the same, but the replica could be ahead of its disk (`late_replicas.rs`) | has others | `UNSYNCED` |
 //! | the start finds none or an empty directory, or it was `INCOMPLETE` | has others | `INCOMPLETE` |
 //! | it stops waiting for a missing data directory (`missing_dirs.rs`) | has others | `INCOMPLETE` |
+//! | it is added while its broker is still in the ELR (`added_replicas.rs`) | has others | `INCOMPLETE` |
 //! | its data directory has lost records, or its log is set aside | is `RESTARTED` or `UNSYNCED` | `INCOMPLETE` |
 //! | the metadata change | is in sync with a leader, or is removed | `UNINTERRUPTED` |
 //! | a log with records is gone at the start | is the only one | an empty log, and a report |
@@ -182,6 +183,17 @@ impl PartitionManager {
             }
         }
         self.save_incomplete_replicas();
+    }
+
+    /// Note that a new replica has none of the records, whatever the metadata say.
+    pub(super) fn note_added(&self, id: TopicPartition) {
+        lock(&self.losses.histories).insert(id, INCOMPLETE);
+        self.save_incomplete_replicas();
+    }
+
+    /// Whether the replica is known to lack records.
+    pub(super) fn is_incomplete(&self, id: &TopicPartition) -> bool {
+        lock(&self.losses.histories).get(id) == Some(&INCOMPLETE)
     }
 
     fn report_loss(&self, dir: usize, id: &TopicPartition, what: &str) {

@@ -9,7 +9,7 @@ use ottla_protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use ottla_storage::log_manager::{Disposition, LoadReport, Outcome, PartitionLog};
 use uuid::Uuid;
 
-use super::{PartitionManager, missing_dirs};
+use super::{PartitionManager, added_replicas, missing_dirs};
 use crate::metadata::image::{PartitionRegistration, TopicImage};
 use crate::partition::Partition;
 use crate::partition::load_progress;
@@ -257,6 +257,20 @@ impl PartitionManager {
 
     /// Set the partition online, or offline if its log could not be opened.
     fn finish_open(&self, id: &TopicPartition, slot: &Slot, opened: Result<Arc<Partition>, Cause>) {
+        let opened = opened.and_then(|partition| {
+            let Some(known) = slot.registration() else {
+                return Ok(partition);
+            };
+            let id = (id.topic.as_str(), id.partition);
+            if self.must_stay_offline(id, &known, &partition.rules()) {
+                return Err(added_replicas::cause());
+            }
+            if slot.is_offline() && slot.assignment().is_leader() {
+                // What it has is the partition from now on.
+                self.note_registration(id.0, id.1, Some(&known));
+            }
+            Ok(partition)
+        });
         match opened {
             Ok(partition) => {
                 let topic_id = partition.topic_id;

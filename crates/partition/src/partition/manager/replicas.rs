@@ -118,9 +118,16 @@ impl PartitionManager {
         }
     }
 
-    /// Checkpoint the high watermarks of partitions with several replicas.
+    /// Checkpoint the high watermarks of partitions with several replicas. In a cluster, also those of the others: they
+    /// may get replicas while this broker is down, and it must still know what was committed.
     pub fn checkpoint_high_watermarks(&self) {
-        let partitions = self.with_other_replicas();
+        let partitions = if self.config.is_single_node() {
+            self.with_other_replicas()
+        } else {
+            let topics = self.topics();
+            let all = topics.iter().flat_map(|topic| topic.partitions());
+            all.cloned().collect()
+        };
         let offsets: Vec<_> = (partitions.iter())
             .map(|partition| {
                 (

@@ -67,6 +67,11 @@ impl Strays {
         *lock(&self.kept) = found;
     }
 
+    /// The strays that are known. This needs no disk.
+    pub(super) fn list(&self) -> Vec<Stray> {
+        lock(&self.kept).clone()
+    }
+
     /// Forget the strays that somebody has deleted.
     pub(super) fn check(&self, logs: &LogManager, fs: &dyn Fs) {
         let kept = lock(&self.kept).clone();

@@ -3,6 +3,7 @@ mod many_replicas;
 mod refusal;
 mod retention;
 mod roles;
+mod stale_elr;
 
 use std::path::Path;
 use std::sync::mpsc;

@@ -96,7 +96,7 @@ impl Dir {
             .retain_in_checkpoint(HIGH_WATERMARK_FILE, known, |other| other != partition)
     }
 
-    fn checkpointed_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
+    pub(super) fn checkpointed_high_watermark(&self, partition: &TopicPartition) -> Option<Offset> {
         let mut known = lock(&self.high_watermarks);
         let known = known.get_or_insert_with(|| self.read_high_watermarks());
         known.get(partition).copied()

@@ -310,6 +310,7 @@ impl LogManager {
                 lock(&self.dirs[dir].checkpoints).unopened.remove(tp);
                 return Ok(Outcome::Stray);
             }
+            self.note_high_watermark(tp, dir, None);
             let renamed = self.rename_dir(tp, dir, STRAY_SUFFIX);
             let renamed = renamed.and_then(|to| self.sync_data_dir(dir).map(|()| to));
             let to = renamed.map_err(io)?;
