@@ -5,6 +5,7 @@ mod alter_partition;
 mod client_quotas;
 mod configs;
 mod delegation_tokens;
+mod demotions;
 mod directories;
 mod elections;
 mod healing;
@@ -14,9 +15,11 @@ mod reassignments;
 mod registration;
 mod returning_brokers;
 mod scram;
+mod simulation;
 mod tier_metadata;
 mod topics;
 mod update_features;
+mod world;
 
 use std::cell::Cell;
 

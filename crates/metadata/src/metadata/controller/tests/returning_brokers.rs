@@ -1,24 +1,19 @@
 //! Brokers of Ottla, which send signs of life and report their logs, fail and return with all kinds of disks.
 
-use std::net::SocketAddr;
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use ottla_protocol::declared::broker_heartbeat::BrokerHeartbeatRequest;
 use ottla_protocol::declared::ottla_presence::{
-    INCOMPLETE, OttlaEpochStart, OttlaPresenceRequest, OttlaReplicaLog, RESTARTED, UNINTERRUPTED,
-    UNSYNCED,
+    INCOMPLETE, OttlaEpochStart, OttlaReplicaLog, RESTARTED, UNINTERRUPTED, UNSYNCED,
 };
 use ottla_protocol::ids::LeaderEpoch;
 use ottla_protocol::messages::ElectLeadersRequest;
 
+use super::world::{SESSION, TOPIC, address};
 use super::*;
 use crate::metadata::controller::fencing::Failure;
 use crate::metadata::image::ConfigResourceType;
 use crate::metadata::record::{ConfigRecord, NO_LEADER, PartitionChangeRecord};
 
-const TOPIC: TopicId = TopicId(Uuid::from_u128(700));
-const SESSION: Duration = Duration::from_secs(9);
 /// The log end offset of a replica with all records.
 const END: i64 = 100;
 const ORDERS: [[i32; 3]; 6] = [
@@ -30,16 +25,6 @@ const ORDERS: [[i32; 3]; 6] = [
     [3, 2, 1],
 ];
 
-static CONTROLLER: LazyLock<BrokerConfig> = LazyLock::new(|| {
-    BrokerConfig::with_overrides([
-        ("process.roles", "controller"),
-        ("node.id", "100"),
-        ("listeners", "CONTROLLER://localhost:9093"),
-        ("controller.listener.names", "CONTROLLER"),
-    ])
-    .unwrap()
-});
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disk {
     Intact,
@@ -48,46 +33,23 @@ enum Disk {
     Absent,
 }
 
-struct Process {
-    request: BrokerRegistrationRequest,
-    epoch: Option<i64>,
+/// What a process reports of its replica.
+struct Log {
     history: i8,
     end: i64,
     /// False once all records are deleted.
     has_epoch: bool,
-    is_paused: bool,
 }
 
 /// A controller, and three brokers with a replica each of one partition.
-struct World {
-    cluster: Cluster,
-    heartbeats: BrokerHeartbeatManager,
-    time: Duration,
-    processes: [Option<Process>; 4],
-    /// The features with which brokers register.
-    features: Vec<&'static str>,
-    fenced: Vec<(BrokerId, Failure)>,
-}
-
-fn address(broker: i32) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], 50_000 + broker as u16))
-}
+type World = super::world::World<Log>;
 
 impl World {
     fn new(has_elr: bool, min_isr: u8, features: &[&'static str]) -> Self {
-        let mut cluster = Cluster::empty(has_elr);
-        cluster.config = CONTROLLER.clone();
-        let mut world = Self {
-            cluster,
-            heartbeats: BrokerHeartbeatManager::new(SESSION).fencing_early(true),
-            time: Duration::ZERO,
-            processes: Default::default(),
-            features: features.to_vec(),
-            fenced: Vec::new(),
-        };
+        let mut world = Self::without_brokers(has_elr, features);
         (1..=3).for_each(|broker| world.start(broker, Disk::Intact));
         world.pass(1000);
-        (world.processes.iter_mut().flatten()).for_each(|it| it.history = UNINTERRUPTED);
+        (world.processes.iter_mut().flatten()).for_each(|it| it.state.history = UNINTERRUPTED);
         let replicas: Vec<_> = (1..=3).map(BrokerId).collect();
         let directories = (201..=203).map(Uuid::from_u128).collect();
         let partition = PartitionRegistration::new(replicas.clone(), directories, replicas);
@@ -100,11 +62,6 @@ impl World {
 
     fn flushing() -> Self {
         Self::new(true, 2, &[PRESENCE_FEATURE, FLUSH_FEATURE])
-    }
-
-    fn append(&mut self, record: MetadataRecord) {
-        let (records, response) = (vec![record], ());
-        self.cluster.apply(Decision { records, response });
     }
 
     fn configure(&mut self, name: &str, value: &str) {
@@ -121,113 +78,66 @@ impl World {
         self.cluster.partition("t", 0)
     }
 
-    fn process(&mut self, broker: i32) -> &mut Process {
-        self.processes[broker as usize].as_mut().unwrap()
-    }
-
     fn start(&mut self, broker: i32, disk: Disk) {
-        let mut request = self.cluster.registration(broker, -1);
-        request.features.extend(self.features.iter().map(|name| {
-            let feature = Feature::default().with_max_supported_version(1);
-            feature.with_name(text(name))
-        }));
+        let mut directory = Uuid::from_u128(200 + broker as u128);
         let (history, end) = match disk {
             Disk::Absent => return,
             Disk::Intact => (RESTARTED, END),
             Disk::Older => (RESTARTED, END / 2),
             Disk::Empty => {
-                request.log_dirs = vec![Uuid::from_u128(300 + broker as u128)];
+                directory = Uuid::from_u128(300 + broker as u128);
                 (INCOMPLETE, 0)
             }
         };
-        self.processes[broker as usize] = Some(Process {
-            request,
-            epoch: None,
+        let log = Log {
             history,
             end,
             has_epoch: end > 0,
-            is_paused: false,
-        });
-    }
-
-    fn kill(&mut self, broker: i32) {
-        self.processes[broker as usize] = None;
-        self.heartbeats
-            .connection_closed(address(broker), self.time);
+        };
+        self.launch(broker, vec![directory], -1, log);
     }
 
     /// All brokers and controllers crash, and a controller becomes active again.
     fn crash(&mut self) {
         self.processes = Default::default();
-        self.heartbeats = BrokerHeartbeatManager::new(SESSION).fencing_early(true);
-        (self.heartbeats).activate(&self.cluster.image.cluster, self.time);
+        self.fail_over();
     }
 
     fn pass(&mut self, ms: u128) {
         for _ in 0..ms / PRESENCE_INTERVAL.as_millis() {
             self.time += PRESENCE_INTERVAL;
             (1..=3).for_each(|broker| self.work(broker));
-            let (heartbeats, now) = (&self.heartbeats, self.time);
-            while heartbeats.has_failed_brokers(&self.cluster.image.cluster, now) {
-                let fenced = (self.cluster).run(|it| it.fence_failed_brokers(heartbeats, now));
-                self.fenced.extend(fenced);
-            }
-            let partition = self
-                .cluster
-                .image
-                .topics
-                .partition(TOPIC, PartitionIndex(0));
-            if partition.is_some_and(|it| !it.has_leader()) {
-                self.cluster.run(|it| it.elect_by_logs(heartbeats, now));
-            }
+            self.fence_and_elect();
         }
     }
 
-    /// A broker sends a sign of life, and registers or sends a heartbeat.
+    /// A broker reports its log to the controller, and then its directory.
     fn work(&mut self, broker: i32) {
-        let process = self.processes[broker as usize].as_mut();
+        let process = self.processes[broker as usize].as_ref();
         let Some(process) = process.filter(|it| !it.is_paused) else {
             return;
         };
-        let (cluster, heartbeats, now) = (&mut self.cluster, &self.heartbeats, self.time);
-        let partition = cluster.image.topics.partition(TOPIC, PartitionIndex(0));
+        let partition = self
+            .cluster
+            .image
+            .topics
+            .partition(TOPIC, PartitionIndex(0));
         let partition = partition.filter(|_| process.epoch.is_some()).cloned();
-        let leaderless = partition.iter().filter(|it| !it.has_leader());
-        let replicas = leaderless.map(|partition| OttlaReplicaLog {
+        let leaderless = partition.as_ref().filter(|it| !it.has_leader());
+        let log = leaderless.map(|partition| OttlaReplicaLog {
             topic_id: TOPIC,
             partition: PartitionIndex(0),
             leader_epoch: partition.leader_epoch,
-            history: process.history,
-            end_offset: Offset(process.end),
+            history: process.state.history,
+            end_offset: Offset(process.state.end),
             high_watermark: Offset(0),
-            epochs: Vec::from_iter(process.has_epoch.then_some(OttlaEpochStart {
+            epochs: Vec::from_iter(process.state.has_epoch.then_some(OttlaEpochStart {
                 epoch: LeaderEpoch(0),
                 start_offset: Offset(0),
             })),
         });
-        let sign = OttlaPresenceRequest {
-            broker_id: BrokerId(broker),
-            incarnation_id: process.request.incarnation_id,
-            replicas: replicas.collect(),
-        };
-        if !self.features.is_empty() {
-            heartbeats.heard(sign, address(broker), now);
-        }
-        let Some(broker_epoch) = process.epoch else {
-            let request = &process.request;
-            cluster.decide(|it| it.note_successor(request, heartbeats, now));
-            let admitted = cluster.run(|it| it.admit_broker(request, CLUSTER_ID, heartbeats, now));
-            process.epoch = admitted.ok();
-            return;
-        };
-        let heartbeat = BrokerHeartbeatRequest {
-            broker_id: broker,
-            broker_epoch,
-            current_metadata_offset: cluster.offset,
-            ..Default::default()
-        };
-        cluster.run(|it| it.broker_heartbeat(&heartbeat, heartbeats, now));
         let own = process.request.log_dirs[0];
+        self.contact_controller(broker, log);
         let directories = partition.map(|it| it.directories);
         if let Some(mut directories) = directories.filter(|named| !named.contains(&own)) {
             directories[broker as usize - 1] = own;
@@ -350,7 +260,7 @@ fn after_a_power_cut() -> World {
     );
     world.crash();
     world.start(3, Disk::Older);
-    world.process(3).history = UNSYNCED;
+    world.process(3).state.history = UNSYNCED;
     world.pass(30_000);
     assert_eq!(world.partition().leader, NO_LEADER);
     world
@@ -379,7 +289,7 @@ fn a_log_whose_records_are_all_deleted_leads_before_a_shorter_one_and_after_a_lo
     for (end, leader) in [(END, 1), (END / 2 - 1, 3)] {
         let mut world = after_a_power_cut();
         world.start(1, Disk::Intact);
-        let emptied = world.process(1);
+        let emptied = &mut world.process(1).state;
         (emptied.history, emptied.end, emptied.has_epoch) = (UNSYNCED, end, false);
         world.pass(3000);
         let partition = world.partition();
