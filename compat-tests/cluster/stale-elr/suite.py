@@ -21,6 +21,7 @@ PATIENCE_S = 90
 # No leader may move but by a step of a case.
 NODE = {"auto.leader.rebalance.enable": "false", "broker.session.timeout.ms": "9000"}
 INVALID_REPLICA_ASSIGNMENT = 39
+UNCLEAN = 1
 BROKERS: dict[int, Ottla] = {}
 CLUSTERS: list[Cluster] = []
 
@@ -126,7 +127,7 @@ class Topic:
         self.force(replicas)
         start(1)
 
-    def leave_stale(self, keeps_log: bool = False) -> None:
+    def leave_stale(self, keeps_log: bool = False, crashes: bool = False) -> None:
         """Moves it to broker 2, writes 50 more records and stops that broker. Broker 1 is stopped too if it `keeps_log`."""
         assert self.reassign([1, 2]) == 0
         self.wait_for(isr=[1, 2])
@@ -136,7 +137,10 @@ class Topic:
         assert self.reassign([2]) == 0
         self.wait_for(leader_id=2, replicas=[2])
         self.write()
-        BROKERS[2].stop()
+        if crashes:
+            BROKERS[2].kill()
+        else:
+            BROKERS[2].stop()
         self.wait_for(leader_id=-1, eligible_leader_replicas=[1, 2])
 
     def folders(self, node: int) -> list[Path]:
@@ -160,7 +164,7 @@ def dangerous_steps_are_refused(_context: Context) -> None:
     topic = Topic("refused")
     topic.leave_stale()
     before = topic.state()
-    is_refused("eligible leader", "topic", "alter", topic.name, "--replication-factor", "2")
+    is_refused("No replica was changed", "topic", "alter", topic.name, "--replication-factor", "2")
     assert topic.reassign([2, 1]) == topic.reassign([1]) == INVALID_REPLICA_ASSIGNMENT
     is_refused("has no leader", "topic", "alter", topic.name, "--config", "min.insync.replicas=1")
     is_refused("has no leader", "cluster", "config", "--set", "min.insync.replicas=1")
@@ -183,6 +187,21 @@ def an_empty_leader_gives_way(_context: Context) -> None:
     topic.wait_for(leader_id=-1, offline_replicas=[1, 2])
     start(2)
     topic.wait_for(isr=[1, 2])
+    topic.ends_healthy()
+
+
+@SUITE.case
+def an_unclean_election_prefers_the_records(_context: Context) -> None:
+    """Broker 2 has crashed, so only the empty replica is eligible. It stands aside for the election that the manual advises."""
+    topic = Topic("crashed")
+    topic.leave_stale(crashes=True)
+    topic.add_stale([1, 2])
+    start(2)
+    topic.wait_for(leader_id=-1, eligible_leader_replicas=[1], offline_replicas=[1])
+    with wire.Connection(BROKERS[3].bootstrap, PATIENCE_S) as connection:
+        asked = {"election_type": UNCLEAN, "topic_partitions": [{"topic": topic.name, "partitions": [0]}], "timeout_ms": 30000}
+        assert connection.call(schema.ELECT_LEADERS, 2, asked)["results"][0]["partitions"][0]["error_code"] == 0
+    topic.wait_for(leader_id=2, isr=[1, 2])
     topic.ends_healthy()
 
 
