@@ -90,7 +90,8 @@ hidden byte i, j, end, best, holders, witnesses, is_appended;
 #define VOUCHES_FOR(it) (it.state == AHEAD -> END(it.log) : END(it.disk))
 #define APPENDED_BY(b) (b == id -> VOUCHES_FOR(me) : me.appended_by[b])
 #define SYNCED_BY(b) (b == id -> END(me.disk) : me.synced_by[b])
-#define ENOUGH(set, of) (COUNT(set) >= MIN(MIN_ISR, COUNT(of)))
+/* Replicas that are being added do not raise the minimum. */
+#define ENOUGH(set, of) (COUNT(set) >= MIN(MIN_ISR, COUNT(((of) == (FIRST | TARGET) -> FIRST : (of)))))
 #define IS_SHRINKING (COUNT(TARGET) < COUNT(FIRST))
 /* The controller accepts a leader's request only if the leader has seen all changes of the partition. */
 #define IS_CURRENT(b) (leader == (b) && is_leading && broker[b].known_isr == isr && \
@@ -290,7 +291,7 @@ inline elect_by_logs() {
         }
         leader = best;
         isr = ONLY(best);
-        elr = (MIN_ISR > 1 -> elr & ~isr : 0);
+        elr = (ENOUGH(isr, replicas) -> 0 : elr & ~isr);
         check()
     :: else
     fi;
@@ -406,6 +407,22 @@ proctype node(byte id) {
     :: d_step { /* It fences the broker, rightly or not, or the leader finds it too slow. */
         leave_isr()
     }
+#ifdef FENCE_TOGETHER
+    :: d_step { /* It fences all other brokers in one decision. */
+        elr = (ENOUGH(isr & ONLY(id), replicas) -> elr : elr | isr & ~ONLY(id));
+        isr = isr & ONLY(id);
+        if
+        :: leader != id && leader != NOBODY -> replace_leader(NOBODY)
+        :: else
+        fi
+    }
+    :: d_step { /* It fences all brokers in one decision. */
+        isr != 0 ->
+        elr = elr | isr;
+        isr = 0;
+        replace_leader(NOBODY)
+    }
+#endif
     :: d_step { /* It elects the broker out of the ISR, also in place of a leader that is not the preferred one. */
         leader != id && HAS(isr, id) ->
         replace_leader(id);
