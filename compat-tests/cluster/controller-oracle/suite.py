@@ -7,10 +7,10 @@ what differs on purpose:
 - Ours lets the next process of a broker register as soon as the controlled shutdown is granted, and refuses to unregister a broker that
   is not fenced.
 - If one request has two effects on a partition, Apache Kafka decides on both from the state before it. Ours decides one after the other.
-- A reassignment that adds nothing, and removes a replica that the previous one is still adding, never ends in Apache Kafka. Ours ends it
-  when the remaining replicas are in sync.
-- When a change of `min.insync.replicas` has cleared an ELR, Apache Kafka still counts the partition for its former members, and may
-  later write the same change twice.
+- A second reassignment inherits from the first in Apache Kafka. Ours replaces only its target.
+- Apache Kafka clears the ELR and the last known leader when `min.insync.replicas` changes. Ours derives them again.
+- Ours takes removed replicas out of the ELR, keeps the minimum ISR during a reassignment, and does not complete one that would stop
+  writes. It empties the ELR only when there is a leader. `differs_on_purpose` finds these, and the topic is deleted.
 - If a reassignment removes the last known leader of a partition without one, Apache Kafka's controller fails at the next election.
   Such a topic is deleted. It also fails when a directory does that had a deleted partition with an empty ISR.
 - For the size of an ELR, Apache Kafka limits `min.insync.replicas` to the replicas of partition 0, and ours to those of the partition,
@@ -171,6 +171,9 @@ class History:
         self.brokers: dict[int, Record] = {}
         # By topic: each has one partition.
         self.partitions: dict[str, Record] = {}
+        self.diverged: set[str] = set()
+        self.has_elr = True
+        self.min_isr: dict[str, int] = {}
         self.never_fail: set[bytes] = set()
         self.counts: collections.Counter[str] = collections.Counter()
 
@@ -180,8 +183,10 @@ class History:
             answer = side.connection.call(api, version, body(side))
             records = [record for record in side.new_records() if not self.is_without_effect(record)]
             results.append((side.normal(answer), records))
-        if results[0] != results[1]:
-            differing = {record.get("topic_id") for one, other in (results, results[::-1]) for record in one[1] if record not in other[1]}
+        differing = {record.get("topic_id") for one, other in (results, results[::-1]) for record in one[1] if record not in other[1]}
+        excused = {name for name in differing if name in self.diverged or self.differs_on_purpose(name, results[0][1])}
+        self.diverged |= excused
+        if results[0] != results[1] and (not excused or excused != differing):
             before = [partition for name, partition in self.partitions.items() if name in differing]
             raise AssertionError(f"{api.name} {self.sides[0].normal(body(self.sides[0]))} after {self.counts.total()} requests and records"
                                  f"\n theirs {results[0]}\n ours {results[1]}\n brokers {self.brokers}\n partitions {before}")
@@ -190,10 +195,28 @@ class History:
             self.apply(record)
         return results[0][0]
 
+    def differs_on_purpose(self, name: str, records: list[Record]) -> bool:
+        """Whether these records of Apache Kafka meet a partition for which our rules are others."""
+        if not (before := self.partitions.get(name)):
+            return False
+        after = before.copy()
+        for record in records:
+            if record.get("topic_id") == name:
+                after.update(record)
+        minimum = self.min_isr[name]
+        has_former_replicas = not set(after["elr"] + after["last_known_elr"]) <= set(after["replicas"])
+        is_moving = any(state["adding"] + state["removing"] for state in (before, after))
+        is_small = len(after["isr"]) < minimum or before["leader"] == NO_LEADER
+        if self.has_elr:
+            keeps_elr = after["leader"] == NO_LEADER and len(after["isr"]) >= min(minimum, len(after["replicas"]))
+        else:
+            keeps_elr = bool(before["elr"] + before["last_known_elr"])
+        return has_former_replicas or is_moving and is_small or keeps_elr
+
     def is_without_effect(self, record: Record) -> bool:
-        """Apache Kafka fences a fenced broker again when it shuts down, and clears the ELR of a new topic before it has partitions."""
+        """Apache Kafka fences a fenced broker again when it shuts down. The history has it clear only ELRs that are empty."""
         if record["type"] == "ClearElr":
-            return record["topic"] not in ("", *self.partitions)
+            return True
         is_fencing = record["type"] == "BrokerRegistrationChange" and record.get("fenced") == FENCE
         return is_fencing and self.brokers[record["broker_id"]]["fenced"]
 
@@ -218,10 +241,8 @@ class History:
             partition.update(record, leader_epoch=partition["leader_epoch"] + ("leader" in record),
                              partition_epoch=partition["partition_epoch"] + 1)
             self.counts.update(f"change of {key}" for key in record.keys() & {"leader", "elr", "last_known_elr", "recovery_state", "adding"})
-        elif kind == "ClearElr":
-            for name, partition in self.partitions.items():
-                if record["topic"] in ("", name) and partition["elr"] + partition["last_known_elr"]:
-                    partition.update(elr=[], last_known_elr=[], partition_epoch=partition["partition_epoch"] + 1)
+        elif kind == "Config" and record["name"] == "min.insync.replicas" and record["resource_type"] == TOPIC_RESOURCE:
+            self.min_isr[record["resource_name"]] = int(record["value"])
 
     def step(self) -> None:
         weights: dict[Callable[[], None], int] = {
@@ -230,8 +251,9 @@ class History:
             lambda: self.delete_topic(self.topic()): 1}
         self.rng.choices(list(weights), list(weights.values()))[0]()
         for name, partition in list(self.partitions.items()):
-            if not set(partition["last_known_elr"]) <= set(partition["replicas"]):
+            if name in self.diverged or not set(partition["last_known_elr"]) <= set(partition["replicas"]):
                 self.delete_topic(name)
+        self.diverged.clear()
 
     def broker(self) -> int:
         return self.rng.choice(BROKERS)
@@ -343,7 +365,7 @@ class History:
         """Without replicas it cancels."""
         name, replicas = self.topic(), self.rng.choice([self.replicas(), self.replicas(), None])
         known = self.partitions.get(name)
-        if known and replicas and set(replicas) <= set(known["replicas"]) and not set(known["adding"]) <= set(replicas):
+        if known and known["adding"] + known["removing"]:
             replicas = None
         # Only Ottla lets a cordoned broker keep its replica.
         if known and replicas and any(self.is_cordoned(one) for one in replicas if one in known["replicas"]):
@@ -359,7 +381,7 @@ class History:
             (BROKER_RESOURCE, str(self.broker()), "max.connections", "1000"),
         ])
         affected = [partition for topic, partition in self.partitions.items() if kind == BROKER_RESOURCE or topic == name]
-        if key == "min.insync.replicas" and any(partition["elr"] for partition in affected):
+        if key == "min.insync.replicas" and any(one["elr"] + one["last_known_elr"] + one["adding"] + one["removing"] for one in affected):
             return
         resource = {"resource_type": kind, "resource_name": name, "configs": [{"name": key, "value": value}]}
         self.call(schema.INCREMENTAL_ALTER_CONFIGS, 1, lambda _: {"resources": [resource]})
@@ -384,6 +406,7 @@ class History:
     def set_eligible_leader_replicas(self, level: int) -> None:
         update = {"feature": "eligible.leader.replicas.version", "max_version_level": level, "upgrade_type": 2 - level}
         assert self.call(schema.UPDATE_FEATURES, 2, lambda _: {"timeout_ms": 30000, "updates": [update]})["error_code"] == 0
+        self.has_elr = level > 0
 
 
 @SUITE.case
@@ -404,6 +427,6 @@ def decisions_are_equal(context: Context) -> None:
             history.set_eligible_leader_replicas(0)
         for _ in range(STEPS):
             history.step()
-    wanted = {f"{name} record" for name, _ in RECORDS.values()} | {f"change of {key}" for key in ("elr", "last_known_elr", "recovery_state")}
+    wanted = {f"{name} record" for name, _ in RECORDS.values() if name != "ClearElr"} | {f"change of {key}" for key in ("elr", "last_known_elr", "recovery_state")}
     assert history.counts.keys() >= wanted, f"the history lacks {wanted - history.counts.keys()}"
     print(", ".join(f"{count} {what}" for what, count in sorted(history.counts.items())), flush=True)
