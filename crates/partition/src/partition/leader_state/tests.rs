@@ -1,7 +1,9 @@
 use super::*;
+use crate::metadata::controller::REASSIGNMENT_FEATURE;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::record::{
-    BrokerRegistrationChangeRecord, DIRECTORY_LOST, RegisterBrokerRecord,
+    BrokerRegistrationChangeRecord, ControllerFeature, DIRECTORY_LOST, RegisterBrokerRecord,
+    RegisterControllerRecord,
 };
 
 const LAG: Duration = Duration::from_secs(30);
@@ -352,4 +354,55 @@ fn a_slow_follower_is_out_of_the_isr_while_two_others_are_in_it() {
     world.fetch(THREE, 20);
     world.state.spare(&[THREE], 1);
     assert!(world.expand(THREE).is_some());
+}
+
+/// Broker 1 has the sole replica, and a reassignment adds 2 and 3.
+fn adding_two_replicas(controller_feature: &str) -> World {
+    let mut world = World::new(&[ONE]);
+    let mut image = MetadataImage {
+        cluster: world.cluster,
+        ..Default::default()
+    };
+    let feature = ControllerFeature {
+        name: controller_feature.to_owned(),
+        ..Default::default()
+    };
+    let controller = RegisterControllerRecord {
+        features: vec![feature],
+        ..Default::default()
+    };
+    image.replay(&controller.into()).unwrap();
+    world.cluster = image.cluster;
+    world.min_isr = 3;
+    world.registration.adding_replicas = vec![TWO, THREE];
+    world
+        .state
+        .note_adding_replicas(&world.registration, &world.cluster);
+    world
+}
+
+#[test]
+fn added_replicas_raise_the_minimum_isr_only_under_controllers_that_count_them() {
+    assert_eq!(adding_two_replicas(REASSIGNMENT_FEATURE).advance(), 10);
+    assert_eq!(adding_two_replicas("metadata.version").advance(), 5);
+}
+
+#[test]
+fn the_minimum_isr_rises_with_the_answer_that_may_complete_the_reassignment() {
+    let mut world = adding_two_replicas(REASSIGNMENT_FEATURE);
+    for follower in [TWO, THREE] {
+        assert!(world.state.has_min_isr(3));
+        assert!(world.fetch(follower, 10));
+        let proposal = world.expand(follower).unwrap();
+        assert_eq!(world.accept(&proposal), Answered::Changed);
+    }
+    // Metadata from before the answer do not lower it again.
+    world
+        .state
+        .note_adding_replicas(&world.registration, &world.cluster);
+    world.append(1);
+    world.now += 2 * LAG;
+    let proposal = world.shrink().unwrap();
+    assert_eq!(world.accept(&proposal), Answered::Changed);
+    assert!(!world.state.has_min_isr(3));
 }
