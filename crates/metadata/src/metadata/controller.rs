@@ -68,7 +68,7 @@ pub use presence::{
     controllers_derive_elr, controllers_have_majority_commits, has_majority_commits,
     uncounted_replicas,
 };
-pub(crate) use presence::{SILENCE_LIMIT, has_feature};
+pub(crate) use presence::{FORMER_VOTER_FEATURE, SILENCE_LIMIT, has_feature};
 pub use registration::{SHARE_VERSION, STREAMS_VERSION, supported_features};
 #[doc(hidden)]
 pub use schema_validation::SCHEMAS_FEATURE;

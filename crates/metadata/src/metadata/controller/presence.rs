@@ -15,6 +15,7 @@ use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use crate::metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
+use crate::metadata::record::RegisterControllerRecord;
 
 /// The feature of a broker that sends signs of life, and reports the logs of partitions without a leader.
 pub const PRESENCE_FEATURE: &str = "ottla.presence";
@@ -25,6 +26,9 @@ pub const MAJORITY_FEATURE: &str = "ottla.majority.commits";
 /// The feature of a voter that derives the ELR for every change of a partition, and of a broker that relies on this to
 /// keep its minimum ISR during a reassignment.
 pub const REASSIGNMENT_FEATURE: &str = "ottla.safe.reassignment";
+/// Marks the registration of a controller that is no longer a voter. It stays registered as in Apache Kafka, but decides
+/// nothing, so the features that it lacks do not count.
+pub(crate) const FORMER_VOTER_FEATURE: &str = "ottla.former.voter";
 
 /// The time between two signs of life.
 pub const PRESENCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,19 +53,25 @@ pub fn has_majority_commits(cluster: &ClusterImage, broker: BrokerId) -> bool {
     (cluster.broker(broker)).is_some_and(|it| has_feature(it, MAJORITY_FEATURE))
 }
 
-/// Whether the cluster has controllers, and all of them are registered with [`MAJORITY_FEATURE`].
+/// Whether the cluster has voters, and all of them are registered with [`MAJORITY_FEATURE`].
 pub fn controllers_have_majority_commits(cluster: &ClusterImage) -> bool {
     controllers_have(cluster, MAJORITY_FEATURE)
 }
 
-/// Whether the cluster has controllers, and all of them are registered with [`REASSIGNMENT_FEATURE`].
+/// Whether the cluster has voters, and all of them are registered with [`REASSIGNMENT_FEATURE`].
 pub fn controllers_derive_elr(cluster: &ClusterImage) -> bool {
     controllers_have(cluster, REASSIGNMENT_FEATURE)
 }
 
 fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
-    let mut controllers = cluster.controllers();
-    controllers.len() > 0 && controllers.all(|it| it.features.iter().any(|it| it.name == feature))
+    let has = |controller: &RegisterControllerRecord, name: &str| {
+        controller.features.iter().any(|it| it.name == name)
+    };
+    let controllers = cluster.controllers();
+    let mut voters = controllers
+        .filter(|it| !has(it, FORMER_VOTER_FEATURE))
+        .peekable();
+    voters.peek().is_some() && voters.all(|it| has(it, feature))
 }
 
 /// The replicas that a leader leaves out when it limits `min.insync.replicas` to the number of replicas: those that are

@@ -4,11 +4,14 @@ use ottla_protocol::ids::BrokerId;
 use ottla_quorum::{Contact, MemberId};
 
 use super::details::VoterDetails;
+use crate::metadata::controller::FORMER_VOTER_FEATURE;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::record::control::{
     ControlRecord, LeaderChangeMessage, LeaderChangeVoter, Voter, VotersRecord,
 };
-use crate::metadata::record::{MetadataRecord, MetadataVersion, RegisterControllerRecord};
+use crate::metadata::record::{
+    ControllerFeature, MetadataRecord, MetadataVersion, RegisterControllerRecord,
+};
 
 /// The voters of Raft, as the metadata log should have them.
 #[derive(Debug, Default)]
@@ -79,7 +82,7 @@ impl Seats {
         version.into_iter().chain(steps).collect()
     }
 
-    /// The registrations that `image` lacks.
+    /// The registrations that `image` lacks, and the marks for controllers that are no longer voters.
     pub(super) fn registrations(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
         if image.features.metadata_version() < MetadataVersion::IBP_3_7_IV0 {
             return Vec::new();
@@ -88,6 +91,82 @@ impl Seats {
             image.cluster.controllers().all(|known| known != *wanted)
         };
         let new = self.registrations.iter().filter(is_new);
-        new.map(|record| record.clone().into()).collect()
+        let marked = image
+            .cluster
+            .controllers()
+            .filter_map(|it| self.as_former_voter(it));
+        new.cloned().chain(marked).map(Into::into).collect()
+    }
+
+    /// The registration with the mark of a former voter, if it needs one.
+    fn as_former_voter(
+        &self,
+        known: &RegisterControllerRecord,
+    ) -> Option<RegisterControllerRecord> {
+        let is_voter = self
+            .voters
+            .iter()
+            .any(|it| it.voter_id.0 == known.controller_id);
+        let is_marked = known
+            .features
+            .iter()
+            .any(|it| it.name == FORMER_VOTER_FEATURE);
+        if self.voters.is_empty() || is_voter || is_marked {
+            return None;
+        }
+        let mut marked = known.clone();
+        marked.features.push(ControllerFeature {
+            name: FORMER_VOTER_FEATURE.to_owned(),
+            min_supported_version: 0,
+            max_supported_version: 1,
+        });
+        Some(marked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::metadata::controller::controllers_derive_elr;
+    use crate::metadata::record::{FeatureLevelRecord, METADATA_VERSION_FEATURE};
+
+    fn seats(details: &[(i32, VoterDetails)]) -> Seats {
+        let mut seats = Seats::default();
+        for (id, details) in details {
+            let member = MemberId {
+                node_id: BrokerId(*id),
+                storage_id: Uuid::nil(),
+            };
+            seats.voters.push(details.voter(member));
+            seats
+                .registrations
+                .push(details.clone().registration(member));
+        }
+        seats
+    }
+
+    #[test]
+    fn a_voter_of_an_earlier_release_counts_only_while_it_is_in_the_quorum() {
+        let mut image = MetadataImage::default();
+        let version = FeatureLevelRecord {
+            name: METADATA_VERSION_FEATURE.to_owned(),
+            feature_level: MetadataVersion::IBP_3_7_IV0.0,
+        };
+        image.replay(&version.into()).unwrap();
+        let both = [
+            (1, VoterDetails::own(Uuid::nil(), Vec::new())),
+            (2, VoterDetails::default()),
+        ];
+        for (voters, expected) in [(&both[..], false), (&both[..1], true), (&both[..], false)] {
+            let seats = seats(voters);
+            for record in seats.registrations(&image) {
+                image.replay(&record).unwrap();
+            }
+            assert_eq!(controllers_derive_elr(&image.cluster), expected);
+            assert_eq!(image.cluster.controllers().len(), 2);
+            assert_eq!(seats.registrations(&image), []);
+        }
     }
 }
