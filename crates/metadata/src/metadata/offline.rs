@@ -14,6 +14,7 @@ use ottla_storage::partition_metadata;
 use super::format::{BOOTSTRAP_FILE, METADATA_DIR, read_bootstrap};
 use super::image::MetadataImage;
 use super::quorum::{Identity, is_led_by};
+use super::quorum_state::QuorumState;
 use super::random_id::new_id;
 use super::record::is_directory_id;
 use super::topic_name::CLUSTER_METADATA;
@@ -136,7 +137,10 @@ fn check_identity(
         let state = found.state.as_ref();
         let cluster = found.image().map(|image| &image.cluster);
         let is_broker = cluster.is_some_and(|it| it.broker(meta.node_id).is_some());
-        if is_broker && !is_led_by(&found.quorum, state, &identity) {
+        let is_observer = QuorumState::is_of_observer(fs, &dir.join(METADATA_DIR), meta.node_id);
+        if matches!(is_observer, Ok(true))
+            || (is_broker && !is_led_by(&found.quorum, state, &identity))
+        {
             return None;
         }
         let voters = found.quorum.check_sole_voter(state, &identity);

@@ -3,12 +3,15 @@
 //! The file is a single JSON object (`QuorumStateData`, `FileQuorumStateStore`), which is replaced as a whole.
 //! `data_version` 0 is used with `kraft.version` 0 and includes the voters; 1 is used with `kraft.version` 1, where the
 //! voters are in the log. The id -1 means none.
+//!
+//! An observer adds `observerId`, its node id, before it copies anything. Apache Kafka ignores that field. Every voter and
+//! every single node replaces the file when it starts, and so removes it.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use ottla_protocol::ids::{BrokerId, LeaderEpoch, TopicId};
-use ottla_storage::fs::{self, Fs};
+use ottla_storage::fs::{self, Entry, Fs};
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -17,6 +20,9 @@ const MAX_LEN: usize = 64 * 1024;
 const NAME: &str = "quorum-state";
 /// The `data_version` of our voters, which Apache Kafka refuses. Such a file has no election state.
 pub(super) const OF_VOTER: i32 = 1000;
+const OBSERVER_ID: &str = "observerId";
+/// Prefix of the subdirectories with a former metadata log, which `ottla quorum leave` keeps.
+pub(super) const REPLACED: &str = "replaced-";
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,16 +88,41 @@ impl QuorumState {
 
     /// The content of the file in `dir`, if it is that of one of our voters.
     pub(super) fn of_voter(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
-        let bytes = fs::read_small(fs, &Self::path(dir), MAX_LEN)?;
-        let json = bytes.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        Ok(json.filter(|json| json["data_version"] == OF_VOTER))
+        Ok(read_json(fs, dir)?.filter(|json| json["data_version"] == OF_VOTER))
+    }
+
+    /// Whether `node` has fetched the log in `dir` as an observer. The voters in such a log may be outdated: a former voter
+    /// gets a snapshot and records from before its removal.
+    pub(super) fn is_of_observer(fs: &dyn Fs, dir: &Path, node: BrokerId) -> io::Result<bool> {
+        let Some(json) = read_json(fs, dir)? else {
+            return Ok(false);
+        };
+        if json[OBSERVER_ID] == node.0 {
+            return Ok(true);
+        }
+        // Up to 0.3.0 there was no such field. A new voter of Apache Kafka can have the same file, but no replaced log.
+        let has_other_leader =
+            (json["leaderId"].as_i64()).is_some_and(|id| id >= 0 && id != i64::from(node.0));
+        let has_no_voters = json["currentVoters"].as_array().is_some_and(Vec::is_empty);
+        let is_replaced = |entry: &Entry| entry.name.starts_with(REPLACED);
+        Ok(has_other_leader && has_no_voters && fs.list(dir)?.iter().any(is_replaced))
     }
 
     /// Replace the file in `dir`. The change is durable when this returns.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> Result<(), QuorumStateError> {
-        let path = Self::path(dir);
-        fs::write_atomically(fs, &path, self.to_json().to_string().as_bytes())
-            .map_err(|source| QuorumStateError::Io { path, source })
+        write_json(fs, dir, &self.to_json())
+    }
+
+    /// As [`Self::write`], for the observer `node`.
+    pub(super) fn write_as_observer(
+        &self,
+        fs: &dyn Fs,
+        dir: &Path,
+        node: BrokerId,
+    ) -> Result<(), QuorumStateError> {
+        let mut json = self.to_json();
+        json[OBSERVER_ID] = node.0.into();
+        write_json(fs, dir, &json)
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {
@@ -160,6 +191,18 @@ impl QuorumState {
             }),
         }
     }
+}
+
+/// The content of the file in `dir`; `None` if it is missing or not JSON.
+fn read_json(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Value>> {
+    let bytes = fs::read_small(fs, &QuorumState::path(dir), MAX_LEN)?;
+    Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+fn write_json(fs: &dyn Fs, dir: &Path, json: &Value) -> Result<(), QuorumStateError> {
+    let path = QuorumState::path(dir);
+    fs::write_atomically(fs, &path, json.to_string().as_bytes())
+        .map_err(|source| QuorumStateError::Io { path, source })
 }
 
 #[cfg(test)]

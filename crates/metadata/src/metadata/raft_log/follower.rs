@@ -28,6 +28,8 @@ pub struct FollowedLog {
     replay: LogReplay,
     /// The leader that `quorum-state` has, and its epoch.
     saved: (Option<BrokerId>, LeaderEpoch),
+    /// Whether `quorum-state` was written since the log was opened, so that it names this node as an observer.
+    is_marked: bool,
 }
 
 impl LogReplay {
@@ -37,8 +39,14 @@ impl LogReplay {
     /// # Errors
     /// This node is itself a voter of the quorum that has written the log.
     pub fn follow(mut self) -> Result<FollowedLog, MetadataLogError> {
-        let state = QuorumState::read(&*self.log.fs, &self.log.dir)?;
-        if is_led_by(&self.log.quorum, state.as_ref(), &self.identity) {
+        let (fs, dir) = (&*self.log.fs, &self.log.dir);
+        let state = QuorumState::read(fs, dir)?;
+        let is_observer = QuorumState::is_of_observer(fs, dir, self.identity.node_id);
+        let is_observer = is_observer.map_err(|source| MetadataLogError::Io {
+            path: dir.clone(),
+            source,
+        })?;
+        if !is_observer && is_led_by(&self.last_quorum()?, state.as_ref(), &self.identity) {
             return Err(MetadataLogError::OwnQuorum(self.identity.node_id));
         }
         self.end_offset = self.next_offset;
@@ -46,6 +54,7 @@ impl LogReplay {
         Ok(FollowedLog {
             replay: self,
             saved,
+            is_marked: false,
         })
     }
 }
@@ -97,6 +106,7 @@ impl FollowedLog {
     /// # Errors
     /// A batch is corrupt, does not continue the log, or cannot be written. Batches before it were appended.
     pub fn append(&mut self, records: &Bytes, now: Timestamp) -> Result<i64, MetadataLogError> {
+        self.mark_as_observer()?;
         let start = self.end().0;
         let mut rest = records.clone();
         loop {
@@ -161,6 +171,22 @@ impl FollowedLog {
         if self.saved == (leader, epoch) {
             return Ok(());
         }
+        self.save(leader, epoch)
+    }
+
+    /// What the leader sends can list this node as a voter, so the next start must know that it was only fetched.
+    fn mark_as_observer(&mut self) -> Result<(), MetadataLogError> {
+        if self.is_marked {
+            return Ok(());
+        }
+        self.save(self.saved.0, self.saved.1)
+    }
+
+    fn save(
+        &mut self,
+        leader: Option<BrokerId>,
+        epoch: LeaderEpoch,
+    ) -> Result<(), MetadataLogError> {
         let voters = (self.kraft_version() == 0)
             .then(|| self.voters().iter().map(|voter| voter.voter_id).collect());
         let state = QuorumState {
@@ -168,7 +194,9 @@ impl FollowedLog {
             epoch,
             voters,
         };
-        state.write(&*self.replay.log.fs, &self.replay.log.dir)?;
+        let LogReplay { log, identity, .. } = &self.replay;
+        state.write_as_observer(&*log.fs, &log.dir, identity.node_id)?;
+        self.is_marked = true;
         self.saved = (leader, epoch);
         Ok(())
     }
@@ -189,6 +217,7 @@ impl FollowedLog {
         snapshot: SnapshotDownload,
         now: Timestamp,
     ) -> Result<(), MetadataLogError> {
+        self.mark_as_observer()?;
         let id = snapshot.finish()?;
         let log = &mut self.replay.log;
         log.log.truncate_fully(id.end_offset, now)?;

@@ -280,14 +280,42 @@ impl LogReplay {
         }
     }
 
-    fn read_log(&mut self) -> Result<(), MetadataLogError> {
-        let slice = self
-            .reader
-            .read(self.next_offset, self.end_offset, READ_BYTES, true)?;
-        let bytes = read_slice(&slice).map_err(|source| MetadataLogError::Io {
+    /// The quorum at the end of the log, including the records that were not read yet.
+    pub(super) fn last_quorum(&self) -> Result<Quorum, MetadataLogError> {
+        let mut quorum = self.log.quorum.clone();
+        let mut offset = self.next_offset;
+        while offset < self.end_offset {
+            let bytes = self.read_batches(offset)?;
+            let mut rest = &bytes[..];
+            while let Some((header, body, after)) = split_batch(rest) {
+                if header.is_control() {
+                    let decoded = raft_batch::decode(&header, body);
+                    let failed = |reason| MetadataLogError::Batch { offset, reason };
+                    if let Content::Control(records) = decoded.map_err(failed)? {
+                        records.iter().for_each(|record| quorum.replay(record));
+                    }
+                }
+                rest = after;
+                offset = header.next_offset();
+            }
+            if bytes.is_empty() || !rest.is_empty() {
+                let reason = raft_batch::DecodeBatchError::Corrupt;
+                return Err(MetadataLogError::Batch { offset, reason });
+            }
+        }
+        Ok(quorum)
+    }
+
+    fn read_batches(&self, from: Offset) -> Result<Vec<u8>, MetadataLogError> {
+        let slice = self.reader.read(from, self.end_offset, READ_BYTES, true)?;
+        read_slice(&slice).map_err(|source| MetadataLogError::Io {
             path: self.log.dir.clone(),
             source,
-        })?;
+        })
+    }
+
+    fn read_log(&mut self) -> Result<(), MetadataLogError> {
+        let bytes = self.read_batches(self.next_offset)?;
         let mut rest = &bytes[..];
         while let Some((header, body, after)) = split_batch(rest) {
             rest = after;

@@ -30,7 +30,7 @@ use crate::metadata::delta::MetadataDelta;
 use crate::metadata::image::{MetadataImage, ReplayError};
 use crate::metadata::loader::MetadataLoader;
 use crate::metadata::metadata_publisher::MetadataPublisher;
-use crate::metadata::quorum_state::QuorumState;
+use crate::metadata::quorum_state::{QuorumState, REPLACED};
 use crate::metadata::raft_batch::Content;
 use crate::metadata::raft_log::MetadataLogConfig;
 use crate::metadata::raft_log::voter_log::{VoterLog, io_error, kind_of};
@@ -474,7 +474,7 @@ pub fn has_records(fs: &dyn Fs, dir: &Path) -> io::Result<bool> {
 /// Move the files of the metadata log in `dir`, except `quorum-state`, to a new subdirectory. Returns that if they have
 /// records; otherwise they are deleted.
 pub fn set_aside(fs: &dyn Fs, dir: &Path, now: Timestamp) -> io::Result<Option<PathBuf>> {
-    let kept = has_records(fs, dir)?.then(|| dir.join(format!("replaced-{}", now.0)));
+    let kept = has_records(fs, dir)?.then(|| dir.join(format!("{REPLACED}{}", now.0)));
     if let Some(kept) = &kept {
         fs.create_dir(kept)?;
     }

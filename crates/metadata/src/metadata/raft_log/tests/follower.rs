@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ottla_protocol::testing::{Random, seeds};
 
 use super::*;
+use crate::metadata::record::control::{ControlRecord, VotersRecord};
 
 /// The log of the quorum: every record with its epoch, and how many are committed.
 struct Leader {
@@ -304,4 +305,99 @@ fn epoch_and_leader_are_kept_as_observers_of_apache_kafka_do() {
     assert_eq!(follower.log.saved_leader(), (leader, LeaderEpoch(7)));
     let state = QuorumState::read(&OsFs, follower.dir.path()).unwrap();
     assert_eq!(state.unwrap().voters, Some(Vec::new()));
+}
+
+fn voters(ids: &[i32]) -> ControlRecord {
+    let voter = |id: &i32| Voter {
+        voter_id: BrokerId(*id),
+        ..identity().voters().voters.remove(0)
+    };
+    ControlRecord::Voters(VotersRecord {
+        version: 0,
+        voters: ids.iter().map(voter).collect(),
+    })
+}
+
+impl Follower {
+    /// A new observer that has installed a snapshot with these voters.
+    fn with_voters(ids: &[i32]) -> Self {
+        let mut follower = Self::new();
+        let id = SnapshotId {
+            epoch: LeaderEpoch(1),
+            end_offset: Offset(5),
+        };
+        let of_leader = tempfile::tempdir().unwrap();
+        let path = of_leader.path().join(id.file_name());
+        let head = [ControlRecord::kraft_version(1), voters(ids)];
+        let writer =
+            SnapshotWriter::create(Arc::new(OsFs), path.clone(), id.epoch, NOW, &head, NOW);
+        writer.unwrap().freeze(NOW).unwrap();
+        let mut download = follower.log.download(id).unwrap();
+        download.append(&read(path).unwrap()).unwrap();
+        follower.log.install(download, NOW).unwrap();
+        follower
+    }
+
+    fn append_voters(&mut self, ids: &[i32]) {
+        let mut batch = raft_batch::encode_control(&[voters(ids)], NOW).unwrap();
+        batch.header_mut().set_base_offset(self.log.end().0);
+        batch.header_mut().set_leader_epoch(LeaderEpoch(1));
+        let bytes = Bytes::copy_from_slice(&batch.to_bytes());
+        assert_eq!(self.log.append(&bytes, NOW).unwrap(), 1);
+    }
+}
+
+#[test]
+fn a_former_voter_restarts_wherever_its_copy_ends() {
+    let mut follower = Follower::with_voters(&[1, 2, 3]);
+    follower.restart(false);
+    for (epoch, ids) in (2..).zip([&[2, 3][..], &[1, 2, 3], &[2, 3]]) {
+        follower.append_voters(ids);
+        follower.restart(false);
+        let leader = Some(BrokerId(2));
+        follower
+            .log
+            .save_leader(leader, LeaderEpoch(epoch))
+            .unwrap();
+        follower.restart(true);
+    }
+    assert_eq!(follower.log.end().0, Offset(8));
+}
+
+/// The files of Apache Kafka, of our voters and of 0.3.0.
+#[test]
+fn without_the_mark_of_an_observer_the_last_voters_decide() {
+    let dynamic = r#"{"leaderId":2,"leaderEpoch":1,"data_version":1}"#;
+    let no_voters = r#"{"leaderId":2,"leaderEpoch":1,"currentVoters":[],"data_version":0}"#;
+    let of_voter = r#"{"leaderId":2,"data_version":1000}"#;
+    let of_other = r#"{"leaderId":2,"leaderEpoch":1,"observerId":4,"data_version":1}"#;
+    let (with, without) = (&[1, 2, 3][..], &[2, 3][..]);
+    for (in_snapshot, in_log, state, has_left, is_followed) in [
+        (with, Some(without), dynamic, false, true),
+        (with, Some(without), no_voters, false, true),
+        (with, None, no_voters, true, true),
+        (with, None, no_voters, false, false),
+        (without, Some(with), no_voters, false, false),
+        (without, Some(with), dynamic, false, false),
+        (with, None, dynamic, true, false),
+        (with, None, of_voter, true, false),
+        (with, None, of_other, false, false),
+    ] {
+        let mut follower = Follower::with_voters(in_snapshot);
+        if let Some(ids) = in_log {
+            follower.append_voters(ids);
+        }
+        follower.log.close().unwrap();
+        let dir = follower.dir.path();
+        write(QuorumState::path(dir), state).unwrap();
+        if has_left {
+            std::fs::create_dir(dir.join("replaced-1")).unwrap();
+        }
+        let case = format!("{in_snapshot:?}, {in_log:?}, {state}, {has_left}");
+        match follow(dir) {
+            Ok(_) => assert!(is_followed, "{case}"),
+            Err(MetadataLogError::OwnQuorum(_)) => assert!(!is_followed, "{case}"),
+            Err(error) => panic!("{case}: {error}"),
+        }
+    }
 }
