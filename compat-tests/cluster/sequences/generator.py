@@ -89,7 +89,7 @@ class Generator:
             case "rebalance":
                 return None if self.down else ()
             case "restore":
-                return None if self.down or self.voters - self.brokers else (chance.choice(["idle", "busy"]),)
+                return None if self.down else (chance.choice(["idle", "busy"]),)
         candidates = sorted(self.candidates(kind))
         if not candidates:
             return None

@@ -356,7 +356,6 @@ class Operations:
     def restore(self, clients: str) -> None:
         """Backs up each node, writes some more, and takes the whole cluster back. The clients are idle or busy during the backups."""
         need(self.nodes.running == set(self.nodes.nodes), "a node is down")
-        need(self.nodes.voters <= self.nodes.brokers, "a node that is only a controller cannot be backed up")
         self.checks.settle()
         self.checks.await_sync()
         self.checks.rest_load()

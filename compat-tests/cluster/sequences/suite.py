@@ -32,6 +32,7 @@ REGRESSIONS = {
     "a move stops the writes": "separate; stop 3; reassign a 0 3; start 3",
     "a cancel keeps earlier additions": "separate; stop 3; reassign a 0 3; reassign a 0 2,3; cancel a 0; start 3",
     "a former voter cannot restart": "combined; remove-voter 1; stop 1; start 1",
+    "a controller cannot be backed up": "separate; restore idle",
     "an upgrade inherits the ELR": "combined; reassign a 0 2; upgrade 1; upgrade 3; upgrade 2; stop 2; reassign a 0 2,1; start 2",
 }
 

@@ -176,7 +176,7 @@ impl RunningBroker {
             Ok(_) if config.is_broker() => {
                 Self::start_broker(&opening, listeners, Some(&voter)).await
             }
-            Ok(cluster_id) => Ok(Self::without_broker(&opening, &voter, cluster_id)),
+            Ok(cluster_id) => Self::without_broker(&opening, &voter, cluster_id),
             Err(error) => Err(error),
         };
         match started {
@@ -195,10 +195,17 @@ impl RunningBroker {
         }
     }
 
-    fn without_broker(opening: &Opening<'_>, voter: &RunningVoter, cluster_id: Arc<str>) -> Self {
+    fn without_broker(
+        opening: &Opening<'_>,
+        voter: &RunningVoter,
+        cluster_id: Arc<str>,
+    ) -> Result<Self, StartError> {
+        voter.complete_restore(&**opening.fs)?;
+        let replica = Arc::clone(&voter.server.replica);
+        backup::serve_controller(&voter.handlers, Arc::clone(opening.fs), replica);
         voter.start_monitoring();
         opening.telemetry.set_state(BrokerState::Running);
-        Self {
+        Ok(Self {
             broker: Arc::clone(&voter.handlers),
             metadata: MetadataService {
                 cluster_id,
@@ -212,7 +219,7 @@ impl RunningBroker {
             voter: None,
             shutdown: opening.shutdown.clone(),
             is_new: voter.is_new(),
-        }
+        })
     }
 
     async fn start_broker(
@@ -286,7 +293,7 @@ impl RunningBroker {
         backup::serve(
             &broker,
             Arc::clone(opening.fs),
-            (metadata_log, replica),
+            (Some(metadata_log), replica),
             loaded.clone(),
         );
         // Many health checks only ask for a list of topics, so a single node does not answer before it has created its own.

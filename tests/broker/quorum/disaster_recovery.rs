@@ -144,3 +144,42 @@ async fn a_hanging_transaction_makes_the_status_unhealthy_until_it_is_aborted() 
     node.ask(&abort, "").unwrap();
     healthy(&node);
 }
+
+#[test]
+fn a_cluster_with_a_separate_controller_is_restored() {
+    let mut nodes = Node::voters(OTTLA, 1);
+    nodes[0].only_controller();
+    let mut broker = Node::new(OTTLA, 2);
+    broker.only_broker(&nodes);
+    nodes.push(broker);
+    start(&mut nodes);
+    create(&nodes[1], "t", 1);
+    write(&nodes[1], "a");
+    let [running, stopped, of_broker] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let run = |node: &Node, command: &str, folder: &tempfile::TempDir| {
+        node.offline(&format!("{command} {}", folder.path().display()))
+    };
+    eventually(|| run(&nodes[0], "backup", &running));
+    run(&nodes[1], "backup", &of_broker).unwrap();
+    nodes[1].stop();
+    nodes[0].stop();
+    run(&nodes[0], "backup", &stopped).unwrap();
+
+    for of_controller in [&running, &stopped] {
+        run(&nodes[0], "restore", of_controller).unwrap();
+        run(&nodes[1], "restore", &of_broker).unwrap();
+        nodes[0].offline("quorum recover --execute").unwrap();
+        let state = fs::read(nodes[0].metadata_dir().join("quorum-state")).unwrap();
+        let state: Value = serde_json::from_slice(&state).unwrap();
+        assert_eq!(state["recovery"]["restore"], true);
+        nodes[1].offline("quorum leave").unwrap();
+        start(&mut nodes);
+        has(&nodes[1], &["a"]);
+        write(&nodes[1], "after the backup");
+        // A later recovery must not count as a restore.
+        assert!(!nodes[0].data_dir().join("from-backup").exists());
+        nodes.iter_mut().for_each(Node::kill);
+    }
+    let refusal = run(&nodes[0], "backup", &stopped).unwrap_err();
+    assert!(refusal.contains("not closed cleanly"), "{refusal}");
+}

@@ -1,4 +1,4 @@
-//! Gives `ottla backup` the image of this broker, through a Unix domain socket that only its own user can open.
+//! Gives `ottla backup` the image of this node, through a Unix domain socket that only its own user can open.
 //!
 //! The client sends nothing. It receives one line of JSON: the [`Image`], or an object with the `error`. The image's
 //! files are kept until the client closes the connection.
@@ -28,7 +28,8 @@ const TURN_LIMIT: Duration = Duration::from_secs(1);
 struct Backups {
     broker: Arc<Broker>,
     fs: Arc<dyn Fs>,
-    metadata_log: MetadataLogFiles,
+    /// `None` on a node that is only a controller.
+    metadata_log: Option<MetadataLogFiles>,
     /// A voter opens its log again for each snapshot that it loads.
     voter: Option<Arc<Replica>>,
     loaded: watch::Receiver<bool>,
@@ -41,7 +42,7 @@ struct Backups {
 pub(super) fn serve(
     broker: &Arc<Broker>,
     fs: Arc<dyn Fs>,
-    (metadata_log, voter): (MetadataLogFiles, Option<Arc<Replica>>),
+    (metadata_log, voter): (Option<MetadataLogFiles>, Option<Arc<Replica>>),
     loaded: watch::Receiver<bool>,
 ) {
     let (listener, path) = match listen(&broker.config().log_dirs()[0]) {
@@ -78,6 +79,16 @@ pub(super) fn serve(
         let _left = fs::remove_file(path.as_ref());
         drop(busy);
     });
+}
+
+/// As [`serve`], on a node that is only a controller. `handlers` are those of its listeners.
+pub(super) fn serve_controller(handlers: &Arc<Broker>, fs: Arc<dyn Fs>, replica: Arc<Replica>) {
+    for dir in handlers.config().log_dirs() {
+        if let Err(error) = Staging::remove_leftovers(&*fs, &dir) {
+            tracing::warn!(%error, "cannot remove the linked files of an interrupted backup");
+        }
+    }
+    serve(handlers, fs, (None, Some(replica)), watch::channel(true).1);
 }
 
 fn listen(dir: &Path) -> io::Result<(UnixListener, SocketPath)> {
@@ -127,23 +138,8 @@ impl Backups {
         let mut loaded = self.loaded.clone();
         let opened = loaded.wait_for(|loaded| *loaded).await.map(drop);
         opened.map_err(|_| "the broker is stopping".to_owned())?;
-        if let Some(offline) = self.broker.partitions().offline_summary() {
-            return Err(format!("a backup would lack partitions: {offline}"));
-        }
-        if !self.broker.partitions().is_all_available() {
-            return Err("a backup would lack a data directory, which has failed".to_owned());
-        }
         let backups = Arc::clone(self);
-        let taken = spawn::blocking(move || {
-            let (broker, clock) = (&backups.broker, backups.broker.clock());
-            let of_voter = backups.voter.as_ref().and_then(|voter| voter.applied());
-            let of_voter = of_voter.map(|applied| applied.log.files());
-            let metadata = of_voter.as_ref().unwrap_or(&backups.metadata_log);
-            let logs = broker.partitions().logs();
-            Staging::take(&backups.fs, logs, metadata, broker.now(), &|| {
-                clock.monotonic()
-            })
-        });
+        let taken = spawn::blocking(move || backups.stage());
         let taken = taken.await.map_err(|error| error.to_string())?;
         let (staging, image) = taken.map_err(|error| error.to_string())?;
         let partitions = image.partitions();
@@ -153,6 +149,30 @@ impl Backups {
             "backup: noted the end of all logs"
         );
         Ok((staging, image))
+    }
+
+    fn stage(&self) -> io::Result<(Staging, Image)> {
+        let of_voter = self.voter.as_ref().and_then(|voter| voter.applied());
+        let of_voter = of_voter.map(|applied| applied.log.files());
+        let metadata = of_voter.as_ref().or(self.metadata_log.as_ref());
+        let metadata =
+            metadata.ok_or_else(|| io::Error::other("the metadata is not loaded yet"))?;
+        let broker = &self.broker;
+        if !broker.config().is_broker() {
+            return Staging::take_of_controller(&self.fs, &broker.config().log_dirs(), metadata);
+        }
+        if let Some(offline) = broker.partitions().offline_summary() {
+            let what = format!("a backup would lack partitions: {offline}");
+            return Err(io::Error::other(what));
+        }
+        if !broker.partitions().is_all_available() {
+            let what = "a backup would lack a data directory, which has failed";
+            return Err(io::Error::other(what));
+        }
+        let logs = broker.partitions().logs();
+        Staging::take(&self.fs, logs, metadata, broker.now(), &|| {
+            broker.clock().monotonic()
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla_config::key_name;
 use ottla_protocol::ids::BrokerId;
 use ottla_quorum::{Contact, Elections, Peer, Phase, Problem, Settings, State, TransferError};
+use ottla_storage::backup::restored;
 use ottla_storage::fs::Fs;
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{sleep, timeout};
@@ -287,6 +288,18 @@ impl RunningVoter {
     /// Whether the data directories, which no broker has taken, were formatted by this start.
     pub(super) fn is_new(&self) -> bool {
         lock(&self.dirs).as_ref().is_some_and(DataDirs::is_new)
+    }
+
+    /// Remove the mark of a backup from the data directories, which no broker has taken, after [`Self::joined`].
+    pub(super) fn complete_restore(&self, fs: &dyn Fs) -> io::Result<()> {
+        let dirs = lock(&self.dirs);
+        let dirs = dirs.as_ref().map_or(&[][..], DataDirs::log_dirs);
+        if restored::recognize(fs, dirs)? {
+            for dir in dirs {
+                restored::complete(fs, dir.path())?;
+            }
+        }
+        Ok(())
     }
 
     /// Report the metrics of the cluster on a node without a broker.

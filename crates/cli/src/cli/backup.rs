@@ -17,6 +17,8 @@ use super::exit::{Exit, fail};
 use super::progress::{Progress, size};
 use super::{ConfigArgs, data_owner, load, print};
 use crate::clock::{Clock, SystemClock};
+use crate::metadata::format::METADATA_DIR;
+use crate::metadata::voter::voter_state::VoterState;
 use crate::telemetry::log::rfc3339;
 
 mod list;
@@ -212,8 +214,13 @@ impl Source {
             );
             return Err((Exit::Io, what));
         }
+        let image = if is_closed_controller(&**fs, &dirs, metadata_dir).map_err(io)? {
+            stopped::image_of_closed(fs, &dirs, metadata_dir)
+        } else {
+            stopped::image(fs, &dirs, metadata_dir)
+        };
         Ok(Self {
-            image: stopped::image(fs, &dirs, metadata_dir).map_err(io)?,
+            image: image.map_err(io)?,
             keeper: ImageGuard::Stopped { _dirs: dirs },
         })
     }
@@ -254,6 +261,17 @@ impl Source {
         }
         (Exit::Io, error.to_string())
     }
+}
+
+/// Whether the only log in `dirs` is the metadata log of a voter, which has closed it cleanly.
+fn is_closed_controller(fs: &dyn Fs, dirs: &[LogDir], metadata_dir: &Path) -> io::Result<bool> {
+    for dir in dirs {
+        if dir.has_logs()? {
+            return Ok(false);
+        }
+    }
+    let state = VoterState::read(fs, &metadata_dir.join(METADATA_DIR))?;
+    Ok(state.is_some_and(|state| state.last_leader.is_some()))
 }
 
 fn stopped_meanwhile() -> Failure {

@@ -23,7 +23,7 @@ use crate::log::leader_epoch::LeaderEpochs;
 use crate::log::producer_state::snapshot;
 use crate::log::read::LogReader;
 use crate::log_dir::log_manager::{LogManager, PartitionLog};
-use crate::log_dir::{DELETE_SUFFIX, DirName};
+use crate::log_dir::{DELETE_SUFFIX, DirName, meta_properties};
 use crate::segment::segment_set::SegmentSet;
 use crate::segment::{LOG_SUFFIX, SUFFIXES, Segment, TXN_INDEX_SUFFIX, file_name};
 
@@ -71,25 +71,8 @@ impl Staging {
         now: Timestamp,
         monotonic: &dyn Fn() -> Duration,
     ) -> io::Result<(Self, Image)> {
-        let name = DirName::with_suffix(&placeholder(), Uuid::new_v4(), DELETE_SUFFIX);
-        // The command that stores the image may run in another directory.
-        let dirs = manager
-            .dirs()
-            .map(|dir| Ok(fs.canonicalize(dir.path())?.join(&name)));
-        let dirs: Vec<PathBuf> = dirs.collect::<io::Result<_>>()?;
-        let parent = metadata.dir.parent().unwrap_or(Path::new(""));
-        let of_metadata = manager
-            .dirs()
-            .position(|dir| dir.path() == parent)
-            .unwrap_or(0);
-        let to = dirs[of_metadata].join(metadata.dir.file_name().unwrap_or_default());
-        let mut staging = Self {
-            fs: Arc::clone(fs),
-            dirs,
-            logs: HashMap::new(),
-            metadata: StagedLog::new(Arc::clone(&metadata.reader), metadata.dir.clone(), to),
-        };
-        staging.link_dirs(manager)?;
+        let data_dirs: Vec<_> = manager.dirs().map(|dir| dir.path().to_owned()).collect();
+        let (mut staging, of_metadata) = Self::create(fs, &data_dirs, metadata)?;
         split_large(manager, now);
         for _ in 0..ATTEMPTS {
             let logs = manager.list();
@@ -108,14 +91,95 @@ impl Staging {
         Err(io::Error::new(io::ErrorKind::TimedOut, what))
     }
 
+    /// Take the image of a node that is only a controller, whose only log is the metadata log.
+    ///
+    /// # Errors
+    /// A file cannot be linked, or the segments changed during each attempt.
+    #[doc(hidden)]
+    pub fn take_of_controller(
+        fs: &Arc<dyn Fs>,
+        data_dirs: &[PathBuf],
+        metadata: &MetadataLogFiles,
+    ) -> io::Result<(Self, Image)> {
+        let (mut staging, of_metadata) = Self::create(fs, data_dirs, metadata)?;
+        for _ in 0..ATTEMPTS {
+            if staging.update(&[])?
+                && let Some(offsets) = staging.note_metadata()
+            {
+                let moment = OffsetsSnapshot {
+                    logs: Vec::new(),
+                    offsets: vec![offsets],
+                    held: Duration::ZERO,
+                };
+                let image = staging.image(moment, of_metadata)?;
+                return Ok((staging, image));
+            }
+            std::thread::sleep(PAUSE);
+        }
+        let what = "the segments of the metadata log kept changing: try again";
+        Err(io::Error::new(io::ErrorKind::TimedOut, what))
+    }
+
+    /// Remove the staging directories that a killed controller has left in `data_dir`. On a broker, the log manager does so.
+    ///
+    /// # Errors
+    /// The directory cannot be read or written.
+    #[doc(hidden)]
+    pub fn remove_leftovers(fs: &dyn Fs, data_dir: &Path) -> io::Result<()> {
+        let prefix = format!("{}.", placeholder());
+        for entry in fs.list(data_dir)? {
+            let path = data_dir.join(&entry.name);
+            // A deleted log of a topic with the same name has no `meta.properties`.
+            if entry.name.starts_with(&prefix)
+                && entry.name.ends_with(DELETE_SUFFIX)
+                && fs.stat(&path.join(meta_properties::FILE_NAME))?.is_some()
+            {
+                fs.remove_dir(&path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Create a staging directory in each of `data_dirs`. Also returns the index of the one for the metadata log.
+    fn create(
+        fs: &Arc<dyn Fs>,
+        data_dirs: &[PathBuf],
+        metadata: &MetadataLogFiles,
+    ) -> io::Result<(Self, usize)> {
+        let name = DirName::with_suffix(&placeholder(), Uuid::new_v4(), DELETE_SUFFIX);
+        // The command that stores the image may run in another directory.
+        let dirs = data_dirs
+            .iter()
+            .map(|dir| Ok(fs.canonicalize(dir)?.join(&name)));
+        let dirs: Vec<PathBuf> = dirs.collect::<io::Result<_>>()?;
+        let parent = metadata.dir.parent().unwrap_or(Path::new(""));
+        let of_metadata = data_dirs.iter().position(|dir| dir == parent).unwrap_or(0);
+        let to = dirs[of_metadata].join(metadata.dir.file_name().unwrap_or_default());
+        let staging = Self {
+            fs: Arc::clone(fs),
+            dirs,
+            logs: HashMap::new(),
+            metadata: StagedLog::new(Arc::clone(&metadata.reader), metadata.dir.clone(), to),
+        };
+        staging.link_dirs(data_dirs)?;
+        Ok((staging, of_metadata))
+    }
+
+    /// Where the metadata log ends. `None` if its segments have changed since they were linked.
+    fn note_metadata(&self) -> Option<Offsets> {
+        let set = self.metadata.reader.segment_set();
+        let is_linked = self.metadata.has_linked(&set);
+        is_linked.then(|| Offsets::of(&self.metadata.reader, &set))
+    }
+
     /// Link the files of the data directories themselves.
-    fn link_dirs(&self, manager: &LogManager) -> io::Result<()> {
-        for (from, to) in manager.dirs().zip(&self.dirs) {
+    fn link_dirs(&self, data_dirs: &[PathBuf]) -> io::Result<()> {
+        for (from, to) in data_dirs.iter().zip(&self.dirs) {
             self.fs.create_dir(to)?;
             for name in of_data_dir() {
-                let linked = link_if_exists(&*self.fs, &from.path().join(name), &to.join(name));
+                let linked = link_if_exists(&*self.fs, &from.join(name), &to.join(name));
                 linked.map_err(|error| match error.kind() {
-                    io::ErrorKind::Unsupported => no_links(from.path()),
+                    io::ErrorKind::Unsupported => no_links(from),
                     _ => error,
                 })?;
             }
@@ -188,9 +252,7 @@ impl Staging {
                 offsets.push(Offsets::of(&log.reader, &set));
             }
             // Nobody appends records that depend on later metadata while the logs are held.
-            let set = self.metadata.reader.segment_set();
-            self.metadata.has_linked(&set).then_some(())?;
-            offsets.push(Offsets::of(&self.metadata.reader, &set));
+            offsets.push(self.note_metadata()?);
             Some(())
         };
         let held = manager.while_held(logs, HOLD_LIMIT, monotonic, work);

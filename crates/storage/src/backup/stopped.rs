@@ -20,6 +20,27 @@ use crate::segment::{LOG_SUFFIX, Segment, file_name, parse_offset};
 /// # Errors
 /// A directory is not formatted or was not closed cleanly, so that its logs need a recovery first, or it cannot be read.
 pub fn image(fs: &Arc<dyn Fs>, dirs: &[LogDir], metadata_dir: &Path) -> io::Result<Image> {
+    let is_unclean = |dir: &&LogDir| dir.meta().is_some() && dir.clean_shutdown().is_none();
+    if let Some(dir) = dirs.iter().find(is_unclean) {
+        return Err(invalid(format!(
+            "{} was not closed cleanly: start the broker, which repairs it, and back it up while it runs",
+            dir.path().display()
+        )));
+    }
+    image_of_closed(fs, dirs, metadata_dir)
+}
+
+/// As [`image`], if the caller knows that all logs were closed cleanly. A node that is only a controller writes no clean
+/// shutdown marker.
+///
+/// # Errors
+/// A directory is not formatted, or cannot be read.
+#[doc(hidden)]
+pub fn image_of_closed(
+    fs: &Arc<dyn Fs>,
+    dirs: &[LogDir],
+    metadata_dir: &Path,
+) -> io::Result<Image> {
     let images = dirs.iter().map(|dir| dir_image(fs, dir));
     let mut images = images.collect::<io::Result<Vec<_>>>()?;
     if !dirs.iter().any(|dir| dir.path() == metadata_dir)
@@ -44,12 +65,6 @@ fn dir_image(fs: &Arc<dyn Fs>, dir: &LogDir) -> io::Result<DirImage> {
     let path = dir.path();
     if dir.meta().is_none() {
         return Err(invalid(format!("{} is not formatted", path.display())));
-    }
-    if dir.clean_shutdown().is_none() {
-        return Err(invalid(format!(
-            "{} was not closed cleanly: start the broker, which repairs it, and back it up while it runs",
-            path.display()
-        )));
     }
     let starts = dir.read_checkpoint(LOG_START_FILE)?;
     let mut logs = Vec::new();

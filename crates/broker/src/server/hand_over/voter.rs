@@ -80,8 +80,7 @@ pub(crate) fn recover_quorum(
         // If its copy of the metadata cannot be read, the replicas wait.
         if execute && let Ok(node) = StoppedNode::open(fs, config, now) {
             give_up_witnesses(&**fs, config, &node.image)?;
-            // Only the start of a broker removes the mark of a backup.
-            let is_restore = config.is_broker() && is_backup(&**fs, &node).map_err(io)?;
+            let is_restore = is_backup(&**fs, &node).map_err(io)?;
             recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
         }
         let _locked = lock_dirs(fs, config)?;
@@ -101,8 +100,7 @@ pub(crate) fn recover_quorum(
     let end = node.image.provenance.last_contained_offset.0 + 1;
     if execute {
         give_up_witnesses(&**fs, config, &node.image)?;
-        // A node that is only a controller has Raft files, unless it was restored.
-        let is_restore = !config.is_broker() || is_backup(&**fs, &node).map_err(io)?;
+        let is_restore = is_backup(&**fs, &node).map_err(io)?;
         let recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
         let records = node.records();
         let log = node.log.hand_over(node.dirs.identity().voters(), records);
