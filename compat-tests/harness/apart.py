@@ -12,17 +12,15 @@ from .suite import FAILED, Result, Skip, Suite
 @dataclass
 class Apart(Suite):
     """Each case has brokers and a folder of its own. `at_once` cases run side by side, if they mostly wait for timers.
-    `--only` chooses cases, and `--logs` keeps the output of the brokers of those that fail."""
+    `--logs` keeps the output of the brokers of those that fail."""
 
     at_once: int = 1
 
     def run(self, context: Context) -> Iterator[Result]:
         if context.brokers.external or context.options.broker == "kafka":
             raise Skip("needs brokers of ours that it starts itself")
-        only = context.options.only
-        chosen = [case for case in self.cases if not only or case[0] in only.split(",")]
         with ThreadPoolExecutor(self.at_once) as pool:
-            yield from pool.map(lambda case: self.run_case(context, *case), chosen)
+            yield from pool.map(lambda case: self.run_case(context, *case), self.cases)
 
     def run_case(self, context: Context, name: str, function: Callable[[Context], None]) -> Result:
         own = Context(Brokers(context.brokers.make), context.options)

@@ -1,37 +1,22 @@
-"""Which steps of `.ci/run` and which quick suites a change touches. A file that no rule knows touches everything."""
+"""Which steps of `.ci/run` and which suites a change can break, by the rules in `changes.toml`."""
 
 import functools
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from . import catalogue
+from .schedule import Schedule
 from .tools import ROOT
 
-STEPS = ("clippy", "scripts", "tests")
-RUST = "clippy tests"
-# Patterns of paths, and patterns of the steps and suites that they touch. The first rule that fits counts, and `*` matches slashes too.
-RULES = {
-    "docs/configuration-keys.md docs/limits.md docs/metrics.md docs/performance.md": "tests documentation",
-    "docs/backup.md": "documentation backup",
-    "docs/command-line.md": "documentation command-line",
-    "docs/delay-topics.md docs/testing.md": "documentation in-tests testcontainers-manual",
-    "docs/helm.md": "documentation helm",
-    "*.md docs/*": "documentation",
-    ".github/* tests/ktls/* tests/model/* tests/vm/* compat-tests/mypy.ini compat-tests/ruff.toml": "scripts",
-    "deploy/python/* deploy/java/* deploy/node/* examples/*": "scripts in-tests",
-    "deploy/*": "scripts tests documentation drop-in-* helm installation prometheus* service-unit",
-    "grafana/*": "scripts tests documentation prometheus*",
-    "crates/broker/tests/*": f"{RUST} jar-tests prometheus",
-    "tests/* crates/bench/* crates/*/tests/* crates/*/tests.rs crates/*/benches/*": RUST,
-    "crates/schema/src/* crates/broker/src/schema_registry*": f"{RUST} documentation avro-oracle schema-registry schema-values",
-    "crates/tiering/src/*": f"{RUST} documentation prometheus tiered-storage*",
-    "crates/quorum/src/*": f"{RUST} documentation cluster* power-cuts quorum* replication",
-    "crates/replication/src/mirror*": f"{RUST} documentation histories mirror",
-    "crates/broker/src/status_page*": f"{RUST} schema-registry console status-page",
-}
+STEPS = ("clippy", "scripts", "tests", "gate")
+RULES: list[dict[str, str]] = tomllib.loads((ROOT / "changes.toml").read_text())["rule"]
+# In a rule, this stands for all quick suites.
+QUICK = "quick"
+EVERYTHING = " ".join([*STEPS, QUICK])
 
 
 def changed_files(base: str, repository: Path = ROOT.parent) -> list[str]:
@@ -42,32 +27,38 @@ def changed_files(base: str, repository: Path = ROOT.parent) -> list[str]:
 
 def touched(paths: Iterable[str]) -> list[str]:
     """The names of the steps and suites for these paths, which begin at the root of the repository."""
-    folders = quick_suites()
-    wanted = " ".join(patterns_for(path, folders) for path in paths)
-    return [name for names in (STEPS, *folders.values()) for name in names if fits(name, wanted)]
+    schedule, wanted = Schedule.read(), " ".join(patterns_for(path) for path in paths)
+    suites = [name for names in suites_by_folder().values() for name in names if not schedule.is_special(name)]
+    wants_quick = QUICK in wanted.split()
+    return [*(step for step in STEPS if fits(step, wanted)),
+            *(name for name in suites if fits(name, wanted) or (wants_quick and schedule.is_quick(name)))]
 
 
 @functools.cache
-def quick_suites() -> dict[Path, list[str]]:
-    return {folder: [one.name for one in suites if one.quick] for folder, suites in catalogue.by_folder().items()}
+def suites_by_folder() -> dict[Path, list[str]]:
+    return {folder: [one.name for one in suites] for folder, suites in catalogue.by_folder().items()}
 
 
 def fits(text: str, patterns: str) -> bool:
     return any(fnmatchcase(text, pattern) for pattern in patterns.split())
 
 
-def patterns_for(path: str, folders: dict[Path, list[str]]) -> str:
-    for paths, patterns in RULES.items():
-        if fits(path, paths):
-            return patterns
+def patterns_for(path: str) -> str:
+    compiled = "clippy tests " if fits(path, "crates/* tests/*.rs tests/Cargo.toml") and not path.endswith(".md") else ""
+    for rule in RULES:
+        if fits(path, rule["paths"]):
+            return compiled + rule["run"]
+    folders = suites_by_folder()
     home = next((folder for folder in (ROOT.parent / path).parents if folder in folders), None)
-    if home is None or uses(ROOT / "harness", home):
-        return "*"
+    if home is None:
+        return EVERYTHING
     names = [name for folder in folders if folder == home or uses(folder, home) for name in folders[folder]]
     # The suite `security` has most clients, and the manual has a table of their cases.
-    return " ".join(["scripts", *names, *(["security", "documentation"] if home.parent.name == "clients" else [])])
+    of_clients = ["security", "documentation"] if home.parent.name == "clients" else []
+    return " ".join([EVERYTHING if uses(ROOT / "harness", home) else "scripts", *names, *of_clients])
 
 
+@functools.cache
 def uses(folder: Path, other: Path) -> bool:
     """Whether the Python source in `folder` imports from `other`, or names a path in it."""
     path = other.relative_to(ROOT).as_posix()

@@ -231,11 +231,11 @@ def static_restart(story):
         assert news == 0, f"{other} heard of {news} assignments while {name} was restarted"
 
 
-def group_suite(name, version, command, quick=True, **traits):
+def group_suite(name, version, command, **traits):
     """The story as a suite of a client; `traits` as in `Client`."""
     client = Client(command, **traits)
     last = broker_kill if client.reconnects else broker_kill_new_members
-    suite, stories = Suite(name, version, quick), {}
+    suite, stories = Suite(name, version), {}
 
     def step(function, key):
         def case(context):
@@ -256,6 +256,7 @@ def group_suite(name, version, command, quick=True, **traits):
                 story.close()
         return function.__name__.replace("_", "-"), case
     suite.cases = [step(function, "dynamic") for function in (join, arrival, leave, death, last, nothing_lost)]
+    suite.needs = dict.fromkeys(suite.names(), "*")
     if client.static:
         suite.cases.append(step(static_restart, "static"))
     return suite

@@ -8,8 +8,8 @@ import subprocess
 import tempfile
 import time
 import traceback
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
 
 from .context import Context
 from .tools import Unavailable
@@ -27,6 +27,8 @@ MORE_CASES = [*CONFIG_CASES, "transactions"]
 
 # What every transactional client program does.
 TRANSACTION_CASES = ["commit-and-abort", "send-offsets", "fencing", "timeout"]
+# `Suite.needs` of a suite in which each case goes on from the one before it.
+IN_ORDER = {"*": "*"}
 
 
 class Skip(Exception):
@@ -51,18 +53,19 @@ class Result:
 class Suite:
     """A suite whose cases are Python functions of one argument, the `Context`.
 
-    `quick` suites run when none is named; the others only by name or with `--all`.
+    `schedule.toml` says when it runs.
     """
 
     name: str
     version: str
-    quick: bool = True
     prepare: object = None
     cases: list = field(default_factory=list)
     # Its time limits are so short that no other suite may run beside it.
     alone: bool = False
     # Compiles its programs before any suite starts, if that takes more than seconds.
     build: Callable | None = None
+    # For a case or a glob of cases, the earlier ones that it builds on, written as for `--only`. They are selected with it.
+    needs: dict[str, str] = field(default_factory=dict)
 
     def case(self, function):
         """Registers a case under the function's name; its docstring is its rule."""
@@ -71,6 +74,9 @@ class Suite:
 
     def names(self):
         return [name for name, _ in self.cases]
+
+    def only(self, names: Collection[str]) -> "Suite":
+        return replace(self, cases=[case for case in self.cases if case[0] in names])
 
     def run(self, context):
         """Yields a `Result` for every case."""
@@ -104,7 +110,6 @@ class ProgramSuite:
     version: str
     command: Callable
     cases: list
-    quick: bool = True
     timeout: int = 240
 
     def names(self):

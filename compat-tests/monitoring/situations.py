@@ -23,14 +23,14 @@ from harness.cluster import CLUSTER_ID, launch
 from harness.context import Context
 from harness.mounts import seen_by, with_small_disk
 from harness.registry import registry_settings
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.voters import PATIENCE_S
 from harness.waiting import wait_until
 
 from .cluster import SPREAD, Monitored, eventually, start_prometheus
 from .server import RULES
 
-SUITE = Suite("prometheus-alerts", "Prometheus 2.42", quick=False)
+SUITE = Suite("prometheus-alerts", "Prometheus 2.42", needs=IN_ORDER)
 HERE = Path(__file__).resolve().parent
 # The alerts that have only their unit tests, and why.
 NOT_LIVE = {

@@ -9,7 +9,7 @@ from harness import schema, session, wire
 from harness.batch import batch
 from harness.context import Context
 from harness.recording import Recorder
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.transactional import Transactional
 from harness.voters import PATIENCE_S, VOTERS
 from harness.waiting import retrying
@@ -17,7 +17,7 @@ from harness.waiting import retrying
 from .cluster import SPREAD, Monitored, eventually
 from .dashboards import DASHBOARDS, Dashboard
 
-SUITE = Suite("prometheus-cluster", "Prometheus 2.42", alone=True)
+SUITE = Suite("prometheus-cluster", "Prometheus 2.42", alone=True, needs=IN_ORDER)
 HOUR_S = 3600
 # The records in the partitions of `orders`, which are an hour old, and how many of each its groups have read.
 WRITTEN, READ = [10, 20, 30], 4

@@ -9,7 +9,6 @@ from pathlib import Path
 
 from harness import schema, wire
 from harness.recording import Recorder, differences
-from harness.suite import Skip
 
 HERE = Path(__file__).resolve().parent
 SHOWN = 6
@@ -93,12 +92,6 @@ class Comparison:
                     and entry["field"] in ("*", field) and entry.get("version", version) == version and entry.get("ours", str(got)) == str(got)}
         self.used |= matching
         return bool(matching)
-
-
-def pass_over(script: Script, context) -> None:
-    """Skips a script that `--only` does not name."""
-    if context.options.only and script.__name__.replace("_", "-") not in context.options.only.split(","):
-        raise Skip("was not asked for")
 
 
 def judge(lines: list[str], context) -> None:

@@ -4,7 +4,7 @@ from harness import schema
 from harness.broker import ApacheKafka
 from harness.context import Context
 from harness.suite import Skip, Suite
-from oracle.comparison import HERE, SETTINGS, Comparison, Script, advertised, differences_allowed, judge, load_scripts, pass_over
+from oracle.comparison import HERE, SETTINGS, Comparison, Script, advertised, differences_allowed, judge, load_scripts
 
 SUITE = Suite("oracle", "Apache Kafka 4.4.0")
 SUITES = [SUITE]
@@ -25,19 +25,12 @@ SUITE.prepare = setup
 
 def compared(script: Script):
     def case(context: Context) -> None:
-        pass_over(script, context)
         judge(STATE["comparison"].play(script, context.prefix), context)
     return case
 
 
-def all_were_played(context: Context) -> None:
-    if context.options.only:
-        raise Skip("judges what all scripts have done")
-
-
 def every_advertised_version(context: Context) -> None:
     """Each announced version of each API got an answer that was compared, or was closed upon where that is right."""
-    all_were_played(context)
     comparison = STATE["comparison"]
     if comparison.ours.name == ApacheKafka.name:
         raise Skip("holds for Ottla; Apache Kafka announces more than the scripts ask")
@@ -54,7 +47,6 @@ def every_advertised_version(context: Context) -> None:
 
 def every_allowed_difference(context: Context) -> None:
     """Each entry of allowed.toml has a reason, and was needed in this run."""
-    all_were_played(context)
     comparison = STATE["comparison"]
     if comparison.ours.name != "ottla":
         raise Skip("the list is of Ottla's differences")
@@ -66,6 +58,7 @@ def every_allowed_difference(context: Context) -> None:
 
 for one_script in load_scripts():
     SUITE.cases.append((one_script.__name__.replace("_", "-"), compared(one_script)))
-# These judge what the scripts before them have done.
+# These judge what the scripts before them have done. That of too many quotas adds no version and no difference.
+SUITE.needs = dict.fromkeys(("every-advertised-version", "every-allowed-difference"), "!too-many-client-quotas")
 SUITE.case(every_advertised_version)
 SUITE.case(every_allowed_difference)

@@ -26,7 +26,7 @@ from harness.voters import VOTERS, Voters
 from harness.waiting import assert_eventually, retrying
 
 SUITE = Suite("schema-registry", "raw HTTP, ottla")
-LONG = Suite("schema-registry-races", "raw HTTP", quick=False)
+LONG = Suite("schema-registry-races", "raw HTTP")
 SUITES = [SUITE, LONG]
 UNAUTHORIZED, FORBIDDEN, NO_SCHEMA, INVALID, TOO_LARGE = 401, 40301, 40403, 42201, 42209
 UNAVAILABLE = (50001, 50002)

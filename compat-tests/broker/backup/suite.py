@@ -15,7 +15,7 @@ from harness.suite import Suite
 from harness.traffic import committed
 
 SUITE = Suite("backup", "kcat")
-KAFKA = Suite("backup-apache-kafka", "Apache Kafka 4.4.0", quick=False)
+KAFKA = Suite("backup-apache-kafka", "Apache Kafka 4.4.0")
 SUITES = [SUITE, KAFKA]
 PAGE = tools.ROOT.parent / "docs/backup.md"
 GROUP = "readers"

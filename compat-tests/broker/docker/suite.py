@@ -17,7 +17,7 @@ from harness.engines.sandbox import PATIENCE_S
 from harness.suite import Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("docker", "Docker, Compose 2", quick=False)
+SUITE = Suite("docker", "Docker, Compose 2")
 SUITES = [SUITE]
 COMPOSE = packages.DOCKER.parent / "compose"
 Services = dict[str, dict[str, Any]]

@@ -18,7 +18,7 @@ from harness.release import VERSION
 from harness.suite import Skip, Suite
 
 SUITE = Suite("installation", "crates, Compose, Kubernetes")
-PACKAGES = Suite("packages", "the files of a release", quick=False)
+PACKAGES = Suite("packages", "the files of a release")
 SUITES = [SUITE, PACKAGES]
 HERE = Path(__file__).resolve().parent
 DEPLOY = tools.ROOT.parent / "deploy"

@@ -11,7 +11,7 @@ from harness.suite import Suite
 from harness.waiting import wait_until
 
 SUITE = Suite("journal", "kcat")
-KAFKA = Suite("journal-apache-kafka", "Apache Kafka 4.4.0", quick=False)
+KAFKA = Suite("journal-apache-kafka", "Apache Kafka 4.4.0")
 SUITES = [SUITE, KAFKA]
 MARK = "*.journal.cleaned"
 JOURNALED = 5

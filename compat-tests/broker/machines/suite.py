@@ -14,10 +14,10 @@ from harness import schema, session, tools, wire
 from harness.batch import batch, record
 from harness.context import Context
 from harness.raw_load import TRANSACTIONAL, Client
-from harness.suite import Skip, Suite
+from harness.suite import Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("machines", "QEMU", quick=False)
+SUITE = Suite("machines", "QEMU")
 SUITES = [SUITE]
 HERE = Path(__file__).resolve().parent
 STEPS = ["cold_reads", "half_cached_reads", "tls", "transactions", "compaction"]
@@ -117,8 +117,6 @@ def boot(context: Context, machine: Machine, disk: list[str | Path], steps: list
 
 def check(name: str, context: Context) -> None:
     """Runs all steps, cuts the power under a producer, and starts again."""
-    if context.options.only and name not in context.options.only.split(","):
-        raise Skip("not named by --only")
     machine = MACHINES[name]
     disk, said = new_disk(machine, context.temp()), []
     # A shared folder is on the disk of this machine.

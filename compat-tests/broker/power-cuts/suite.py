@@ -15,9 +15,9 @@ from harness.suite import Suite
 
 VERSION = "ext4, XFS"
 QUICK = Suite("power-cuts", VERSION)
-ONE_NODE = Suite("power-cuts-one-node", VERSION, quick=False)
-THREE_NODES = Suite("power-cuts-three-nodes", VERSION, quick=False)
-STALLS = Suite("power-cuts-in-stalls", VERSION, quick=False)
+ONE_NODE = Suite("power-cuts-one-node", VERSION)
+THREE_NODES = Suite("power-cuts-three-nodes", VERSION)
+STALLS = Suite("power-cuts-in-stalls", VERSION)
 SUITES = [QUICK, ONE_NODE, THREE_NODES, STALLS]
 # Each seed of a long suite has so many cuts.
 CUTS = 10

@@ -1,20 +1,29 @@
-"""The runner itself: which ports it hands out, which failures it repeats, and what it selects for a change."""
+"""The runner itself: which ports it hands out, which failures it repeats, and what it selects. Also the timeout of Rust tests."""
 
 import multiprocessing
 import os
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
-from harness import catalogue, changes, repeats, slow_variants
+from harness import catalogue, changes, repeats, selection
 from harness.broker import PORTS_IN_BLOCK, Brokers, Ottla, Ports, free_port
 from harness.context import Context
-from harness.suite import FAILED, PASSED, SKIPPED, NotReached, Result, Suite
+from harness.schedule import Schedule
+from harness.suite import FAILED, IN_ORDER, PASSED, SKIPPED, NotReached, Result, Suite
+from harness.tools import ROOT
 from harness.waiting import assert_eventually, wait_until
 from harness.workers import Row
 
 SUITE = Suite("runner", "the runner of the suites")
 SUITES = [SUITE]
 LATE = "TooLate: not within 40 s: a leader"
+# The cases that prove what the README promises.
+PROMISES = {
+    "upgrade": "node-by-node", "directory-exchange": "there-and-back", "moving-in": "one-broker-and-rollback",
+    "kerberos": "a-renewed-keytab-is-taken-at-once", "oauthbearer": "signed-tokens", "security": "confluent-kafka-SASL_SSL-OAUTHBEARER",
+    "helm": "the-broker-accepts-the-topics", "power-cuts": "three-nodes", "sequences": "short-sequences",
+}
 
 
 def row(name: str, *reasons: str, outcome: str = FAILED) -> Row:
@@ -108,37 +117,115 @@ def the_end_of_a_shared_broker_is_a_panic(_context: Context) -> None:
     assert not brokers.take_panics()
 
 
-@SUITE.case
-def only_slow_variants_are_left_out(_context: Context) -> None:
-    """Each is a quick suite, or a case of one that has others."""
-    suites = catalogue.load()
-    assert all(suites[name].quick and name not in slow_variants.CASES for name in slow_variants.SUITES)
-    for name, slow in slow_variants.CASES.items():
-        kept = slow_variants.without(suites[name]).names()
-        assert suites[name].quick and kept and sorted([*kept, *slow]) == sorted(suites[name].names()), name
+def selected(suite: Suite, *selectors: str) -> str:
+    """The cases that the selectors choose, or why they are refused."""
+    try:
+        [chosen] = selection.select({suite.name: suite}, selectors)
+    except selection.BadSelection as error:
+        return str(error)
+    return " ".join(chosen.names())
 
 
 @SUITE.case
-def a_change_selects_what_it_touches(_context: Context) -> None:
-    """Pages, tests, a crate with suites of its own, and a suite that another one imports from."""
+def a_case_is_selected_with_those_that_it_needs(_context: Context) -> None:
+    """In the order of the suite. A case that another one needs cannot be removed."""
+    names = "create write write-more read delete"
+    suite = Suite("a", "", cases=[(name, None) for name in names.split()], needs={"write*": "create", "read": "write"})
+    for selectors, expected in (("a", names), ("a/delete", "delete"), ("a/read", "create write read"), ("a/write", "create write"),
+                                ("a/write_more", "create write-more"), ("a/*e,!write-more", "create write delete"),
+                                ("a/!read", "create write write-more delete"), ("a/delete a/create", "create delete"), ("a/delete a", names),
+                                ("a/!write", "a/!write removes what its other cases need: write"), ("a/!*", "a/!* leaves no case"),
+                                ("a/read,wri", "no case of a matches wri; --list names the cases"), ("b", "no suite b; there are: a")):
+        assert selected(suite, *selectors.split()) == expected, selectors
+    assert selected(replace(suite, needs=IN_ORDER), "a/write-more") == "create write write-more"
+
+
+@SUITE.case
+def only_fails_when_it_matches_nothing(_context: Context) -> None:
+    """Also if only one of its names, or one of the named suites, has no match. A suite that is one program runs whole."""
+    def run(line: str) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([ROOT / "run", "--list", "--only", *line.split()], capture_output=True, text=True, check=False)
+    for line in ("no-such-case group-ledger", "wrong-stories,no-such-case group-ledger", "wrong-stories group-ledger kcat"):
+        done = run(line)
+        assert done.returncode == 1 and "no case" in done.stderr, done
+    done = run("wrong-stories,leave,0081-DeleteRecords,FetchRequestTest#testA,fencing group-ledger kcat-group librdkafka-suite kafka-suite "
+               "java-transactions")
+    assert [line.rpartition(": ")[2] for line in done.stdout.splitlines()] == [
+        "wrong-stories", "join arrival leave", "0081-DeleteRecords", "FetchRequestTest", "commit-and-abort send-offsets fencing timeout"], done
+
+
+@SUITE.case
+def each_turn_of_the_gate_has_the_promises(_context: Context) -> None:
+    """And at most one version of sarama. All turns together have each case of `security`."""
+    suites, schedule = catalogue.load(), Schedule.read()
+    logins: set[str] = set()
+    for turn in range(schedule.turns()):
+        gate = {one.name: one.names() for one in selection.select(suites, schedule.merge_gate(turn))}
+        assert all(case in gate[name] for name, case in PROMISES.items()), turn
+        assert not {"sarama", "sarama-new"} <= gate.keys(), turn
+        logins.update(gate["security"])
+    assert logins == set(suites["security"].names())
+
+
+@SUITE.case
+def faults_of_the_schedule_are_found(_context: Context) -> None:
+    """Also in a turn that is not that of this commit."""
+    suites = {name: Suite(name, "", cases=[("first", None), ("second", None)], needs=IN_ORDER) for name in "abc"}
+    right = Schedule({"always": ["a"]}, {"in-turn": [["b/first"], ["b"]]}, {"nightly": ["c"]}, {})
+    assert not right.faults(suites)
+    assert [right.when(name) for name in suites] == ["gate, shipped-build", "rotation, shipped-build", "nightly"]
+    for wrong, fault in ((replace(right, long={}), "the suite c never runs"), (replace(right, special={"other": ["c"]}), "c is in two parts"),
+                         (replace(right, special={"other": ["d"]}), "no suite d"),
+                         (replace(right, rotation={"in-turn": [["b"], ["b/!first"]]}), "b/!first removes what its other cases need: first")):
+        assert wrong.faults(suites) == [fault], wrong.faults(suites)
+
+
+@SUITE.case
+def a_change_selects_what_it_can_break(_context: Context) -> None:
+    """Pages, tests, features with long suites, code that all requests pass, and a suite that another one imports from."""
     for paths, expected in (("", ""), ("README.md", "documentation"), ("docs/limits.md docs/backup.md", "tests backup documentation"),
                             ("crates/storage/src/backup/tests.rs tests/src/lib.rs", "clippy tests"),
-                            ("crates/schema/src/lib.rs", "clippy tests documentation avro-oracle schema-registry schema-values"),
-                            ("deploy/python/ottla/__init__.py", "scripts in-tests"), ("docs/helm.md", "helm documentation"),
-                            ("compat-tests/broker/torture/suite.py", "scripts torture"),
-                            ("compat-tests/documentation/page.py", "scripts command-line group-acls documentation")):
+                            ("crates/security/src/security/sasl/gssapi/keytab.rs", "clippy tests kerberos"),
+                            ("crates/metadata/src/metadata/healing.rs", "clippy tests balancing full-disks healing sequences rebalance"),
+                            ("crates/broker/src/network/connection.rs", "clippy tests gate"),
+                            ("deploy/python/ottla/__init__.py", "scripts in-tests in-tests-long"), ("docs/helm.md", "helm documentation"),
+                            ("compat-tests/broker/torture/suite.py", "scripts torture")):
         found = changes.touched(paths.split())
         assert found == expected.split(), f"{paths}: {found}"
+    for path, expected in (("compat-tests/clients/logins/kerberos.py", "kerberos"), ("compat-tests/documentation/page.py", "moving-in"),
+                           ("crates/broker/src/server/hand_over/take_over.rs", "moving-in")):
+        assert expected in changes.touched([path]), path
 
 
 @SUITE.case
-def shared_and_unknown_files_select_everything(_context: Context) -> None:
+def shared_and_unknown_files_select_all_quick_suites(_context: Context) -> None:
     """And each rule names only steps and suites that exist."""
-    everything = [*changes.STEPS, *(name for name, suite in catalogue.load().items() if suite.quick)]
-    for path in ("Cargo.lock", "new", ".ci/run", "crates/storage/src/lib.rs", "compat-tests/harness/wire.py", "compat-tests/broker/crash/producer.py"):
-        assert changes.touched([path]) == everything, path
-    for pattern in " ".join(changes.RULES.values()).split():
-        assert any(changes.fits(name, pattern) for name in everything), pattern
+    suites, schedule = catalogue.load(), Schedule.read()
+    everything = [*changes.STEPS, *filter(schedule.is_quick, suites)]
+    for path in ("Cargo.lock", "new", ".ci/run", "compat-tests/harness/wire.py", "compat-tests/broker/crash/producer.py"):
+        assert set(changes.touched([path])) >= set(everything), path
+    for pattern in " ".join(rule["run"] for rule in changes.RULES).split():
+        assert any(changes.fits(name, pattern) for name in (*changes.STEPS, changes.QUICK, *suites)), pattern
+
+
+@SUITE.case
+def a_rust_test_that_hangs_fails_under_its_name(context: Context) -> None:
+    """A script prints what Rust's test harness would. A slow test that has ended does not count, and other programs have no limit."""
+    def run(name: str, limit_s: int, script: str) -> subprocess.CompletedProcess[str]:
+        program = context.temp() / name
+        program.write_text(f"#!/bin/sh\n{script}\n")
+        program.chmod(0o755)
+        return subprocess.run([ROOT.parent / ".ci/timed-tests", program], env={**os.environ, "TEST_TIMEOUT_S": str(limit_s)},
+                              capture_output=True, text=True, timeout=120, check=False)
+    tests, slow = "tests-0123456789abcdef", "has been running for over 60 seconds"
+    for limit_s, script in ((61, f"printf 'test a::slow {slow}\\ntest a::hangs {slow}\\ntest a::slow ... ok\\n'; exec sleep 600"),
+                            (3, "printf 'test a::slow ... ok\\ntest a::hangs ... '; exec sleep 600")):
+        done = run(tests, limit_s, script)
+        failed = [line.split()[1] for line in done.stdout.splitlines() if line.endswith("FAILED")]
+        assert (done.returncode, failed) == (101, ["a::hangs"]), done
+    done = run(tests, 60, "echo output; exit 7")
+    assert (done.returncode, done.stdout) == (7, "output\n"), done
+    assert run("ottla", 1, "sleep 2").returncode == 0
 
 
 @SUITE.case

@@ -15,7 +15,7 @@ def program(name):
 
 
 SUITES = [
-    ProgramSuite("confluent-kafka-go", VERSION, program("client"), MORE_CASES, quick=False),
-    group_suite("confluent-kafka-go-group", VERSION, program("member"), quick=False),
-    group_suite("confluent-kafka-go-group-848", VERSION, program("member"), quick=False, protocol="consumer"),
+    ProgramSuite("confluent-kafka-go", VERSION, program("client"), MORE_CASES),
+    group_suite("confluent-kafka-go-group", VERSION, program("member")),
+    group_suite("confluent-kafka-go-group-848", VERSION, program("member"), protocol="consumer"),
 ]

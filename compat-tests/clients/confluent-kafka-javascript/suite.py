@@ -81,9 +81,9 @@ def headers_of(node):
 
 SUITES = [
     ProgramSuite("confluent-kafka-javascript", VERSION, program("client.js"),
-                 [*CLIENT_CASES, "delete-records", "group-admin"], quick=False),
-    ProgramSuite("confluent-kafka-javascript-callbacks", VERSION, program("callbacks.js"), CLIENT_CASES, quick=False),
-    ProgramSuite("confluent-kafka-javascript-transactions", VERSION, program("transactions.js"), TRANSACTION_CASES, quick=False),
-    group_suite("confluent-kafka-javascript-group", VERSION, program("member.js"), quick=False),
-    group_suite("confluent-kafka-javascript-group-848", VERSION, program("member.js"), quick=False, protocol="consumer"),
+                 [*CLIENT_CASES, "delete-records", "group-admin"]),
+    ProgramSuite("confluent-kafka-javascript-callbacks", VERSION, program("callbacks.js"), CLIENT_CASES),
+    ProgramSuite("confluent-kafka-javascript-transactions", VERSION, program("transactions.js"), TRANSACTION_CASES),
+    group_suite("confluent-kafka-javascript-group", VERSION, program("member.js")),
+    group_suite("confluent-kafka-javascript-group-848", VERSION, program("member.js"), protocol="consumer"),
 ]

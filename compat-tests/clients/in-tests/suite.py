@@ -19,7 +19,7 @@ from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
 SUITE = Suite("in-tests", "ottla serve --ephemeral")
-LONG = Suite("in-tests-long", "ottla serve --ephemeral", quick=False)
+LONG = Suite("in-tests-long", "ottla serve --ephemeral")
 SUITES = [SUITE, LONG]
 HERE = Path(__file__).resolve().parent
 DOCS, DEPLOY, EXAMPLES = (tools.ROOT.parent / name for name in ("docs", "deploy", "examples/testing"))

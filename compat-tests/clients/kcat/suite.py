@@ -42,6 +42,7 @@ def in_contract(line):
 # It ends when all brokers are down.
 GROUP = group_suite("kcat-group", kcat.version(), member, reconnects=False, autocommits=True,
                     translate=in_contract)
+SUITE.needs = {"identical-after-restart": ",".join(CODECS)}
 SUITES = [SUITE, GROUP]
 STATE = {}
 

@@ -17,7 +17,7 @@ from .identity_provider import ISSUER, IdentityProvider
 from .nodes import AUTHORIZER, Refused, address, addresses, open_url, ottla, problems, settings_of_page, three_nodes, with_listeners, with_token
 
 SUITE = Apart("group-acls", "three nodes")
-MIXED = Apart("group-acls-beside-apache-kafka", "Apache Kafka 4.4.0", quick=False)
+MIXED = Apart("group-acls-beside-apache-kafka", "Apache Kafka 4.4.0")
 LISTENER = "SASL_PLAINTEXT"
 CLAIM = "ottla.oauth.groups.claim"
 TOPIC_AUTHORIZATION_FAILED, DELEGATION_TOKEN_REQUEST_NOT_ALLOWED = 29, 64

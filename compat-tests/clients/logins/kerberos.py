@@ -17,7 +17,7 @@ from harness.waiting import assert_eventually
 from .kdc import AWAY, HOME, MUTUAL, SEQUENCE, TYPES, Initiator, Kdc
 from .nodes import AUTHORIZER, REFUSED, address, oracle, ottla, problems, settings_of_page, three_nodes, verdict
 
-SUITE = Apart("kerberos", "MIT's KDC, Apache Kafka 4.4.0", quick=False)
+SUITE = Apart("kerberos", "MIT's KDC, Apache Kafka 4.4.0")
 CLIENTS = tools.ROOT / "clients/security"
 LISTENER = "SASL_PLAINTEXT"
 SERVICE = f"kafka/localhost@{HOME}"

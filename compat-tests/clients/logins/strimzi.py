@@ -16,7 +16,7 @@ from harness.waiting import assert_eventually, wait_until
 from .identity_provider import ISSUER, SECRET, Claims, IdentityProvider
 from .nodes import REFUSED, address, oracle, ottla, problems, settings_of_page, three_nodes, verdict, with_password, with_token
 
-SUITE = Apart("strimzi", "Strimzi's kafka-oauth 0.18.1 in Apache Kafka 4.4.0", quick=False)
+SUITE = Apart("strimzi", "Strimzi's kafka-oauth 0.18.1 in Apache Kafka 4.4.0")
 PACKAGE = "io.strimzi.kafka.oauth"
 MODULES = "org.apache.kafka.common.security"
 TOKENS = 240

@@ -21,5 +21,5 @@ def program(file):
 # finish the story in time); and a commit that a rebalance refused is sent again as one of the new generation.
 SUITES = [
     ProgramSuite("platformatic-kafka", "2.12.1", program("client.js"), MORE_CASES),
-    group_suite("platformatic-kafka-group", "2.12.1", program("member.js"), quick=False, static=False),
+    group_suite("platformatic-kafka-group", "2.12.1", program("member.js"), static=False),
 ]

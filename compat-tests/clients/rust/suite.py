@@ -16,8 +16,8 @@ def program(name):
 
 # rskafka has no idempotent producer and no groups.
 SUITES = [
-    ProgramSuite("rdkafka", RDKAFKA, program("rdkafka"), MORE_CASES, quick=False),
-    group_suite("rdkafka-group", RDKAFKA, program("rdkafka-member"), quick=False),
-    group_suite("rdkafka-group-848", RDKAFKA, program("rdkafka-member"), quick=False, protocol="consumer"),
-    ProgramSuite("rskafka", "0.6.0", program("rskafka"), [c for c in CLIENT_CASES if c != "idempotence"], quick=False),
+    ProgramSuite("rdkafka", RDKAFKA, program("rdkafka"), MORE_CASES),
+    group_suite("rdkafka-group", RDKAFKA, program("rdkafka-member")),
+    group_suite("rdkafka-group-848", RDKAFKA, program("rdkafka-member"), protocol="consumer"),
+    ProgramSuite("rskafka", "0.6.0", program("rskafka"), [c for c in CLIENT_CASES if c != "idempotence"]),
 ]

@@ -7,7 +7,7 @@ import re
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -391,22 +391,24 @@ class SecuritySuite:
 
     name: str
     version: str
-    quick: bool = True
+    cases: tuple[str, ...] = tuple(name for client in CLIENTS for name in client.names())
 
     def names(self) -> list[str]:
-        return [name for client in CLIENTS for name in client.names()]
+        return list(self.cases)
+
+    def only(self, names: Collection[str]) -> "SecuritySuite":
+        return replace(self, cases=tuple(name for name in self.cases if name in names))
 
     def build(self, _context: Context) -> None:
         for client in CLIENTS:
-            if client.command:
+            if client.command and not set(client.names()).isdisjoint(self.cases):
                 client.command()
 
     def run(self, context: Context) -> Iterator[Result]:
         site = Site(context.temp(), [USER])
         broker = context.own_broker(site.properties())
         site.add_scram_users()
-        only = tuple(filter(None, context.options.only.split(",")))
-        wanted = {name for name in self.names() if not only or name.startswith(only)}
+        wanted = set(self.cases)
         with wire.Connection(broker.bootstrap, timeout=60) as connection:
             topics = [{"name": context.topic(name), "num_partitions": 1, "replication_factor": 1} for name in wanted]
             connection.call(schema.CREATE_TOPICS, 5, {"timeout_ms": 60000, "topics": topics})

@@ -391,8 +391,8 @@ def inspect(context, library, model):
     assert name not in tool("--list")
 
 
-def suite(name, version, library, quick, protocol="classic"):
-    found = Suite(name, version, quick=quick)
+def suite(name, version, library, protocol="classic"):
+    found = Suite(name, version)
     for model in (WordCount, Join):
         found.cases.append((model.name, lambda context, model=model: survive(context, library, model(), protocol)))
     if protocol == "streams":
@@ -403,8 +403,8 @@ def suite(name, version, library, quick, protocol="classic"):
 
 
 SUITES = [
-    suite("streams", "kafka-streams 4.4.0", HERE, True),
+    suite("streams", "kafka-streams 4.4.0", HERE),
     # Its clients know transactions of version 1 only.
-    suite("streams-3.9", "kafka-streams 3.9.1", tools.ROOT / "clients/streams-3.9", False),
-    suite("streams-groups", "kafka-streams 4.4.0", HERE, True, "streams"),
+    suite("streams-3.9", "kafka-streams 3.9.1", tools.ROOT / "clients/streams-3.9"),
+    suite("streams-groups", "kafka-streams 4.4.0", HERE, "streams"),
 ]

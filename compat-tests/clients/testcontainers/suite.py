@@ -77,9 +77,9 @@ def starts(language: str, context: Context) -> None:
         context.note(log.read_text()[-3000:])
 
 
-MODULES = Suite("testcontainers", "Java 2.0.5, Go 0.40, Python 4.15, Node.js 11", quick=False)
+MODULES = Suite("testcontainers", "Java 2.0.5, Go 0.40, Python 4.15, Node.js 11")
 MODULES.cases += [(language, partial(starts, language)) for language in PROGRAMS if language != "dotnet"]
-DOTNET = Suite("testcontainers-dotnet", ".NET 4.10", quick=False)
+DOTNET = Suite("testcontainers-dotnet", ".NET 4.10")
 DOTNET.cases += [("dotnet", partial(starts, "dotnet"))]
 MANUAL = Suite("testcontainers-manual", "docs/testing.md")
 SUITES = [MODULES, DOTNET, MANUAL]

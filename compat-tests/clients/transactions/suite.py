@@ -9,7 +9,7 @@ from harness.suite import TRANSACTION_CASES, ProgramSuite, Skip, Suite
 
 HERE = Path(__file__).resolve().parent
 TOOLS = Suite("transaction-tools", "kafka-tools 4.4.0")
-EXCHANGE = Suite("transaction-exchange", "Apache Kafka 4.4.0", quick=False)
+EXCHANGE = Suite("transaction-exchange", "Apache Kafka 4.4.0")
 
 
 def librdkafka(_context):

@@ -11,7 +11,7 @@ from harness.raw_load import COUNTED, TRANSACTED, RawLoad
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("healing", "ottla cluster", quick=False)
+SUITE = Suite("healing", "ottla cluster")
 DEAD_AFTER_S = 20
 DEAD = 4
 PARTITIONS = 40

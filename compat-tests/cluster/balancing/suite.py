@@ -15,7 +15,7 @@ from harness.voters import VOTERS
 from harness.waiting import retrying, wait_until
 
 SUITE = Apart("balancing", "ottla cluster")
-FULL = Apart("full-disks", "ottla cluster", quick=False)
+FULL = Apart("full-disks", "ottla cluster")
 SUITES = [SUITE, FULL, healing.SUITE]
 # A journal would take much of a small disk.
 WITHOUT_JOURNAL = {"ottla.flush.on.acks.all": "false"}

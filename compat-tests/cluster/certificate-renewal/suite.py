@@ -9,7 +9,7 @@ from harness.context import Context
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("certificate-renewal", "a controller of Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("certificate-renewal", "a controller of Apache Kafka 4.4.0")
 SUITES = [SUITE]
 PATIENCE_S = 120
 BROKER, SET = 4, 0

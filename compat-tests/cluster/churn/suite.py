@@ -15,7 +15,7 @@ from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters
 from harness.waiting import retrying
 
-SUITE = Suite("churn", "raw frames", quick=False)
+SUITE = Suite("churn", "raw frames")
 SUITES = [SUITE]
 PATIENCE_S = 60
 # In each step, this many applications live and end at the same time.

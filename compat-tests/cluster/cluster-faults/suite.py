@@ -15,7 +15,7 @@ from harness.load import PARTITIONS, Load
 from harness.suite import Skip, Suite
 from harness.waiting import retrying
 
-SUITE = Suite("cluster-faults", "Apache Kafka's controllers 4.4.0", quick=False)
+SUITE = Suite("cluster-faults", "Apache Kafka's controllers 4.4.0")
 SUITES = [SUITE]
 BROKER = {"replica.lag.time.max.ms": "4000", "offsets.topic.replication.factor": "3", "offsets.topic.num.partitions": "3",
           "transaction.state.log.replication.factor": "3", "transaction.state.log.num.partitions": "3"}

@@ -15,6 +15,7 @@ from harness.suite import Skip, Suite
 from harness.waiting import assert_eventually, retrying, wait_until
 
 SUITE = Suite("cluster", "controllers of Apache Kafka 4.4.0")
+SUITE.needs = {"late-with-a-snapshot": "join-and-serve,all-controllers-are-gone"}
 SUITES = [SUITE]
 TOPICS, CONFIGS, ACLS = "TopicCommand", "ConfigCommand", "AclCommand"
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}

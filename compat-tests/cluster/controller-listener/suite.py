@@ -11,10 +11,10 @@ from harness.cluster import CLUSTER_ID, Node, has_full_isr, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
 from harness.numbers import Numbers
-from harness.suite import Skip, Suite
+from harness.suite import IN_ORDER, Skip, Suite
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("controller-listener", "a broker of Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("controller-listener", "a broker of Apache Kafka 4.4.0", needs=IN_ORDER)
 SUITES = [SUITE]
 PATIENCE_S = 120
 CONTROLLER, OTTLA, APACHE_KAFKA = 1, 2, 3

@@ -34,7 +34,7 @@ from harness.schema import Api, Tagged
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("controller-oracle", "a controller of Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("controller-oracle", "a controller of Apache Kafka 4.4.0")
 SUITES = [SUITE]
 ROUNDS, STEPS = 3, 800
 BROKERS, TOPICS = (1, 2, 3, 4), 12

@@ -14,7 +14,7 @@ from harness.network import Cut, Network
 from harness.suite import Skip, Suite
 from harness.waiting import retrying, wait_until
 
-SUITE = Suite("deposed-leader", "Kafka Streams 4.4.0", quick=False)
+SUITE = Suite("deposed-leader", "Kafka Streams 4.4.0")
 SUITES = [SUITE]
 STREAMS = Path(__file__).resolve().parents[2] / "clients/streams"
 PATIENCE_S = 180

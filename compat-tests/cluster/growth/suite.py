@@ -14,7 +14,7 @@ from harness.load import PARTITIONS, Load
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("growth", "Apache Kafka's controllers 4.4.0", quick=False)
+SUITE = Suite("growth", "Apache Kafka's controllers 4.4.0")
 SUITES = [SUITE]
 # Much more than anything takes, because two busy cores may have to run six JVMs.
 PATIENCE_S = 240

@@ -20,10 +20,10 @@ from harness.engines.docker import DROP_IN, IMAGE, Docker
 from harness.engines.kubernetes import Kubernetes
 from harness.engines.packages import HELM_VERSION, KUBERNETES_VERSION
 from harness.engines.sandbox import ADDRESS, PATIENCE_S
-from harness.suite import Skip, Suite
+from harness.suite import Suite
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("helm-pods", f"Kubernetes {KUBERNETES_VERSION}, Helm {HELM_VERSION}", quick=False)
+SUITE = Suite("helm-pods", f"Kubernetes {KUBERNETES_VERSION}, Helm {HELM_VERSION}")
 RELEASE = "kafka"
 OUTSIDE = [{"host": f"kafka-{node}.example", "port": 30000 + node} for node in range(1, 6)]
 PASSWORDS = {"admin": "admin-secret", "alice": 'a"l\\i${env:HOME}ce', "bob": "bob-secret"}
@@ -92,9 +92,7 @@ def world_of(context: Context) -> World:
 class Release:
     """It has a namespace of its own, so that no DNS cache knows its names. That ends with the `with` block."""
 
-    def __init__(self, context: Context, case: str) -> None:
-        if context.options.only and case not in context.options.only.split(","):
-            raise Skip("is not in --only")
+    def __init__(self, context: Context) -> None:
         self.world = world_of(context)
         self.kubernetes, self.namespace = self.world.kubernetes, f"events-{secrets.token_hex(3)}"
         self.service = f"{RELEASE}.{self.namespace}.svc"
@@ -198,7 +196,7 @@ def case(function: Callable[[Release], None]) -> None:
     name = function.__name__.replace("_", "-")
 
     def run(context: Context) -> None:
-        with Release(context, name) as release:
+        with Release(context) as release:
             function(release)
     SUITE.cases.append((name, run))
 

@@ -25,7 +25,7 @@ from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters
 from harness.waiting import wait_until
 
-SUITE = Suite("memory-limit", "raw frames", quick=False)
+SUITE = Suite("memory-limit", "raw frames")
 SUITES = [SUITE]
 MIB = 1 << 20
 LIMIT = 256 * MIB

@@ -20,7 +20,7 @@ from harness.context import Context
 from harness.suite import Skip, Suite
 from harness.waiting import retrying, wait_until
 
-SUITE = Suite("metadata-image", "Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("metadata-image", "Apache Kafka 4.4.0")
 SUITES = [SUITE]
 ROUNDS, REQUESTS = 10, 400
 # Offsets at which each of our brokers is compared, at most.

@@ -18,7 +18,7 @@ from harness.waiting import wait_until
 
 from .side import PATIENCE_S, THREE_REPLICAS, Batch, Side, difference, eventually, numbered, three_nodes_for
 
-SUITE = Apart("mirror-faults", "raw frames, kcat, Apache Kafka 4.4.0", quick=False)
+SUITE = Apart("mirror-faults", "raw frames, kcat, Apache Kafka 4.4.0")
 TOPICS = (COUNTED, TRANSACTED)
 PLACES = list(itertools.product(TOPICS, PARTITIONS))
 PREFERRED, UNCLEAN = 0, 1

@@ -14,7 +14,7 @@ from . import kinds
 from .side import BRISK, ISOLATIONS, PATIENCE_S, Side, difference, eventually, node_for, numbered, one_node, only_partition
 from .single import FIRST, stay_stopped
 
-SUITE = Apart("mirror-sources", "Apache Kafka 4.4.0 and 2.7.2", quick=False)
+SUITE = Apart("mirror-sources", "Apache Kafka 4.4.0 and 2.7.2")
 OLD_JARS = Path(__file__).resolve().parent / "kafka-2.7"
 
 

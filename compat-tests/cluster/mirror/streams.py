@@ -16,7 +16,7 @@ from harness.waiting import assert_eventually, wait_until
 from .side import COMMITTED, Side, eventually, now_ms, three_nodes_for
 from .sources import apache_kafka
 
-SUITE = Apart("mirror-streams", "Kafka Streams 4.4.0", quick=False)
+SUITE = Apart("mirror-streams", "Kafka Streams 4.4.0")
 INPUT, OUTPUT, GROUP = "words-input", "words-output", "words-application"
 PATIENCE_S = 240
 

@@ -14,10 +14,10 @@ from harness.batch import batch
 from harness.cluster import Cluster, has_full_isr, wait_for_partitions
 from harness.commands import Tool
 from harness.context import Context
-from harness.suite import Skip, Suite
+from harness.suite import IN_ORDER, Skip, Suite
 from harness.waiting import retrying
 
-SUITE = Suite("mixed-cluster", "Apache Kafka's tools 4.4.0", quick=False)
+SUITE = Suite("mixed-cluster", "Apache Kafka's tools 4.4.0", needs=IN_ORDER)
 SUITES = [SUITE]
 # Each tool starts a JVM for each cluster, beside those of six nodes.
 PATIENCE_S = 120

@@ -4,7 +4,7 @@ import contextlib
 import json
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -17,12 +17,13 @@ from harness.waiting import assert_eventually, wait_until
 
 from .machines import APP, NEWEST, PATIENCE_S, Machine, Site, errors_in, lines_of
 
-SUITE = Apart("moving-in", "Apache Kafka 3.6.2, 3.9.1, 4.1.2 and 4.4.0", quick=False)
+SUITE = Apart("moving-in", "Apache Kafka 3.6.2, 3.9.1, 4.1.2 and 4.4.0")
 RELEASES = ("3.6", "3.9", "4.1")
 PROGRAM = Path(__file__).with_name("application.py")
 KEYED = "keyed"
 KEYS = 20
 UNSUPPORTED_VERSION = 35
+PREFERRED = 0
 # What Apache Kafka logs for a record or a file that it cannot read.
 UNREADABLE = ("Error loading", "Failed to load", "fatal", "Unknown", "corrupt", "Corrupt", "Error while loading")
 
@@ -60,11 +61,11 @@ class Application:
 
 
 @contextlib.contextmanager
-def in_use(context: Context, site: Site, *, all_stop: bool) -> Iterator[tuple[Application, Load]]:
+def in_use(context: Context, site: Site, *, all_stop: bool, protocols: Sequence[str] = ()) -> Iterator[tuple[Application, Load]]:
     """Nothing is lost or doubled in this block, and Apache Kafka can read all that it finds. After a restart it knows only
     the last batch of a producer, so there must be no other in flight if all brokers stop."""
     application = Application(site)
-    protocols = ("classic", "consumer") if site.release >= "4" else ("classic",)
+    protocols = protocols or (("classic", "consumer") if site.release >= "4" else ("classic",))
     with Load(context, site.bootstrap, "moved", pause_s=0.05, consumers="java", protocols=protocols, in_flight=1 if all_stop else 5) as load:
         site.wait_until_healthy()
         application.goes_on()
@@ -108,6 +109,30 @@ def exchange(release: str, context: Context) -> None:
                 progresses(*clients)
                 if successor and release < "4":
                     refuses_consumer_protocol(broker)
+
+
+def takes_the_lead(broker: Machine, topic: str) -> bool:
+    """Asks for the election of the preferred leaders, and returns whether the broker leads a partition of the topic."""
+    with wire.Connection(broker.bootstrap, PATIENCE_S) as connection:
+        connection.call(schema.ELECT_LEADERS, 1, {"election_type": PREFERRED, "timeout_ms": 15000, "topic_partitions": None})
+        [found] = connection.call(schema.METADATA, 5, {"topics": [{"name": topic}]})["topics"]
+    return any(partition["leader_id"] == broker.node for partition in found["partitions"])
+
+
+@SUITE.case
+def one_broker_and_rollback(context: Context) -> None:
+    """Ottla replaces one broker of a running cluster of the newest release, and Apache Kafka then takes the directory back."""
+    serve, _status = lines_of("exchange-the-brokers")
+    site = Site(context, NEWEST, has_both_roles=False)
+    with in_use(context, site, all_stop=False, protocols=("classic",)) as (application, load):
+        site.check_move("exchange")
+        broker = site.brokers[0]
+        broker.ottla("ottla acl add --principal ANONYMOUS --operation alter --cluster")
+        for successor in (serve, ""):
+            broker.stop()
+            site.start([broker], successor)
+            wait_until(lambda: takes_the_lead(broker, load.counted), "the preferred leader", PATIENCE_S, pause_s=0.5)
+            progresses(application, load)
 
 
 def one_stop(release: str, is_dynamic: bool, context: Context) -> None:

@@ -9,7 +9,7 @@ from harness.raw_load import RECORDS_IN_BATCH, count_faults, transaction_faults
 from harness.suite import Skip, Suite
 
 SUITE = Suite("quorum-soak", "raw frames, kcat")
-CALM = Suite("quorum-soak-no-false-alarms", "raw frames, kcat", quick=False)
+CALM = Suite("quorum-soak-no-false-alarms", "raw frames, kcat")
 SUITES = [SUITE, CALM]
 SEED = 1
 UNAVAILABLE = 2

@@ -19,8 +19,8 @@ from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
 SUITE = Suite("quorum", "librdkafka")
-FAULTS = Suite("quorum-faults", "librdkafka", quick=False)
-WITH_JAVA = Suite("quorum-apache-kafka", "Apache Kafka 4.4.0", quick=False)
+FAULTS = Suite("quorum-faults", "librdkafka")
+WITH_JAVA = Suite("quorum-apache-kafka", "Apache Kafka 4.4.0")
 SUITES = [SUITE, FAULTS, WITH_JAVA]
 PATIENCE_S = 120
 # What piles up while the cluster is down has to be written before a case ends.

@@ -19,7 +19,7 @@ from harness.suite import Skip, Suite
 from harness.voters import Voters, three_brokers
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("replication", "librdkafka, Apache Kafka 4.4.0")
+SUITE = Suite("replication", "librdkafka, Apache Kafka 4.4.0", needs={"new-leader-is-named": "beside-apache-kafka"})
 SUITES = [SUITE]
 PATIENCE_S = 60
 # Groups survive, too.

@@ -18,7 +18,7 @@ from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters, three_brokers
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("retention", "kafka-clients 4.4.0, sarama", quick=False)
+SUITE = Suite("retention", "kafka-clients 4.4.0, sarama")
 SUITES = [SUITE]
 PATIENCE_S = 120
 EARLIEST = -2

@@ -15,7 +15,7 @@ from harness.secured import quoted
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("secured-cluster", "controllers and a broker of Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("secured-cluster", "controllers and a broker of Apache Kafka 4.4.0")
 SUITES = [SUITE]
 PATIENCE_S = 120
 APACHE_KAFKA = 3

@@ -15,7 +15,7 @@ from harness.release import last_release
 from harness.suite import Skip, Suite
 
 QUICK = Suite("sequences", "raw frames, ottla")
-LONG = Suite("sequences-long", "raw frames, ottla", quick=False)
+LONG = Suite("sequences-long", "raw frames, ottla")
 SUITES = [QUICK, LONG]
 # The commit of 0.3.0, with which the rolling upgrades begin.
 PREVIOUS = "b8632b8e8e2691d88398c0535184c40b7aea10eb"

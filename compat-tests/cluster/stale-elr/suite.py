@@ -15,7 +15,7 @@ from harness.context import Context
 from harness.suite import Skip, Suite
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("stale-elr", "Apache Kafka's controller 4.4.0", quick=False)
+SUITE = Suite("stale-elr", "Apache Kafka's controller 4.4.0")
 SUITES = [SUITE]
 PATIENCE_S = 90
 # No leader may move but by a step of a case.

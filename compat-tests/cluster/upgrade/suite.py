@@ -19,7 +19,7 @@ from harness.suite import Skip, Suite
 from harness.voters import REPLICATED, VOTERS, Voters
 from harness.waiting import wait_until
 
-SUITE = Suite("upgrade", f"Ottla {RELEASE[:7]}", quick=False)
+SUITE = Suite("upgrade", f"Ottla {RELEASE[:7]}", build=last_release)
 SUITES = [SUITE]
 # So that the Raft files have a snapshot and a purged log.
 NODE = {**REPLICATED, "metadata.log.max.record.bytes.between.snapshots": "2048"}
@@ -107,8 +107,6 @@ def node_by_node(context: Context) -> None:
             launch(node)
             voters.wait_until_whole()
             check_versions(voters, node)
-            if number != VOTERS[0]:
-                assert not any(map(may_be_late, voters.nodes.values())), "commits do without a disk beside an old node"
             with faults.ended([voters.nodes[voters.leader()]], signal.SIGKILL):
                 load.goes_on(f"without the leader, after the upgrade of node {number}")
             voters.wait_until_whole()

@@ -18,7 +18,7 @@ from oracle.histories.versus import Result, Versus
 
 # Three brokers of Apache Kafka that start again and again would make the time limits of other suites too short.
 SUITE = Suite("histories", "Apache Kafka 4.4.0", alone=True)
-LONG = Suite("histories-long", "Apache Kafka 4.4.0", quick=False)
+LONG = Suite("histories-long", "Apache Kafka 4.4.0")
 SUITES = [SUITE, LONG]
 QUICK_SEEDS = range(50)
 LONG_SEEDS = range(4 * ROUND)
@@ -33,11 +33,6 @@ def rounds(context: Context, default: range, is_slow: bool = False) -> Iterator[
     seeds = default if options.seed is None else range(options.seed, options.seed + options.seeds)
     for _, some in itertools.groupby(seeds[:SLOW_ROUND] if is_slow else seeds, lambda seed: seed // ROUND):
         yield [generate(seed, is_slow) for seed in some]
-
-
-def skip_unless_wanted(context: Context, case: str) -> None:
-    if context.options.only and case not in context.options.only.split(","):
-        raise Skip("not among --only")
 
 
 def confirmed(versus: Versus, results: list[Result]) -> list[tuple[History, Finding]]:
@@ -86,7 +81,6 @@ def fixed_seeds(context: Context) -> None:
 @LONG.case
 def many_seeds(context: Context) -> None:
     """Apache Kafka also plays the first round twice, and has to agree with itself."""
-    skip_unless_wanted(context, "many_seeds")
     versus, found = Versus(context, 700, promotes=True), []
     for number, histories in enumerate(rounds(context, LONG_SEEDS)):
         results, lines = judge(versus, histories)
@@ -102,7 +96,6 @@ def many_seeds(context: Context) -> None:
 
 @LONG.case
 def tiers_and_expiring_offsets(context: Context) -> None:
-    skip_unless_wanted(context, "tiers_and_expiring_offsets")
     versus = Versus(context, 300, is_slow=True)
     found = [line for histories in rounds(context, LONG_SEEDS, is_slow=True) for line in judge(versus, histories)[1]]
     found += versus.complaints

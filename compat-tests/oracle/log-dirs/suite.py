@@ -11,7 +11,7 @@ from harness.context import Context
 from harness.recording import Recorder
 from harness.suite import Suite
 from harness.waiting import assert_eventually
-from oracle.comparison import SETTINGS, Comparison, judge, pass_over
+from oracle.comparison import SETTINGS, Comparison, judge
 
 SUITE = Suite("oracle-log-dirs", "Apache Kafka 4.4.0")
 SUITES = [SUITE]
@@ -98,7 +98,6 @@ def limit_of_moves(recorder: Recorder) -> None:
 
 def compared(script):
     def case(context: Context) -> None:
-        pass_over(script, context)
 
         def settings(name: str) -> tuple[dict[str, str], Path]:
             folder = Path(tempfile.mkdtemp(dir=context.temp()))

@@ -13,7 +13,7 @@ from harness.context import Context
 from harness.suite import Suite
 from harness.waiting import wait_until
 from oracle.comparison import HERE as ORACLE
-from oracle.comparison import SETTINGS, Comparison, Script, differences_allowed, judge, load_scripts, pass_over
+from oracle.comparison import SETTINGS, Comparison, Script, differences_allowed, judge, load_scripts
 
 HERE = Path(__file__).resolve().parent
 PASSWORD = "secret"
@@ -79,7 +79,7 @@ def grant(broker: Started, user: str, prefix: str) -> None:
 
 
 def made(user: str) -> Suite:
-    suite = Suite(f"oracle-{user}", "Apache Kafka 4.4.0", quick=False)
+    suite = Suite(f"oracle-{user}", "Apache Kafka 4.4.0")
     state: dict[str, Comparison] = {}
 
     def prepare(context: Context) -> None:
@@ -95,7 +95,6 @@ def made(user: str) -> Suite:
 
     def asked(script: Script) -> Callable[[Context], None]:
         def case(context: Context) -> None:
-            pass_over(script, context)
             # What one script may not delete is not in the way of the next.
             prefix = f"{context.prefix}-{script.__name__.replace('_', '-')}"
             comparison = state["comparison"]

@@ -49,5 +49,5 @@ def compare(context: Context, count: int) -> None:
 
 SUITES = [
     Suite("avro-oracle", "Apache Avro 1.12.2", cases=[("texts-and-verdicts", lambda context: compare(context, 1000))]),
-    Suite("avro-oracle-long", "Apache Avro 1.12.2", quick=False, cases=[("texts-and-verdicts", lambda context: compare(context, 100_000))]),
+    Suite("avro-oracle-long", "Apache Avro 1.12.2", cases=[("texts-and-verdicts", lambda context: compare(context, 100_000))]),
 ]

@@ -146,4 +146,4 @@ def cases(size: int) -> list[tuple[str, Callable[[Context], None]]]:
 
 
 LIBRARIES = "Apache Avro 1.12.2, protobuf 7.37.1, jsonschema 4.26.0"
-SUITES = [Suite("schema-values", LIBRARIES, cases=cases(1)), Suite("schema-values-long", LIBRARIES, quick=False, cases=cases(25))]
+SUITES = [Suite("schema-values", LIBRARIES, cases=cases(1)), Suite("schema-values-long", LIBRARIES, cases=cases(25))]

@@ -40,7 +40,6 @@ class PytestSuite:
 
     name: str
     version: str
-    quick: bool = True
 
     def names(self):
         return (HERE / "tests.txt").read_text().split()

@@ -5,11 +5,12 @@ Each class is a case. `not-passing.toml` lists what does not pass, and `../../RE
 
 import collections
 import queue
+import re
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from harness import suite
@@ -21,6 +22,7 @@ from suites.kafka_suite.runs import DOES_NOT_APPLY, FAILED, LEFT_OUT, NO_BROKER,
 
 VERSION = "Apache Kafka 4.4.0"
 LIST = Path(__file__).with_name("not-passing.toml")
+TEST = re.compile(r"([a-z]\w*\.)*[A-Z][\w$]*[a-z][\w$]*(#\w+)?")
 # Tests that have found faults, one with transactions, one that is expected to fail, and one that does not apply.
 QUICK = """
     AlterReplicaLogDirsRequestTest#testAlterReplicaLogDirsRequest
@@ -55,12 +57,15 @@ class KafkaSuite:
     # Kafka's tests wait 15 s at most for what they expect.
     alone: bool = True
 
-    @property
-    def quick(self) -> bool:
-        return bool(self.tests)
-
     def names(self) -> list[str]:
         return list(dict.fromkeys(test.partition("#")[0] for test in self.tests)) or ["all-classes"]
+
+    def accepts(self, name: str) -> bool:
+        """Any class or method can be selected. One that the jars do not have fails the run."""
+        return TEST.fullmatch(name) is not None
+
+    def only(self, names: Collection[str]) -> "KafkaSuite":
+        return replace(self, tests=sorted(names))
 
     def build(self, _context: Context) -> None:
         jvm.prepared()
@@ -74,7 +79,7 @@ class KafkaSuite:
         assert set(listed) <= set(classes), f"{LIST.name} has unknown classes: {set(listed) - set(classes)}"
         if not binary:
             listed = {name: {method: one for method, one in expected.items() if one == LEFT_OUT} for name, expected in listed.items()}
-        chosen = choose(classes, context.options.only.split(",") if context.options.only else self.tests)
+        chosen = choose(classes, self.tests)
         left_out = [name for name in chosen if listed.get(name, {}).get("") == LEFT_OUT]
         jvms = [jvm.Jvm(context.temp() / f"jvm-{number}", binary) for number in range(self.jvms)]
         idle: queue.LifoQueue[jvm.Jvm] = queue.LifoQueue()

@@ -13,7 +13,7 @@ import signal
 import subprocess
 import tempfile
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from harness import certificates, tokens, tools
@@ -132,7 +132,6 @@ class RunnerSuite:
     name: str
     tests: list
     version: str = VERSION
-    quick: bool = False
     properties: dict = field(default_factory=lambda: DEFAULT)
     # Where the tests connect.
     listener: str = "PLAINTEXT"
@@ -146,6 +145,10 @@ class RunnerSuite:
     def names(self):
         return [*self.tests, *self.waiting]
 
+    def only(self, names: set[str]) -> "RunnerSuite":
+        return replace(self, tests=[test for test in self.tests if test in names],
+                       waiting={test: reason for test, reason in self.waiting.items() if test in names})
+
     def run(self, context):
         """Yields a `Result` a test, in the order in which they end."""
         folder, kafka = built(), kafka_path(context)
@@ -153,7 +156,7 @@ class RunnerSuite:
         again = []
         pool = concurrent.futures.ThreadPoolExecutor(context.options.jobs)
         try:
-            ordered = sorted(chosen(self.tests, context), key=lambda test: test not in SLOW)
+            ordered = sorted(self.tests, key=lambda test: test not in SLOW)
             running = [pool.submit(runner.run, test) for test in ordered]
             for done in concurrent.futures.as_completed(running):
                 result = done.result()
@@ -171,7 +174,7 @@ class RunnerSuite:
             if result.outcome == PASSED:
                 result.reason = f"alone; beside other tests: {first.reason}"
             yield result
-        for test in chosen(self.waiting, context):
+        for test in self.waiting:
             yield Result(test, SKIPPED, self.waiting[test])
 
     def site(self, context: Context) -> "Site":
@@ -254,12 +257,6 @@ def token_site(context: Context, properties: dict[str, str]) -> Site:
         "security.protocol": "SASL_PLAINTEXT", "sasl.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.method": "OIDC",
         "sasl.oauthbearer.client.id": USER, "sasl.oauthbearer.client.secret": "secret",
         "sasl.oauthbearer.token.endpoint.url": urls["VALID_OIDC_URL"]}, urls)
-
-
-def chosen(tests, context):
-    """The tests that `--only` names, or all; a number names every case of that test."""
-    only = context.options.only.split(",") if context.options.only else tests
-    return [test for test in tests if test in only or test.partition("-")[0] in only]
 
 
 class Runner:

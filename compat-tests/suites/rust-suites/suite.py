@@ -43,7 +43,6 @@ class CargoSuite:
     environment: object
     properties: dict
     threads: int = 2
-    quick: bool = False
     # Tests that have an address of the broker's written into them.
     fixed_port: frozenset = frozenset()
     port: int = 9092

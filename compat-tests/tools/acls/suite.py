@@ -10,10 +10,10 @@ from harness import schema, wire
 from harness.broker import ApacheKafka
 from harness.commands import Tool
 from harness.context import Context
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.waiting import assert_eventually
 
-SUITE = Suite("acls", "kafka-acls 4.4.0")
+SUITE = Suite("acls", "kafka-acls 4.4.0", needs=IN_ORDER)
 SUITES = [SUITE]
 SETTINGS = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS;User:admin"}

@@ -14,10 +14,10 @@ from urllib.parse import quote
 from harness import tools
 from harness.browser import Browser
 from harness.context import Context
-from harness.suite import Skip, Suite
+from harness.suite import IN_ORDER, Skip, Suite
 from harness.waiting import retrying, wait_until
 
-SUITE = Suite("console", "Chromium")
+SUITE = Suite("console", "Chromium", needs=IN_ORDER)
 SUITES = [SUITE]
 PREFIX = "/tools/kafka"
 MARKUP = "</textarea></pre><img src=x onerror=document.title='wrong'> \"'$(id)"

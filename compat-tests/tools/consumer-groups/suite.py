@@ -16,12 +16,12 @@ from harness.batch import batch
 from harness.broker import ApacheKafka
 from harness.commands import with_sorted_groups
 from harness.member import Member
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.traffic import committed
 from harness.waiting import assert_eventually, wait_until
 
 HERE = Path(__file__).resolve().parent
-SUITE = Suite("consumer-groups", "kafka-consumer-groups 4.4.0")
+SUITE = Suite("consumer-groups", "kafka-consumer-groups 4.4.0", needs=IN_ORDER)
 SUITES = [SUITE]
 # Records of partition 0, 1, 2 of the first topic; the second has one partition.
 COUNTS, SECOND_COUNT = (20, 10, 0), 5

@@ -16,7 +16,7 @@ from harness.context import Context
 from harness.secured import PASSWORDS, Secured, quoted
 from harness.suite import Suite
 
-SUITE = Suite("delegation-tokens", "kafka-delegation-tokens 4.4.0")
+SUITE = Suite("delegation-tokens", "kafka-delegation-tokens 4.4.0", needs={"*": "!console-clients"})
 SUITES = [SUITE]
 TOKEN_COMMAND = "org.apache.kafka.tools.DelegationTokenCommand"
 ACL_COMMAND = "org.apache.kafka.tools.AclCommand"

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from harness import kcat, schema, session, tools, wire
 from harness.batch import batch
 from harness.broker import ApacheKafka
+from harness.context import Context
 from harness.corpus import corpus
 from harness.heartbeats import (
     MEMBER,
@@ -29,7 +30,7 @@ from harness.suite import CODECS, Skip, Suite
 from harness.traffic import committed
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("directory-exchange", "Apache Kafka 4.4.0", quick=False)
+SUITE = Suite("directory-exchange", "Apache Kafka 4.4.0")
 SUITES = [SUITE]
 TOPIC_CONFIGS = {"segment.bytes": "1048576", "retention.ms": "-1"}
 DYNAMIC_TOPIC_CONFIG = 1
@@ -289,14 +290,14 @@ def check_producer(connection, producer, known_ids):
     known_ids.add(fresh)
 
 
-def exchange(context, first, second):
-    """Five turns on one directory: first, second, first, second, first."""
+def exchange(context, first, second, turns=5):
+    """The brokers take turns on one directory."""
     second.data = first.data
     ours = second if isinstance(first, ApacheKafka) else first
     producer, before, known_ids = None, None, set()
     groups = [Group(context.topic("classic"), "classic"), Group(context.topic("static"), "classic", "one"),
               Group(context.topic("modern"), "consumer"), ShareGroup(context.topic("share")), StreamsGroup(context.topic("streams"))]
-    for turn in range(5):
+    for turn in range(turns):
         broker = (first, second)[turn % 2].start()
         try:
             with wire.Connection(broker.bootstrap, timeout=60) as connection:
@@ -330,6 +331,13 @@ def both(context):
     if context.brokers.external:
         raise Skip("needs a broker that this run may stop and whose files it can see")
     return context.brokers.adopt(context.brokers.make({})), context.brokers.adopt(ApacheKafka({}))
+
+
+@SUITE.case
+def there_and_back(context: Context) -> None:
+    """One round trip, in which each broker opens what the other has written."""
+    ours, theirs = both(context)
+    exchange(context, ours, theirs, turns=3)
 
 
 @SUITE.case

@@ -13,10 +13,10 @@ from harness.batch import batch
 from harness.broker import ApacheKafka
 from harness.commands import Tool, with_sorted_groups
 from harness.context import Context
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("kafka-share-groups", "kafka-share-groups 4.4.0")
+SUITE = Suite("kafka-share-groups", "kafka-share-groups 4.4.0", needs=IN_ORDER)
 SUITES = [SUITE]
 # Records of each partition of the first topic; the second has one partition.
 COUNTS, SECOND_COUNT = (20, 10, 0), 5

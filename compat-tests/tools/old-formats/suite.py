@@ -13,11 +13,11 @@ from typing import Any
 from harness import kcat, schema, session, tools, wire
 from harness.context import Context
 from harness.heartbeats import MEMBER, join_share_group
-from harness.suite import Suite
+from harness.suite import IN_ORDER, Suite
 from harness.traffic import committed
 from harness.waiting import assert_eventually, wait_until
 
-SUITE = Suite("old-formats", "Apache Kafka 4.4.0 MemoryRecords and DumpLogSegments")
+SUITE = Suite("old-formats", "Apache Kafka 4.4.0 MemoryRecords and DumpLogSegments", needs=IN_ORDER)
 SUITES = [SUITE]
 SEGMENT = f"{0:020}.log"
 MAX_TIMESTAMP = -3

@@ -19,8 +19,8 @@ from harness.heartbeats import join_share_group, join_streams_group, leave_share
 from harness.suite import Skip, Suite
 from harness.waiting import wait_until
 
-SUITE = Suite("operating", "ottla transaction, group, restore", quick=False)
-MOVES = Suite("rebalance", "ottla cluster", quick=False)
+SUITE = Suite("operating", "ottla transaction, group, restore")
+MOVES = Suite("rebalance", "ottla cluster")
 SUITES = [SUITE, MOVES]
 PATIENCE_S, PAUSE_S = 120, 0.3
 TRANSACTIONAL, LEAVE = 16, -1

@@ -21,7 +21,7 @@ from harness.suite import Suite
 from harness.voters import PATIENCE_S, REPLICATED, VOTERS, Voters
 from harness.waiting import retrying
 
-SUITE = Suite("status-page", "Chromium")
+SUITE = Suite("status-page", "Chromium", needs={"*": "!all-nodes-agree"})
 SUITES = [SUITE]
 CLIENT = "<script>document.title='wrong'</script>"
 GROUP = "<img src=/ onerror=document.title='wrong'>/../&amp;\"'"

@@ -20,10 +20,10 @@ from harness.waiting import assert_eventually, wait_until
 
 DIRECTORY = Suite("tiered-storage", "kcat")
 S3 = Suite("tiered-storage-s3", f"SeaweedFS {seaweed.VERSION}")
-RCLONE = Suite("tiered-storage-rclone", f"rclone {rclone.VERSION}", quick=False)
-WIDE = Suite("tiered-storage-wide", f"SeaweedFS {seaweed.VERSION}", quick=False)
-EXCHANGE = Suite("tiered-storage-exchange", "Apache Kafka 4.4.0", quick=False)
-CLUSTER = Suite("tiered-storage-cluster", "Apache Kafka 4.4.0", quick=False)
+RCLONE = Suite("tiered-storage-rclone", f"rclone {rclone.VERSION}")
+WIDE = Suite("tiered-storage-wide", f"SeaweedFS {seaweed.VERSION}")
+EXCHANGE = Suite("tiered-storage-exchange", "Apache Kafka 4.4.0")
+CLUSTER = Suite("tiered-storage-cluster", "Apache Kafka 4.4.0")
 SUITES = [DIRECTORY, S3, RCLONE, WIDE, EXCHANGE, CLUSTER]
 URL = f"s3://{BUCKET}/kafka"
 BROKER, GROUP, ACCEPT = 4, 32, 1
