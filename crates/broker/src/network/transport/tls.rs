@@ -90,9 +90,19 @@ impl TlsStream {
         session: Session,
         principal: Option<Principal>,
     ) -> io::Result<Self> {
+        let kernel_encrypts = KernelTls::of_this_machine().encrypts();
+        Self::with_encryption(socket, session, principal, kernel_encrypts)
+    }
+
+    fn with_encryption(
+        socket: TcpStream,
+        session: Session,
+        principal: Option<Principal>,
+        kernel_encrypts: bool,
+    ) -> io::Result<Self> {
         let (keys, secrets) = (session.tls.dangerous_into_kernel_connection()).map_err(invalid)?;
         let suite = secrets.negotiated_cipher_suite();
-        let writer = if KernelTls::of_this_machine().encrypts() {
+        let writer = if kernel_encrypts {
             platform::current().enable_tls(socket.as_fd())?;
             let (sequence, key) = keys.tx;
             platform::current().set_tls_key(socket.as_fd(), suite, sequence, &key)?;

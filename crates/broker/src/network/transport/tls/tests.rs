@@ -363,12 +363,11 @@ async fn a_damaged_record_ends_the_connection_with_an_alert() {
 
 #[tokio::test]
 async fn a_response_that_is_given_up_is_followed_by_no_faulty_record() {
-    // The kernel encrypts a record only when it sends it.
-    if KernelTls::of_this_machine().encrypts() {
-        return;
-    }
-    let read = |mut client: Client| client.read(&mut [0]).map_err(|error| error.kind());
-    let (stream, client) = connect_stream(SUITES[0], read).await;
+    let read_byte = |mut client: Client| client.read(&mut [0]).map_err(|error| error.kind());
+    let (socket, session, client) = connect(SUITES[0], read_byte).await;
+    // Without kernel TLS, because the kernel encrypts a record only when it sends it.
+    let mut stream = TlsStream::with_encryption(socket, session, None, false).unwrap();
+    read(&mut stream, first_request().len()).await.unwrap();
     stream.seal(&mut vec![0; RECORD_BYTES], 1).unwrap();
     drop(stream);
     assert_eq!(client.join().unwrap(), Err(io::ErrorKind::UnexpectedEof));
