@@ -3,7 +3,6 @@
 //! A sync that waits behind the load's own writes is no stall. So a slow sync counts only if the disk has moved few bytes
 //! meanwhile. A run with a stall is repeated, by the same rule on every side.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -14,7 +13,6 @@ use std::time::Duration;
 
 use rustix::fs::{major, minor};
 
-use crate::case::Outcome;
 use crate::clock::now;
 use crate::error::{Context, Result};
 use crate::sample::Sample;
@@ -91,32 +89,9 @@ pub(crate) fn repeat_stalled(measure: &mut dyn FnMut() -> Result<Sample>) -> Res
     }
 }
 
-/// Sentences that say how often the disk has stalled, each after a space.
-pub(crate) fn sentences<'a>(outcomes: impl IntoIterator<Item = &'a Outcome>) -> String {
-    let mut repeats = BTreeMap::<&str, u32>::new();
-    let mut kept = 0;
-    for outcome in outcomes {
-        for (side, samples) in outcome.sides.iter().zip(&outcome.samples) {
-            for sample in samples.iter().filter(|sample| sample.repeats > 0) {
-                *repeats.entry(side).or_default() += sample.repeats;
-                kept += usize::from(sample.has_stalled);
-            }
-        }
-    }
-    if repeats.is_empty() {
-        return String::new();
-    }
-    let sides = Vec::from_iter((repeats.iter()).map(|(side, count)| format!("{count} of {side}")));
-    format!(
-        " Runs that were repeated because the disk had stalled: {}. Runs that count despite a stall: {kept}.",
-        sides.join("; ")
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::Path;
 
     #[test]
     fn a_sync_behind_other_writes_is_no_stall() {
@@ -124,35 +99,5 @@ mod tests {
         assert!(is_stall(quarter, 200_000));
         assert!(!is_stall(quarter, 30_000_000));
         assert!(!is_stall(Duration::from_millis(20), 0));
-    }
-
-    #[test]
-    fn stalled_runs_are_repeated_and_counted() {
-        let side = |stalls: u64| {
-            let mut requests = 0;
-            let sample = repeat_stalled(&mut || {
-                requests += 1;
-                Ok(Sample {
-                    requests,
-                    has_stalled: requests <= stalls,
-                    ..Sample::default()
-                })
-            });
-            vec![sample.unwrap()]
-        };
-        let outcome = Outcome {
-            path: Path::Floor,
-            label: String::new(),
-            sides: vec!["calm", "once", "always"],
-            targets: Vec::new(),
-            samples: [0, 1, 99].map(side).into(),
-        };
-        let runs = Vec::from_iter(outcome.samples.iter().map(|side| side[0].requests));
-        assert_eq!(runs, [1, 2, 4]);
-        assert_eq!(
-            sentences([&outcome]),
-            " Runs that were repeated because the disk had stalled: 3 of always; 1 of once. Runs that count despite a \
-             stall: 1."
-        );
     }
 }

@@ -48,6 +48,7 @@ mod scrape;
 mod server;
 mod sessions;
 mod stage;
+mod stall_report;
 mod startup;
 mod stats;
 mod stream;
@@ -350,7 +351,7 @@ fn run(args: &RunArgs) -> Result<usize> {
         );
     }
     let missed = report::missed(&outcomes);
-    let stalls = disk_watch::sentences(&outcomes);
+    let stalls = stall_report::sentences(&outcomes);
     println!("{missed} targets missed.{}{stalls}", caveats.sentences());
     Ok(caveats.failures() + if args.strict { missed } else { 0 })
 }

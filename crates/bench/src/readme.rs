@@ -14,7 +14,7 @@ use crate::markdown::{count, quotient, read, replaced, short, table, wrapped};
 use crate::sample::{Metric, Sample, middle, ratios};
 use crate::stage::Stage;
 use crate::stats::spread;
-use crate::{disk_watch, tools, versus};
+use crate::{stall_report, tools, versus};
 
 mod defaults;
 mod headline;
@@ -178,7 +178,7 @@ fn section(outcomes: &[Outcome], machine: &str, caveats: &str) -> Result<String>
     // Each section has this line, because a run may write only some of them.
     let measured_on = |paths: &[Path]| {
         let shown = || outcomes.iter().filter(|it| paths.contains(&it.path));
-        let stalls = disk_watch::sentences(shown());
+        let stalls = stall_report::sentences(shown());
         let measured = shown().map(|it| &it.samples[0]);
         let measured = measured.filter(|samples| samples.iter().any(|sample| sample.requests > 0));
         let repeats = measured.map(Vec::len).min().unwrap_or(0);

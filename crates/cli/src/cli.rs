@@ -12,6 +12,7 @@ use self::node_command::{
 
 mod acl;
 mod backup;
+mod backup_metadata;
 mod bucket;
 mod certificates;
 mod client_command;
@@ -22,6 +23,7 @@ pub mod connect;
 mod consume;
 mod container;
 pub mod data_owner;
+mod download;
 mod escapes;
 pub mod exit;
 pub mod fault;

@@ -74,6 +74,7 @@ mod replica_context;
 pub mod replica_selector;
 pub mod replication;
 pub mod retention;
+mod retention_rules;
 mod returning_follower;
 pub mod role;
 pub(crate) mod slow_brokers;

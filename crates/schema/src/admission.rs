@@ -1,5 +1,6 @@
 //! Whether the schema that a key or value names is registered for its topic. The content is not looked at.
 
+use crate::schema::RecordName;
 use crate::state::{IndexKey, State, Version};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 use crate::wire::SchemaId;
@@ -14,9 +15,6 @@ pub enum SubjectStrategy {
     /// The topic, a hyphen, and that name.
     TopicRecordName,
 }
-
-/// The name of a record, and what its payloads begin with. Only those of Protobuf tell their name.
-pub(crate) type RecordName = (Vec<u8>, String);
 
 impl State {
     /// Checks the `part` of a record, which is `key` or `value`. `rest` follows its id. Returns how many bytes of that have

@@ -1,6 +1,5 @@
 //! A parsed schema of any format.
 
-use crate::admission::RecordName;
 use crate::avro::Avro;
 use crate::comparison::Work;
 use crate::error::{Code, Error};
@@ -9,6 +8,9 @@ use crate::json::Json;
 use crate::json_schema::{self, JsonSchema};
 use crate::limits::{MAX_DEPTH, MAX_STEPS};
 use crate::protobuf::Protobuf;
+
+/// The name of a record, and what its payloads begin with. Only those of Protobuf tell their name.
+pub(crate) type RecordName = (Vec<u8>, String);
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

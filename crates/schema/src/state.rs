@@ -7,12 +7,11 @@ use std::sync::{Arc, OnceLock};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use uuid::Uuid;
 
-use crate::admission::RecordName;
 use crate::definition::{self, Definition};
 use crate::error::{Code, Error};
 use crate::json::{Json, object};
 use crate::record::{HIGHEST_IDS, Key, Record, Setting, stated_guid};
-use crate::schema::Schema;
+use crate::schema::{RecordName, Schema};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
 use crate::wire::SchemaId;
 

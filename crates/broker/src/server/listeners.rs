@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::net::lookup_host;
 
-use super::metadata_source::Opening;
+use super::opening::Opening;
 use super::start_error::StartError;
 use crate::broker::Broker;
 use crate::computation::spawn;

@@ -5,18 +5,15 @@ use std::thread::JoinHandle;
 
 use ottla_protocol::messages::BrokerRegistrationRequest;
 use ottla_storage::backup::MetadataLogFiles;
-use ottla_storage::fs::Fs;
 use tokio::sync::mpsc::Receiver;
 
 use super::StartError;
 use super::data_dirs::{DataDirError, DataDirs, NewCluster};
 use super::embedded_controller::{self, limits};
 use super::node_links::Target;
+use super::opening::Opening;
 use crate::client::{Brokers, ClientConfig};
-use crate::client_usage::ClientUsage;
-use crate::clock::Clock;
 use crate::cluster::{ClusterMember, JoinError, Joining, Membership, find_cluster_id};
-use crate::config::BrokerConfig;
 use crate::coordinator::transaction::other_brokers::OtherBrokers;
 use crate::metadata::broker_epoch::BrokerEpoch;
 use crate::metadata::cache::MetadataCache;
@@ -30,8 +27,6 @@ use crate::metadata::metadata_publisher::MetadataPublisher;
 use crate::metadata::raft_log::MetadataLog;
 use crate::metadata::voter::voter_state::VoterState;
 use crate::security::tls::SslContexts;
-use crate::shutdown::Shutdown;
-use crate::telemetry::Telemetry;
 
 /// The source of the cluster metadata. Both kinds offer the same: an image to start the parts of the broker with, then
 /// changes for them, and a mailbox for what the controller decides.
@@ -40,16 +35,6 @@ pub(super) enum MetadataSource {
     Own(Box<EmbeddedController<MetadataLog>>),
     /// The broker has joined a cluster.
     Cluster(Box<ClusterMember>),
-}
-
-/// What the steps of a start have in common.
-pub(super) struct Opening<'a> {
-    pub(super) fs: &'a Arc<dyn Fs>,
-    pub(super) config: &'a Arc<BrokerConfig>,
-    pub(super) clock: &'a Arc<dyn Clock>,
-    pub(super) telemetry: &'a Arc<Telemetry>,
-    pub(super) usage: &'a Arc<ClientUsage>,
-    pub(super) shutdown: &'a Shutdown,
 }
 
 impl Opening<'_> {

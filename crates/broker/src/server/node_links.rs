@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tokio::runtime::Handle;
 
-use super::metadata_source::Opening;
+use super::opening::Opening;
 use crate::client::ClientConfig;
 use crate::computation::spawn;
 use crate::config::{BrokerConfig, Endpoint};

@@ -16,7 +16,8 @@ use ottla_storage::backup::{read_only_tier, restored};
 
 use super::StartError;
 use super::data_dirs::DataDirs;
-use super::metadata_source::{MetadataSource, Opening};
+use super::metadata_source::MetadataSource;
+use super::opening::Opening;
 use crate::coordinator::loader;
 use crate::coordinator::record::CoordinatorRecord;
 use crate::coordinator::shard::{RecordOrigin, Shard};

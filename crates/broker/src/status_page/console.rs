@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `routes.rs` | the table of all paths |
 //! | `admission.rs` | logins, and the guard against other web sites |
-//! | `actions.rs`, `writing.rs`, `search.rs` | the fields of each form, and its command line |
+//! | `action.rs`, `actions.rs`, `writing.rs`, `search.rs` | the fields of each form, and its command line |
 //! | `form.rs`, `tickets.rs` | shows a form, and carries it out at most once |
 //! | `lists.rs`, `download.rs` | what only reads |
 //! | `session.rs` | runs a command as the visitor |
@@ -40,10 +40,12 @@ use routes::Route;
 use session::{Answer, Connector, Session};
 use tickets::Tickets;
 
+mod action;
 mod actions;
 mod admission;
 mod command_line;
 mod config_table;
+mod digest;
 mod download;
 mod fields;
 mod form;

@@ -12,10 +12,10 @@ use ottla_tiering::settings::{Location, Storage};
 use ottla_tiering::{Store, StoreError, backup, store, verify};
 use serde_json::json;
 
+use super::backup_metadata::metadata;
+use super::download::Download;
 use super::exit::Exit;
 use super::progress::{Progress, size};
-use super::restore::download::Download;
-use super::restore::source::metadata;
 use crate::config::BrokerConfig;
 use crate::config::remote_storage::s3_options;
 use crate::config::topic::is_tiered;

@@ -8,15 +8,14 @@ use ottla_storage::backup::{Backup, Incarnation};
 use ottla_storage::log_dir::in_use;
 use ottla_storage::{Fs, OsFs};
 
-use self::download::Download;
 use super::bucket::Bucket;
 use super::connect::{self, Common};
+use super::download::Download;
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load};
 
-pub(super) mod download;
 mod records;
-pub(super) mod source;
+mod source;
 mod target;
 mod topic;
 mod whole;

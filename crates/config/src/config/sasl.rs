@@ -8,17 +8,20 @@ pub mod jaas;
 #[doc(hidden)]
 pub mod jaas_context;
 pub mod jaas_file;
+mod jwks;
 #[doc(hidden)]
 pub mod kerberos;
 mod listener;
+mod mechanism_keys;
 mod oauthbearer;
 #[doc(hidden)]
 pub mod strimzi;
 #[doc(hidden)]
 pub mod strimzi_options;
 
+pub use jwks::{JwksConfig, JwksUrl};
 pub use listener::{SaslListener, SaslMechanism};
-pub use oauthbearer::{JwksConfig, JwksUrl, JwtConfig, OAuthBearerConfig, UnsecuredConfig};
+pub use oauthbearer::{JwtConfig, OAuthBearerConfig, UnsecuredConfig};
 
 config_keys! {
     /// SASL authentication.

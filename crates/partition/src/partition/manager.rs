@@ -64,6 +64,7 @@ mod moves;
 mod open_logs;
 mod removed_replicas;
 mod replicas;
+mod retention;
 mod scrubber;
 mod strays;
 mod tiering;

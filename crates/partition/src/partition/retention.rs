@@ -2,7 +2,6 @@
 //! new offset is checkpointed before any file is deleted and before DeleteRecords returns. Both block on disk I/O, so
 //! they must not be called on async threads. `retention/check.rs` decides what retention deletes.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ottla_protocol::ResponseError;
@@ -13,16 +12,12 @@ use ottla_storage::retention::{Expiry, LocalLog, RetainedLog};
 
 use crate::lock::order::Rank;
 use crate::partition::Partition;
-use crate::partition::manager::PartitionManager;
-use crate::partition::topic::Topic;
+use crate::partition::retention_rules::RetentionMode;
 use crate::partition::topic_rules::TopicRules;
-use crate::telemetry::problem::Subject;
-use rules::RetentionMode;
 
 mod check;
 pub(super) mod expired_records;
 pub(super) mod grace;
-pub(super) mod rules;
 
 #[doc(hidden)]
 pub use grace::Asker;
@@ -101,7 +96,7 @@ impl Partition {
     }
 
     /// Apply the retention to the local segments, unless the log begins in the remote tier, whose manager then does that.
-    fn expire(&self, now: Timestamp) -> Result<(), ExpireError> {
+    pub(super) fn expire(&self, now: Timestamp) -> Result<(), ExpireError> {
         if self.lacks_first_records() {
             return Ok(());
         }
@@ -150,7 +145,11 @@ impl Partition {
     }
 
     /// Advance the log start offset to `offset` and return the resulting one. It is not checkpointed yet.
-    fn delete_before(&self, offset: Offset, now: Timestamp) -> Result<Offset, DeleteRecordsError> {
+    pub(super) fn delete_before(
+        &self,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<Offset, DeleteRecordsError> {
         let rules = self.rules();
         if rules.log.compact && !rules.log.delete || rules.mirror.is_some() {
             return Err(DeleteRecordsError::Policy);
@@ -196,76 +195,4 @@ pub enum ExpireError {
     Read(#[from] ReadError),
     #[error(transparent)]
     Roll(#[from] AppendError),
-}
-
-impl PartitionManager {
-    /// Delete expired records in all partitions.
-    pub fn apply_retention(&self) {
-        self.expire_topics(&|_| true);
-        self.checkpoint_retention();
-    }
-
-    /// Delete expired segments of the topics with `cleanup.policy=compact,delete`. In Apache Kafka the cleaner does that after
-    /// each pass, and so far more often than for other topics.
-    #[doc(hidden)]
-    pub fn apply_retention_to_compacted(&self) {
-        self.expire_topics(&|topic| {
-            let rules = topic.rules();
-            rules.compact && rules.log.delete && rules.retention.mode == RetentionMode::Kafka
-        });
-    }
-
-    fn expire_topics(&self, is_wanted: &dyn Fn(&Topic) -> bool) {
-        let now = self.cluster_clock().deletion_time();
-        let mut changed = Vec::new();
-        for topic in self.topics().iter().filter(|topic| is_wanted(topic)) {
-            for partition in topic.partitions() {
-                let reader = partition.reader();
-                let offsets = || (reader.log_start_offset(), reader.first_and_active_base());
-                let before = offsets();
-                if let Err(error) = partition.expire(now) {
-                    ottla_runtime::warn!(partition = %partition.id, %error, "cannot apply retention");
-                    self.note_failed_retention(
-                        Subject::Partition(partition.id.to_string()),
-                        &error,
-                    );
-                    partition.suspect(reader.local_start_offset());
-                }
-                if offsets() != before {
-                    changed.push(Arc::clone(&partition.log));
-                }
-            }
-        }
-        if let Err(error) = self.logs().release(&changed) {
-            ottla_runtime::error!(%error, "cannot checkpoint log start offsets: expired segments are not deleted");
-            self.note_failed_retention(Subject::Node, &error);
-        }
-    }
-
-    /// Delete the records below the given offsets; -1 is the high watermark. Returns the new log start offset of each
-    /// partition, which is already checkpointed.
-    pub fn delete_records(
-        &self,
-        wanted: &[(Arc<Partition>, Offset)],
-    ) -> Vec<Result<Offset, DeleteRecordsError>> {
-        let now = self.clock.now();
-        let delete =
-            |(partition, offset): &(Arc<Partition>, Offset)| partition.delete_before(*offset, now);
-        let mut results: Vec<_> = wanted.iter().map(delete).collect();
-        let done = wanted
-            .iter()
-            .zip(&results)
-            .filter(|(_, result)| result.is_ok());
-        let logs: Vec<_> = done
-            .map(|((partition, _), _)| Arc::clone(&partition.log))
-            .collect();
-        // This first flushes a log if its new start, or the snapshot of its producers, is not on disk yet.
-        if let Err(error) = self.logs().release(&logs) {
-            ottla_runtime::error!(%error, "cannot checkpoint log start offsets");
-            for result in results.iter_mut().filter(|result| result.is_ok()) {
-                *result = Err(DeleteRecordsError::Storage(error.to_string()));
-            }
-        }
-        results
-    }
 }

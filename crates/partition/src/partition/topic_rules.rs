@@ -13,7 +13,7 @@ use crate::config::schema_validation::SchemaValidation;
 use crate::config::{self, BrokerConfig, CompressionType, TopicConfig};
 use crate::partition::decompressed_limit::DecompressedLimit;
 use crate::partition::remote_log::RemoteRules;
-use crate::partition::retention::rules::RetentionRules;
+use crate::partition::retention_rules::RetentionRules;
 use crate::quota::ThrottledReplicas;
 
 /// Settings for a topic's batches and logs.

@@ -8,10 +8,10 @@ use super::compatibility::{is_required, reads_field};
 use super::names::unmarked;
 use super::options::each;
 use super::{Protobuf, decode, encode};
-use crate::admission::RecordName;
 use crate::comparison::{Fault, Verdict, require};
 use crate::json::Json;
 use crate::limits::MAX_MESSAGE_BYTES;
+use crate::schema::RecordName;
 use crate::wire::{read_long, write_long};
 
 impl Protobuf {

@@ -11,14 +11,17 @@ mod client;
 mod client_auth;
 mod context;
 mod contexts;
+mod der;
 mod distinguished_name;
 mod engine;
+mod key_manager;
 mod node_claim;
 mod peer;
 mod principal_mapper;
 mod renewal;
 mod roles;
 mod server_auth;
+mod ssl_error;
 mod ssl_factory;
 mod store;
 mod store_change;
@@ -33,13 +36,13 @@ pub use cipher_suite::ProtocolError;
 pub use client::ClientTls;
 pub use context::{PrincipalError, SslContext};
 pub use contexts::SslContexts;
-pub use engine::SslError;
 #[doc(hidden)]
 pub use node_claim::NodeClaim;
 pub use principal_mapper::{NoMatchingRule, PrincipalMapper, RuleError};
 #[doc(hidden)]
 pub use roles::is_between_nodes;
 pub(in crate::security) use server_auth::server_verifier;
+pub use ssl_error::SslError;
 #[doc(hidden)]
 pub use ssl_factory::OtherNodes;
 pub use store::pem::PemError;

@@ -123,6 +123,10 @@ fn quoted(word: &str) -> String {
     quoted + "'"
 }
 
+pub(super) fn joined((key, value): &(&str, &str)) -> String {
+    format!("{key}={value}")
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;

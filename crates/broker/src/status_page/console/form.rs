@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use maud::{Markup, html};
 
-use super::actions::{About, Action, Guard};
+use super::action::{About, Action, Guard};
 use super::command_line::CommandLine;
 use super::fields::{Field, Kind, Values};
 use super::lists::alert;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::actions::Guard;
+use super::action::Guard;
 use super::command_line::{CommandLine, Input};
 use super::fields::Values;
 use super::routes::Route;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+use super::digest::digest;
 use super::stored_record::StoredRecord;
-use super::tickets::digest;
 
 #[derive(Clone, Debug, Default, Hash, PartialEq, Eq)]
 pub(super) struct Previewed {

@@ -1,6 +1,7 @@
 //! All paths of the console. The test in `tests.rs` walks through this table.
 
-use super::actions::{self, Action};
+use super::action::Action;
+use super::actions;
 use super::lists::{self, ACLS, List, QUOTAS, SUBJECTS, TRANSACTIONS};
 use super::session::{Answer, Session};
 use super::tickets::Tickets;

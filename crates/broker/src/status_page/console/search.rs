@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 
-use super::actions::{About, Action, Guard};
+use super::action::{About, Action, Guard};
 use super::command_line::{CommandLine, Input};
 use super::fields::Values;
 use super::lists;

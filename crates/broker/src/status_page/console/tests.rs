@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::MAX_FORM_BYTES;
-use super::actions::Guard;
+use super::action::Guard;
 use super::routes::{ROUTES, Route};
 use crate::config::BrokerConfig;
 use crate::server::RunningBroker;

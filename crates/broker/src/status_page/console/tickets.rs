@@ -1,12 +1,12 @@
 //! Each form has a random ticket. No other web site can know it, and it is good for one command.
 
 use std::collections::VecDeque;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use uuid::Uuid;
 
 use super::command_line::CommandLine;
+use super::digest::digest;
 use crate::lock::lock;
 use crate::telemetry::http::html::Link;
 
@@ -70,12 +70,6 @@ impl Ticket {
     pub(super) fn outcome(&self) -> Option<Outcome> {
         self.spent.get().map(|(_, outcome)| outcome.clone())
     }
-}
-
-pub(super) fn digest(line: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    line.hash(&mut hasher);
-    hasher.finish()
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use ottla_schema::wire::SchemaId;
 use ottla_schema::{Code, Schema, Subject};
 use serde_json::{Value, json};
 
-use super::actions::{About, Action, Guard, joined};
-use super::command_line::{CommandLine, Input};
+use super::action::{About, Action, Guard};
+use super::command_line::{CommandLine, Input, joined};
 use super::fields::Kind::{self, Checkbox, Hidden, Line, Text};
 use super::fields::{Field, Values};
 use super::session::Session;

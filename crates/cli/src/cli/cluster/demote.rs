@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ottla_protocol::ids::TopicPartition;
-use ottla_protocol::messages::BrokerId;
 use serde_json::json;
 use tokio::time::timeout;
 
+use super::demoted_brokers::demoted;
 use super::layout::{Layout, Placed};
 use super::reassignment::only_shown;
 use super::{disks, listed};
@@ -16,8 +16,8 @@ use crate::cli::configs::{self, BROKER};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::table::Table;
-use crate::client::{Client, ClientError, Move, PATIENCE};
-use crate::config::healing::{DEMOTED_BROKERS, demoted_brokers};
+use crate::client::{Client, Move, PATIENCE};
+use crate::config::healing::DEMOTED_BROKERS;
 use crate::planner::{self, Broker, Partition, Scope};
 use crate::telemetry::events::words::{counted, first_of};
 
@@ -26,26 +26,6 @@ const DIRS_LIMIT: Duration = Duration::from_secs(2);
 
 /// A partition, and the brokers that it has after its running move.
 type Current<'a> = (&'a TopicPartition, &'a Placed, &'a [i32]);
-
-/// The brokers that are demoted. Those of Apache Kafka hide a config that they do not know, so the others are asked too.
-pub(in crate::cli) async fn demoted(
-    client: &Client,
-    running: &[Broker],
-) -> Result<Vec<i32>, ClientError> {
-    for (at, broker) in running.iter().enumerate() {
-        let connection = match at {
-            0 => client.any().await?,
-            _ => client.broker(BrokerId(broker.id)).await?,
-        };
-        let defaults = configs::of(&connection, BROKER, "").await?;
-        let list = configs::value(&defaults, DEMOTED_BROKERS);
-        if list.is_some() || defaults.iter().all(|it| &*it.name != DEMOTED_BROKERS) {
-            return Ok(demoted_brokers(list));
-        }
-    }
-    eprintln!("No broker tells the value of {DEMOTED_BROKERS}, so earlier demotions are ignored.");
-    Ok(Vec::new())
-}
 
 pub(super) async fn run(
     client: &Client,

@@ -15,7 +15,7 @@ use self::steps::{Place, Step, remove_unfit};
 use super::disks::{self, Disks};
 use super::layout::{self, Layout};
 use super::throttle::Throttle;
-use super::{cordon, demote, listed};
+use super::{cordon, demoted_brokers, listed};
 use crate::cli::connect::CommandError;
 use crate::cli::exit::Exit;
 use crate::cli::signals;
@@ -192,7 +192,7 @@ impl Plan {
             staying: Vec::new(),
             drained: goal.drained().to_vec(),
         };
-        let demoted = match demote::demoted(client, &plan.layout.brokers).await {
+        let demoted = match demoted_brokers::demoted(client, &plan.layout.brokers).await {
             Err(error) if error.code().is_some() => {
                 plan.notes
                     .push(format!("Demoted brokers are not known: {error}"));

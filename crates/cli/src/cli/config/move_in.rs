@@ -28,10 +28,12 @@ use cluster::{Broker, Cluster, NodeFile, Quorum, Topic};
 
 mod assessment;
 mod cluster;
+mod named;
 mod obstacles;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod way;
 
 /// Prints the way, what stands in it, and the steps. Exits with 1 if anything stands in the way.
 pub(super) fn run(file: Option<&Path>, common: &Common) -> Exit {

@@ -3,18 +3,14 @@
 use std::collections::BTreeMap;
 
 use ottla_storage::backup::{Backup, BackupLog, Committed};
-use ottla_storage::inspect::verify::dir::opening_of;
-use ottla_storage::inspect::verify::verify_log;
 use ottla_storage::{OsFs, partition_metadata};
 
 use super::{Failure, damaged};
+use crate::cli::backup_metadata::metadata;
 use crate::cli::exit::Exit;
 use crate::cli::log::with_progress;
-use crate::client::topic_partition;
 use crate::config::topic::is_tiered;
-use crate::metadata::image::MetadataImage;
-use crate::metadata::offline;
-use crate::metadata::topic_name::{self, CLUSTER_METADATA};
+use crate::metadata::topic_name;
 
 mod replica;
 
@@ -90,11 +86,4 @@ impl Source {
             logs,
         })
     }
-}
-
-pub(in crate::cli) fn metadata(backup: &Backup) -> std::io::Result<MetadataImage> {
-    let dir = backup.metadata_log(&OsFs)?;
-    let partition = topic_partition(CLUSTER_METADATA, 0);
-    let opening = opening_of(&OsFs, dir.parent().unwrap_or(&dir), &partition)?;
-    offline::read_image(&OsFs, &dir, &verify_log(&OsFs, &dir, &opening)?)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::jaas_context::KERBEROS_LOGIN_MODULE;
-use super::listener::max_reauth;
+use super::mechanism_keys::max_reauth;
 use crate::config::{BrokerConfig, Value};
 
 /// The name of the mechanism.

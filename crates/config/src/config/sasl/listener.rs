@@ -8,13 +8,13 @@ use super::external_logins::ExternalLogins;
 use super::jaas_context::PLAIN_LOGIN_MODULE;
 use super::jaas_file;
 use super::kerberos::{GSSAPI, KerberosConfig};
+use super::mechanism_keys::{HANDLER, callback_handler, max_reauth};
 use super::oauthbearer::OAuthBearerConfig;
 use super::strimzi::StrimziConfig;
 use crate::config::named_listeners::prefixed;
 use crate::config::{BrokerConfig, Listener, Password, Value};
 use crate::key_name;
 
-const HANDLER: &str = "sasl.server.callback.handler.class";
 /// Apache Kafka's own classes that check a login, without their packages.
 const CALLBACK_HANDLERS: [&str; 5] = [
     "PlainServerCallbackHandler",
@@ -195,40 +195,6 @@ fn is_for_clients(config: &BrokerConfig, listener: &str, mechanism: SaslMechanis
         && !has_jaas
         && !of_nodes.is_some_and(|name| name.eq_ignore_ascii_case(mechanism.name()))
         && (config.setting(&prefixed(listener, key_name!("sasl.enabled.mechanisms")))).is_none()
-}
-
-/// `connections.max.reauth.ms` for a mechanism of a listener.
-pub(super) fn max_reauth(
-    config: &BrokerConfig,
-    listener: &str,
-    mechanism: &str,
-) -> Option<Duration> {
-    let value = of_mechanism(config, listener, mechanism, "connections.max.reauth.ms");
-    let ms = value.and_then(|value| value.as_i64())?;
-    u64::try_from(ms)
-        .ok()
-        .filter(|ms| *ms > 0)
-        .map(Duration::from_millis)
-}
-
-/// The class that checks the logins with a mechanism of a listener.
-pub(super) fn callback_handler(
-    config: &BrokerConfig,
-    listener: &str,
-    mechanism: &str,
-) -> Option<String> {
-    of_mechanism(config, listener, mechanism, HANDLER).map(|class| class.to_string())
-}
-
-fn of_mechanism(
-    config: &BrokerConfig,
-    listener: &str,
-    mechanism: &str,
-    key: &str,
-) -> Option<Value> {
-    let own = format!("{}.{key}", mechanism.to_ascii_lowercase());
-    let value = config.value_for_listener(listener, &own);
-    value.or_else(|| config.value_for_listener(listener, key))
 }
 
 /// The users in the JAAS configuration. There may be none if clients have other mechanisms.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use hyper::Uri;
 
-use super::oauthbearer::{JwksConfig, JwksUrl};
+use super::jwks::{JwksConfig, JwksUrl};
+use super::mechanism_keys::callback_handler;
 use super::strimzi_options::StrimziOptions;
 use crate::config::{BrokerConfig, Password, SaslMechanism, StoreConfig};
 use crate::key_name;
@@ -124,7 +125,7 @@ impl StrimziConfig {
             SaslMechanism::OAuthBearer => BEARER_HANDLER,
             SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => return Ok(None),
         };
-        let named = super::listener::callback_handler(config, listener, mechanism.name());
+        let named = callback_handler(config, listener, mechanism.name());
         if named.as_deref() != Some(handler) {
             return Ok(None);
         }

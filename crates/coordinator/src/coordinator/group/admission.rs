@@ -1,10 +1,8 @@
 //! What a shard needs to know about a request before it handles it: its group, and whether it takes long.
 
 use super::GroupShard;
+use super::many_partitions::MANY_PARTITIONS;
 use super::message::GroupRequest;
-
-/// From this number of partitions on, the work for a commit or for a member is a long computation.
-pub(super) const MANY_PARTITIONS: usize = 1_000;
 
 /// The group that a request may change, if it is a single one.
 pub(super) fn group_of(request: &GroupRequest) -> Option<&str> {

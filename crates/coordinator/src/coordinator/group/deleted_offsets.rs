@@ -1,5 +1,5 @@
 //! The committed offsets of deleted topics: they are collected before a topic is deleted, kept with it in the trash, and
-//! restored when it is brought back.
+//! restored when it is brought back. Those that have outlived their topic (`outdated_offsets.rs`) are deleted here.
 //!
 //! They are stored as batches of the records that they have in `__consumer_offsets`.
 
@@ -15,7 +15,7 @@ use thiserror::Error;
 
 use super::GroupShard;
 use super::message::{AfterAppend, GroupResponse};
-use super::offsets::CommittedOffset;
+use super::offsets::{CommittedOffset, tombstone};
 use super::outdated_offsets::outdated_in;
 use super::records::{GroupRecord, OffsetCommitKey, OffsetCommitValue};
 use crate::coordinator::record::CoordinatorRecord;
@@ -146,6 +146,25 @@ impl GroupShard {
         });
         let response = Box::new(GroupResponse::OffsetsRestored(Ok(())));
         self.append_in_batches(records, AfterAppend::Reply(reply_to, response));
+    }
+
+    /// Delete the outdated offsets of all groups.
+    pub(super) fn delete_outdated_offsets(&mut self) {
+        let mut records = Vec::new();
+        let mut ids: Vec<&Arc<str>> = self.groups.keys().collect();
+        ids.sort();
+        for id in ids {
+            for (topic, partitions) in self.offsets.of(id).into_iter().flatten() {
+                let is_outdated = outdated_in(&*self.shard.topics, topic);
+                for (partition, committed) in partitions {
+                    // A tombstone would also delete what an open transaction has committed for the new topic.
+                    if is_outdated(committed) && !self.offsets.is_pending(id, topic, *partition) {
+                        records.push(tombstone(id, topic, *partition));
+                    }
+                }
+            }
+        }
+        self.append_in_batches(records, AfterAppend::Nothing);
     }
 }
 

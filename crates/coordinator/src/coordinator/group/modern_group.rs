@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
 
-use super::admission::MANY_PARTITIONS;
 use super::heartbeat_error::{HeartbeatError, reject};
+use super::many_partitions::MANY_PARTITIONS;
 use super::member_state::MemberState;
 use super::rebalances::member_name;
 use super::records::{ConsumerGroupKey, ConsumerGroupMemberKey, GroupRecord};

@@ -9,13 +9,10 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
-use super::GroupShard;
-use super::message::AfterAppend;
-use super::offsets::{CommittedOffset, tombstone};
+use super::committed_offset::CommittedOffset;
 use super::topics::Topics;
 
 /// A test for the outdated offsets of the topic `name`.
@@ -45,25 +42,4 @@ pub(super) fn without_outdated<'a>(
 ) -> impl Iterator<Item = (&'a i32, &'a CommittedOffset)> + use<'a> {
     let is_outdated = outdated_in(topics, name);
     (partitions.iter()).filter(move |(_, committed)| !is_outdated(committed))
-}
-
-impl GroupShard {
-    /// Delete the outdated offsets of all groups.
-    pub(super) fn delete_outdated_offsets(&mut self) {
-        let mut records = Vec::new();
-        let mut ids: Vec<&Arc<str>> = self.groups.keys().collect();
-        ids.sort();
-        for id in ids {
-            for (topic, partitions) in self.offsets.of(id).into_iter().flatten() {
-                let is_outdated = outdated_in(&*self.shard.topics, topic);
-                for (partition, committed) in partitions {
-                    // A tombstone would also delete what an open transaction has committed for the new topic.
-                    if is_outdated(committed) && !self.offsets.is_pending(id, topic, *partition) {
-                        records.push(tombstone(id, topic, *partition));
-                    }
-                }
-            }
-        }
-        self.append_in_batches(records, AfterAppend::Nothing);
-    }
 }

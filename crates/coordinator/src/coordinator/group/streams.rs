@@ -23,6 +23,7 @@ mod status;
 mod tasks;
 mod topology;
 mod warmup;
+mod warmup_state;
 
 pub(super) use group::StreamsGroup;
 pub(super) use heartbeat::{check, error_response};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_protocol::ids::TopicId;
 
-use super::admission::MANY_PARTITIONS;
+use super::many_partitions::MANY_PARTITIONS;
 use crate::computation;
 
 /// A topic as the assignors see it.

@@ -4,8 +4,8 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::retention::{Expiry, RetainedLog, Retention};
 
 use super::ExpireError;
-use super::rules::RetentionMode;
 use crate::partition::Partition;
+use crate::partition::retention_rules::RetentionMode;
 use crate::partition::topic_rules::TopicRules;
 
 pub(super) struct Check<'a> {

@@ -6,10 +6,10 @@ use ottla_protocol::ids::{Offset, Timestamp};
 use ottla_storage::error::ReadError;
 use ottla_storage::retention::{RetainedLog, Retention};
 
-use super::rules::RetentionMode;
 use crate::cluster_health::ExpiredRecords;
 use crate::lock::lock;
 use crate::partition::Partition;
+use crate::partition::retention_rules::RetentionMode;
 
 /// The log start offset and the `retention.ms` with which a retention check has last found the first batch in the remote tier
 /// to have expired. So a question about expired records never waits for the object store.

@@ -39,6 +39,7 @@ mod signing_keys;
 pub mod strimzi;
 #[cfg(test)]
 pub(crate) mod testing;
+mod token;
 mod token_error;
 #[doc(hidden)]
 pub mod token_source;

@@ -113,5 +113,8 @@ fn issuer<'a>(
     found.or(by_name).map(|(index, _)| *index)
 }
 
+/// For each key the certificates that are sent to peers; that of the key is the first.
+pub(super) type Chains = Vec<Vec<Certificate>>;
+
 #[cfg(test)]
 mod tests;

@@ -7,9 +7,9 @@ use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 
 use super::cipher_suite;
-use super::engine::SslError;
 use super::renewal::{self, Overrides, Source};
 use super::server_auth::server_verifier;
+use super::ssl_error::SslError;
 use super::stores::Stores;
 use crate::clock::{Clock, SystemClock};
 use crate::config::{BrokerConfig, SslConfig};

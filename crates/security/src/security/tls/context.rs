@@ -9,12 +9,13 @@ use ottla_protocol::ids::Timestamp;
 use rustls::{CommonState, ServerConfig};
 
 use super::certificate::Certificate;
-use super::engine::{SslEngine, SslError};
+use super::engine::SslEngine;
 use super::principal_mapper::NoMatchingRule;
-use super::renewal::{self, Overrides, Source};
+use super::renewal::{Overrides, Source, ssl_config};
 use super::roles::is_between_nodes;
+use super::ssl_error::SslError;
 use super::stores::Stores;
-use crate::config::{BrokerConfig, ClientAuth, SecurityProtocol, SslConfig};
+use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::security::Principal;
 use crate::telemetry::events::words::rough_span;
 use crate::telemetry::problem::node_refusals::INVALID_BETWEEN_NODES;
@@ -184,25 +185,6 @@ impl SslContext {
             page.signed(Name::CertificateExpiry, &labels, left / 1000);
         }
     }
-}
-
-/// The `ssl.*` values of `listener`, dynamic ones first.
-pub(super) fn ssl_config(
-    config: &BrokerConfig,
-    overrides: &Overrides,
-    listener: &str,
-    protocol: SecurityProtocol,
-) -> SslConfig {
-    let mut ssl = renewal::listener_config(config, overrides, listener);
-    // With SASL, clients need a certificate only if the key is set for this very listener (KIP-684).
-    let own = format!(
-        "listener.name.{}.ssl.client.auth",
-        listener.to_ascii_lowercase()
-    );
-    if protocol == SecurityProtocol::SaslSsl && config.setting(&own).is_none() {
-        ssl.client_auth = ClientAuth::None;
-    }
-    ssl
 }
 
 #[cfg(test)]

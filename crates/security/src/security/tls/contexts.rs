@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 
 use super::client::ClientTls;
 use super::context::SslContext;
-use super::engine::SslError;
 use super::renewal::{self, Overrides, Reread};
 use super::roles::Roles;
+use super::ssl_error::SslError;
 use super::ssl_factory::{Check, Failure, OtherNodes, SslFactory};
 use crate::clock::Clock;
 use crate::computation::spawn;

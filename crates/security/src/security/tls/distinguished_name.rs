@@ -9,7 +9,7 @@ use unicode_normalization::UnicodeNormalization;
 use x509_parser::der_parser::asn1_rs::{Any, Class, FromDer, Oid, Tag, ToDer, oid};
 use x509_parser::x509::AttributeTypeAndValue;
 
-use super::trust_manager::der::{SEQUENCE, dotted, elements, is_sound};
+use super::der::{SEQUENCE, dotted, elements, is_sound};
 
 /// The attributes that RFC 2253 gives a name to. All others are printed by number, with their value in hexadecimal.
 static KEYWORDS: [(Oid<'static>, &str); 9] = [

@@ -7,9 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use ottla_config::key_name;
 use ottla_protocol::ids::Timestamp;
 
-use super::certificate::Certificate;
-use super::engine::{Chains, SslError};
-use crate::config::{self, BrokerConfig, DYNAMIC_SSL_KEYS, SslConfig, Value};
+use super::certificate::{Certificate, Chains};
+use super::ssl_error::SslError;
+use crate::config::{
+    self, BrokerConfig, ClientAuth, DYNAMIC_SSL_KEYS, SecurityProtocol, SslConfig, Value,
+};
 
 /// Dynamic configs of this broker, by name.
 pub(super) type Overrides = BTreeMap<String, String>;
@@ -203,4 +205,23 @@ fn files(config: &SslConfig) -> Files {
         let file = std::fs::metadata(store.location.as_ref()?).ok()?;
         Some((file.ino(), file.size(), file.ctime(), file.ctime_nsec()))
     })
+}
+
+/// The `ssl.*` values of `listener`, dynamic ones first.
+pub(super) fn ssl_config(
+    config: &BrokerConfig,
+    overrides: &Overrides,
+    listener: &str,
+    protocol: SecurityProtocol,
+) -> SslConfig {
+    let mut ssl = listener_config(config, overrides, listener);
+    // With SASL, clients need a certificate only if the key is set for this very listener (KIP-684).
+    let own = format!(
+        "listener.name.{}.ssl.client.auth",
+        listener.to_ascii_lowercase()
+    );
+    if protocol == SecurityProtocol::SaslSsl && config.setting(&own).is_none() {
+        ssl.client_auth = ClientAuth::None;
+    }
+    ssl
 }

@@ -8,9 +8,8 @@
 use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::ServerName;
 
-use super::context::ssl_config;
 use super::principal_mapper::PrincipalMapper;
-use super::renewal::{self, Overrides};
+use super::renewal::{self, Overrides, ssl_config};
 use super::stores::{Shown, Stores};
 use super::trust_manager::x509::{Role, X509};
 use super::trust_manager::{TrustManager, hostname};

@@ -6,9 +6,10 @@ use std::fmt::Display;
 use ottla_protocol::ids::Timestamp;
 
 use super::client::ClientTls;
-use super::engine::{SslEngine, SslError};
+use super::engine::SslEngine;
 use super::renewal::{self, Overrides, ReloadError};
 use super::roles::{Change, Roles};
+use super::ssl_error::SslError;
 use super::stores::{self, Stores};
 use crate::config::dynamic_protection::listener_of_store;
 use crate::config::{BrokerConfig, SslConfig};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use ottla_protocol::ids::Timestamp;
 use rustls::pki_types::CertificateDer;
 
-use super::certificate::Certificate;
-use super::engine::key_manager::KeyManager;
-use super::engine::{Chains, SslError, certified_key};
+use super::certificate::{Certificate, Chains};
+use super::key_manager::{KeyManager, certified_key};
+use super::ssl_error::SslError;
 use super::store::{self, StoreError};
 use super::trust_manager::TrustManager;
 use crate::config::{ClientAuth, SslConfig};

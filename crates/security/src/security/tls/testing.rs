@@ -11,7 +11,7 @@ use rcgen::{
 };
 use rustls::pki_types::CertificateDer;
 
-use super::trust_manager::der::{self, SEQUENCE};
+use super::der::{self, SEQUENCE};
 use crate::config::{BrokerConfig, SslConfig};
 
 /// A day on which the certificates of this module are valid.

@@ -9,7 +9,6 @@
 
 mod budget;
 mod certificate_policies;
-pub(super) mod der;
 mod general_name;
 pub(super) mod hostname;
 mod name_constraints;

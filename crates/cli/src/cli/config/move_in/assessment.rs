@@ -1,44 +1,16 @@
 //! Decides which way fits a cluster, and collects what its operator has to know.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 
 use super::cluster::{Cluster, NodeFile};
+use super::named::named;
+use super::way::Way;
 use super::{obstacles, steps};
 use crate::config::report::Verdict;
 use crate::config::topic_key;
 
 /// The releases with which `compat-tests` exchanges brokers and controllers.
 const TESTED: [&str; 4] = ["3.6", "3.9", "4.1", "4.4"];
-/// A list names this many items.
-const MAX_NAMED: usize = 5;
-
-/// How a cluster gets to Ottla.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
-    Exchange,
-    OneStop,
-    Mirror,
-}
-
-impl Way {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Exchange => "exchange",
-            Self::OneStop => "one-stop",
-            Self::Mirror => "mirror",
-        }
-    }
-
-    pub(super) fn description(self) -> &'static str {
-        match self {
-            Self::Exchange => "exchange the brokers one at a time, while the cluster runs",
-            Self::OneStop => "stop the cluster once, and start Ottla on its directories",
-            Self::Mirror => "copy the topics to a new cluster with mirrors",
-        }
-    }
-}
-
 /// The answer of the check, in sentences.
 #[derive(Debug)]
 pub(super) struct Assessment {
@@ -73,17 +45,6 @@ pub(super) fn assess(cluster: &Cluster, file: Option<&NodeFile>) -> Assessment {
         differences: Vec::from_iter(is_in_place.then(|| differences(cluster, file, way))).concat(),
         not_checked: not_checked(cluster, file.is_some() || !is_in_place, way),
         steps: steps::of(cluster, way),
-    }
-}
-
-/// Such as `a, b, c, d, e and 7 more`.
-pub(super) fn named<T: Display>(items: impl IntoIterator<Item = T>) -> Option<String> {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    let first = items[..items.len().min(MAX_NAMED)].join(", ");
-    match items.len() {
-        0 => None,
-        1..=MAX_NAMED => Some(first),
-        all => Some(format!("{first} and {} more", all - MAX_NAMED)),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::assessment::named;
 use super::cluster::{Cluster, NodeFile};
+use super::named::named;
 use crate::config::report::Verdict;
 use crate::config::{self, Class, ConfigType, Key};
 use crate::metadata::controller::supported_features;

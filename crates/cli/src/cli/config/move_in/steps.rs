@@ -1,7 +1,8 @@
 //! The steps of each way, with the lines that this cluster needs.
 
-use super::assessment::{Way, named};
 use super::cluster::Cluster;
+use super::named::named;
+use super::way::Way;
 use crate::metadata::record::MetadataVersion;
 
 /// Apache Kafka 4.0 has lowered its default from no limit to one hour.

@@ -1,4 +1,4 @@
-use super::assessment::Way;
+use super::way::Way;
 use super::*;
 
 fn pairs(configs: &[(&str, &str)]) -> BTreeMap<String, String> {

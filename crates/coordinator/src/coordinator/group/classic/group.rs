@@ -12,12 +12,12 @@ use super::member::{Member, Protocol};
 use super::members::Members;
 use super::state::State;
 use super::topic_names::TopicNames;
-use super::topic_watch::TopicWatch;
 use crate::coordinator::group::consumer_protocol;
 use crate::coordinator::group::offset_expiration::OffsetExpiration;
 use crate::coordinator::group::records::{GroupMetadataKey, GroupMetadataValue, GroupRecord};
 use crate::coordinator::group::shard_state::{ShardState, text};
 use crate::coordinator::group::timer::TimerKey;
+use crate::coordinator::group::topics_cache::TopicsCache;
 
 /// A classic group.
 #[derive(Debug)]
@@ -46,6 +46,13 @@ pub(in crate::coordinator::group) struct ClassicGroup {
     pub(super) subscribed_topics: Option<TopicNames>,
     /// Set by a downgrade without a rebalance.
     pub(super) topic_watch: Option<TopicWatch>,
+}
+
+/// The hashes of the subscribed topics; see `topic_watch.rs`.
+#[derive(Debug)]
+pub(super) struct TopicWatch {
+    pub(super) at_downgrade: i64,
+    pub(super) current: TopicsCache<i64>,
 }
 
 impl ClassicGroup {

@@ -3,17 +3,10 @@
 //! In a classic group it is the leader that notices new partitions, and starts a rebalance. A group that was downgraded
 //! without a rebalance has none, so the coordinator stands in for it until the next one.
 
-use super::group::ClassicGroup;
+use super::group::{ClassicGroup, TopicWatch};
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::group::topics::{Topics, metadata_hash};
 use crate::coordinator::group::topics_cache::TopicsCache;
-
-/// The hashes of the subscribed topics.
-#[derive(Debug)]
-pub(super) struct TopicWatch {
-    at_downgrade: i64,
-    current: TopicsCache<i64>,
-}
 
 impl ClassicGroup {
     /// The assignment of the group is complete for the topics as they are now.

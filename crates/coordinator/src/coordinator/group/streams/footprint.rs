@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::member::Member;
-use super::warmup::Assignment;
+use super::tasks::Assignment;
 use crate::coordinator::group::footprint::{self, bytes, texts};
 use crate::coordinator::group::records::{StreamsGroupTopologyValue, Subtopology};
 

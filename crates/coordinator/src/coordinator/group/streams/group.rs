@@ -11,7 +11,7 @@ use super::missed_tasks::MissedTasks;
 use super::reported_offsets::ReportedOffsets;
 use super::tasks::{self, CurrentTasks, Tasks, each, each_active};
 use super::topology::{required_topics, sources};
-use super::warmup::Warmups;
+use super::warmup_state::Warmups;
 use crate::coordinator::group::assigned_counts::{AssignedCounts, Side};
 use crate::coordinator::group::member_state::MemberState;
 use crate::coordinator::group::modern_group::{GroupType, LEAVE, ModernGroup};

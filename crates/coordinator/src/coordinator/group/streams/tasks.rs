@@ -14,6 +14,9 @@ pub(super) type TaskSet = BTreeMap<Arc<str>, BTreeSet<i32>>;
 /// Active tasks with the epoch at which each was assigned.
 pub(super) type ActiveTasks = BTreeMap<Arc<str>, BTreeMap<i32, i32>>;
 
+/// The tasks of all members.
+pub(super) type Assignment = BTreeMap<Arc<str>, Tasks>;
+
 /// Tasks by role, as in a target assignment (`TasksTuple`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::coordinator::group) struct Tasks {

@@ -9,66 +9,30 @@
 //! when its lag has not shrunk for two intervals of reports. That includes an unknown lag, which clients report for an
 //! empty changelog.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::draft::Draft;
 use super::footprint;
 use super::group::StreamsGroup;
 use super::member::Member;
-use super::tasks::{self, Tasks, has};
+use super::tasks::{self, Assignment, Tasks, has};
 use super::topology::ConfiguredTopology;
+use super::warmup_state::{Goal, Progress, Task};
 use crate::computation;
 use crate::coordinator::group::config::StreamsSettings;
 use crate::coordinator::group::modern_group::LEAVE_STATIC;
 use crate::coordinator::group::shard_state::ShardState;
 use crate::coordinator::shard::Deadline;
 
-/// The tasks of all members.
-pub(super) type Assignment = BTreeMap<Arc<str>, Tasks>;
-
-/// Subtopology and partition.
-type Task = (Arc<str>, i32);
-
 /// What clients report for an offset that they do not know.
 const UNKNOWN_OFFSET: i64 = i64::MAX;
-
-/// The state of a group's warm-up tasks that is not in the log.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Warmups {
-    goal: Option<Arc<Goal>>,
-    /// By member and task; only for warm-up tasks of the target assignment.
-    progress: BTreeMap<(Arc<str>, Task), Progress>,
-}
-
-/// The assignor's result while tasks are held back. Because it is kept, every step moves a task for good.
-#[derive(Debug, PartialEq)]
-struct Goal {
-    /// The epoch of the target assignment that leads to it.
-    epoch: i32,
-    assignment: Assignment,
-    bytes: usize,
-}
-
-/// The smallest lag that a warm-up task has had, and since when.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Progress {
-    lag: i64,
-    since: Deadline,
-}
 
 /// A task that the goal gives to another process, which is not ready for it.
 struct HeldTask {
     task: Task,
     owner: Arc<str>,
     next_owner: Arc<str>,
-}
-
-impl Warmups {
-    /// The memory of the goal. That of the progress is within the allowance for each task.
-    pub(super) fn bytes(&self) -> usize {
-        self.goal.as_ref().map_or(0, |goal| goal.bytes)
-    }
 }
 
 impl Draft {

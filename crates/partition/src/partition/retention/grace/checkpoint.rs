@@ -16,7 +16,7 @@ use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
 use crate::partition::Partition;
 use crate::partition::manager::PartitionManager;
-use crate::partition::retention::rules::RetentionMode;
+use crate::partition::retention_rules::RetentionMode;
 
 /// The checkpoint files of a broker.
 pub(in crate::partition) struct GraceFiles {

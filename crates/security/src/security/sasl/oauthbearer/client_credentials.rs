@@ -10,7 +10,7 @@ use url::form_urlencoded;
 
 use super::jwt::Jwt;
 use super::refreshing_jwks::client_config;
-use super::token_source::{NoToken, Token};
+use super::token::{NoToken, Token};
 use crate::clock::{Clock, SystemClock};
 use crate::computation::spawn;
 use crate::config::{Password, StoreConfig, SystemProperties};

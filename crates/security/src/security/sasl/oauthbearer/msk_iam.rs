@@ -10,7 +10,7 @@ use ottla_tiering::store::s3::access_keys::{AccessKeys, KeySource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use time::OffsetDateTime;
 
-use super::token_source::{NoToken, Token};
+use super::token::{NoToken, Token};
 use crate::clock::{Clock, SystemClock};
 use crate::config::Password;
 use crate::version::VERSION;

@@ -3,7 +3,6 @@
 //! All connections of a process that have the same settings share one source, as with Kafka's `LoginManager`. So a mirror
 //! that reads its file again keeps its token. A token stays in use for as long as it is valid, whatever the provider does.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -14,6 +13,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::client_credentials::ClientCredentials;
 use super::msk_iam::MskIam;
+pub use super::token::NoToken;
+use super::token::Token;
 use crate::computation::spawn;
 use crate::config::Password;
 use crate::lock::lock;
@@ -36,29 +37,6 @@ static SOURCES: Mutex<Vec<Weak<TokenSource>>> = Mutex::new(Vec::new());
 pub enum Provider {
     ClientCredentials(Box<ClientCredentials>),
     MskIam(Box<MskIam>),
-}
-
-/// A new token.
-#[derive(Debug)]
-pub(super) struct Token {
-    pub(super) value: Password,
-    pub(super) lifetime: Duration,
-}
-
-/// Why there is no token. The text has no secret.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoToken {
-    /// The provider does not answer as it should, which may pass.
-    Unavailable(String),
-    /// The settings have to change, here or at the provider.
-    Refused(String),
-}
-
-impl fmt::Display for NoToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Unavailable(reason) | Self::Refused(reason)) = self;
-        f.write_str(reason)
-    }
 }
 
 /// The current token of a provider.

@@ -2,6 +2,7 @@ use std::path::Path;
 
 use super::super::testing::{NOW, ca, params, self_signed, server, write};
 use super::*;
+use crate::config::ClientAuth;
 
 struct Listener {
     context: SslContext,

@@ -5,9 +5,9 @@ use x509_parser::prelude::FromDer;
 
 use super::super::distinguished_name::Name;
 use super::budget::Budget;
-use super::der::{SEQUENCE, elements};
 use super::general_name::{GeneralName, Relation};
 use super::refusal::Reason;
+use crate::security::tls::der::{SEQUENCE, elements};
 
 /// The constraints of one CA, or of several.
 #[derive(Clone, Debug, Default)]

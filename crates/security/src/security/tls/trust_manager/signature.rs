@@ -6,8 +6,8 @@ use x509_parser::der_parser::asn1_rs::Tag;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 
-use super::der::dotted;
 use super::refusal::{Reason, printable};
+use crate::security::tls::der::dotted;
 
 const RSA_PSS: &str = "1.2.840.113549.1.1.10";
 const ED25519: &str = "1.3.101.112";

@@ -13,11 +13,11 @@ use x509_parser::x509::X509Version;
 
 use super::super::distinguished_name::{Name, issuer_and_subject, rfc2253, texts};
 use super::certificate_policies::Policies;
-use super::der::{SEQUENCE, dotted, elements, is_one_value, is_sound};
 use super::general_name::GeneralName;
 use super::name_constraints::NameConstraints;
 use super::refusal::{Reason, printable};
 use super::signature::{Algorithm, PublicKey};
+use crate::security::tls::der::{SEQUENCE, dotted, elements, is_one_value, is_sound};
 
 const KEY_USAGE: &str = "2.5.29.15";
 const ALTERNATIVE_NAMES: &str = "2.5.29.17";

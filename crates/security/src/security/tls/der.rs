@@ -3,14 +3,14 @@
 use x509_parser::der_parser::asn1_rs::{Any, FromDer, Oid};
 
 /// The first byte of a sequence.
-pub(in crate::security::tls) const SEQUENCE: u8 = 0x30;
+pub(super) const SEQUENCE: u8 = 0x30;
 /// The most bytes of an object identifier, as in Java.
 const MAX_ID: usize = 4096;
 /// The bit of a byte which says that its number continues.
 const CONTINUES: u8 = 0x80;
 
 /// The encoded elements of `der`, which must be one value that begins with `tag`.
-pub(in crate::security::tls) fn elements(tag: u8, der: &[u8]) -> Option<Vec<&[u8]>> {
+pub(super) fn elements(tag: u8, der: &[u8]) -> Option<Vec<&[u8]>> {
     let (rest, value) = Any::from_der(der).ok()?;
     if der.first() != Some(&tag) || !rest.is_empty() {
         return None;
@@ -30,7 +30,7 @@ pub(super) fn is_one_value(der: &[u8]) -> bool {
 }
 
 /// Whether `id` is not too long, and spelled in the only way that DER allows: each number is complete and not padded.
-pub(in crate::security::tls) fn is_sound(id: &Oid<'_>) -> bool {
+pub(super) fn is_sound(id: &Oid<'_>) -> bool {
     let bytes = id.as_bytes();
     bytes.len() <= MAX_ID
         && bytes.last().is_some_and(|byte| *byte < CONTINUES)
@@ -39,7 +39,7 @@ pub(in crate::security::tls) fn is_sound(id: &Oid<'_>) -> bool {
 
 /// The numbers of `id` with dots between them; a question mark if it is not sound. x509-parser misprints those of UUIDs,
 /// and a second number above 39.
-pub(in crate::security::tls) fn dotted(id: &Oid<'_>) -> String {
+pub(super) fn dotted(id: &Oid<'_>) -> String {
     if !is_sound(id) {
         return "?".to_owned();
     }

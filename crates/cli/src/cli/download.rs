@@ -11,7 +11,7 @@ use ottla_storage::fs::{LockError, LockGuard};
 use ottla_storage::{Fs, OsFs};
 
 /// An empty directory, which is removed with its content when this is dropped.
-pub(in crate::cli) struct Download {
+pub(super) struct Download {
     /// It has the lock file and `path`.
     outer: PathBuf,
     path: PathBuf,
@@ -68,7 +68,7 @@ impl Download {
         })
     }
 
-    pub(in crate::cli) fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.path
     }
 }

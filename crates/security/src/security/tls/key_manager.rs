@@ -5,21 +5,24 @@ use std::sync::Arc;
 
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
+use rustls::crypto::aws_lc_rs;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::security::tls::certificate::Certificate;
+use super::certificate::{Certificate, chain};
+use super::ssl_error::SslError;
+use super::store::KeyEntry;
 
 /// The keys of a keystore, the preferred one first.
 #[derive(Debug)]
-pub(in crate::security::tls) struct KeyManager(pub(in crate::security::tls) Vec<Identity>);
+pub(super) struct KeyManager(pub(super) Vec<Identity>);
 
 /// A key with its certificates.
 #[derive(Debug)]
-pub(in crate::security::tls) struct Identity {
-    pub(in crate::security::tls) certified: Arc<CertifiedKey>,
+pub(super) struct Identity {
+    pub(super) certified: Arc<CertifiedKey>,
     /// The certificate of the key is the first.
-    pub(in crate::security::tls) chain: Vec<Certificate>,
+    pub(super) chain: Vec<Certificate>,
 }
 
 impl KeyManager {
@@ -60,4 +63,41 @@ impl ResolvesClientCert for KeyManager {
     fn has_certs(&self) -> bool {
         true
     }
+}
+
+/// The keys with the certificates that belong to them. One that cannot be used, such as a DSA key that was left in the
+/// keystore, is skipped if there are others.
+pub(super) fn certified_key(keys: Vec<KeyEntry>) -> Result<Arc<KeyManager>, SslError> {
+    let (mut identities, mut errors) = (Vec::new(), Vec::new());
+    for entry in keys {
+        match identity(entry) {
+            Ok(identity) => identities.push(identity),
+            Err(error) => errors.push(error),
+        }
+    }
+    for error in errors {
+        if identities.is_empty() {
+            return Err(error);
+        }
+        ottla_runtime::warn!("one of the keys in the keystore is skipped: {error}");
+    }
+    Ok(Arc::new(KeyManager(identities)))
+}
+
+fn identity(entry: KeyEntry) -> Result<Identity, SslError> {
+    let key = aws_lc_rs::sign::any_supported_type(&entry.key).map_err(SslError::Key)?;
+    let mut certificates = Vec::new();
+    for der in entry.certificates {
+        let certificate = Certificate::parse(&der).ok_or(SslError::Certificate)?;
+        certificates.push((der, certificate));
+    }
+    let first = certificates.first().map(|(_, first)| first.subject.clone());
+    let public_key = key.public_key();
+    let public_key = public_key.as_deref().unwrap_or_default();
+    let chain = chain(certificates, public_key).ok_or_else(|| SslError::Mismatch {
+        subject: first.unwrap_or_default(),
+    })?;
+    let (ders, chain) = chain.into_iter().unzip();
+    let certified = Arc::new(CertifiedKey::new(ders, key));
+    Ok(Identity { certified, chain })
 }

@@ -29,16 +29,16 @@ impl RetentionMode {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(in crate::partition) struct RetentionRules {
+pub(super) struct RetentionRules {
     pub(super) mode: RetentionMode,
     /// The longest time between two checks of a partition, in ms.
     pub(super) check_interval_ms: i64,
     /// The topic is a mirror that follows the log start of its source.
-    pub(in crate::partition) is_up_to_source: bool,
+    pub(super) is_up_to_source: bool,
 }
 
 impl RetentionRules {
-    pub(in crate::partition) fn new(broker: &BrokerConfig) -> Self {
+    pub(super) fn new(broker: &BrokerConfig) -> Self {
         Self {
             mode: RetentionMode::Kafka,
             check_interval_ms: broker.log.log_retention_check_interval_ms,
@@ -47,7 +47,7 @@ impl RetentionRules {
     }
 
     /// Apply the configs of a topic.
-    pub(in crate::partition) fn apply(&mut self, layers: &Layers<'_>, is_tiered: bool) {
+    pub(super) fn apply(&mut self, layers: &Layers<'_>, is_tiered: bool) {
         self.mode = RetentionMode::of(layers);
         if is_tiered {
             let of_tier = broker_number(key_name!("remote.log.manager.task.interval.ms"), layers);

@@ -1,0 +1,84 @@
+//! Applies retention and DeleteRecords to the partitions of a broker, and checkpoints their new log start offsets.
+
+use std::sync::Arc;
+
+use ottla_protocol::ids::Offset;
+
+use super::PartitionManager;
+use crate::partition::Partition;
+use crate::partition::retention::DeleteRecordsError;
+use crate::partition::retention_rules::RetentionMode;
+use crate::partition::topic::Topic;
+use crate::telemetry::problem::Subject;
+
+impl PartitionManager {
+    /// Delete expired records in all partitions.
+    pub fn apply_retention(&self) {
+        self.expire_topics(&|_| true);
+        self.checkpoint_retention();
+    }
+
+    /// Delete expired segments of the topics with `cleanup.policy=compact,delete`. In Apache Kafka the cleaner does that after
+    /// each pass, and so far more often than for other topics.
+    #[doc(hidden)]
+    pub fn apply_retention_to_compacted(&self) {
+        self.expire_topics(&|topic| {
+            let rules = topic.rules();
+            rules.compact && rules.log.delete && rules.retention.mode == RetentionMode::Kafka
+        });
+    }
+
+    fn expire_topics(&self, is_wanted: &dyn Fn(&Topic) -> bool) {
+        let now = self.cluster_clock().deletion_time();
+        let mut changed = Vec::new();
+        for topic in self.topics().iter().filter(|topic| is_wanted(topic)) {
+            for partition in topic.partitions() {
+                let reader = partition.reader();
+                let offsets = || (reader.log_start_offset(), reader.first_and_active_base());
+                let before = offsets();
+                if let Err(error) = partition.expire(now) {
+                    ottla_runtime::warn!(partition = %partition.id, %error, "cannot apply retention");
+                    self.note_failed_retention(
+                        Subject::Partition(partition.id.to_string()),
+                        &error,
+                    );
+                    partition.suspect(reader.local_start_offset());
+                }
+                if offsets() != before {
+                    changed.push(Arc::clone(&partition.log));
+                }
+            }
+        }
+        if let Err(error) = self.logs().release(&changed) {
+            ottla_runtime::error!(%error, "cannot checkpoint log start offsets: expired segments are not deleted");
+            self.note_failed_retention(Subject::Node, &error);
+        }
+    }
+
+    /// Delete the records below the given offsets; -1 is the high watermark. Returns the new log start offset of each
+    /// partition, which is already checkpointed.
+    pub fn delete_records(
+        &self,
+        wanted: &[(Arc<Partition>, Offset)],
+    ) -> Vec<Result<Offset, DeleteRecordsError>> {
+        let now = self.clock.now();
+        let delete =
+            |(partition, offset): &(Arc<Partition>, Offset)| partition.delete_before(*offset, now);
+        let mut results: Vec<_> = wanted.iter().map(delete).collect();
+        let done = wanted
+            .iter()
+            .zip(&results)
+            .filter(|(_, result)| result.is_ok());
+        let logs: Vec<_> = done
+            .map(|((partition, _), _)| Arc::clone(&partition.log))
+            .collect();
+        // This first flushes a log if its new start, or the snapshot of its producers, is not on disk yet.
+        if let Err(error) = self.logs().release(&logs) {
+            ottla_runtime::error!(%error, "cannot checkpoint log start offsets");
+            for result in results.iter_mut().filter(|result| result.is_ok()) {
+                *result = Err(DeleteRecordsError::Storage(error.to_string()));
+            }
+        }
+        results
+    }
+}
