@@ -23,7 +23,7 @@ pub use self::state::{
     offline_directory, replica_counts,
 };
 pub use crate::telemetry::problem::Severity;
-use crate::telemetry::problem::node_refusals::Refused;
+use crate::telemetry::problem::fact::Fact;
 use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
 
 mod causes;
@@ -48,6 +48,8 @@ pub struct Finding {
     /// The brokers that have reported it. Empty if it was seen from outside.
     pub brokers: Vec<i32>,
     about: About,
+    /// Whether it is about a certificate that the other nodes reject.
+    is_invalid_between_nodes: bool,
 }
 
 /// What a finding is about, as far as that tells causes from consequences.
@@ -121,6 +123,7 @@ impl Finding {
             problem: Problem::new(kind, subject, text),
             brokers: Vec::new(),
             about: About::Other,
+            is_invalid_between_nodes: false,
         }
     }
 
@@ -211,7 +214,7 @@ fn of_standing(broker: &BrokerState, [replicas, leaders]: [usize; 2]) -> Option<
 
 /// The problems that the brokers list. Those with the same kind, subject and text are one finding.
 fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Vec<Finding> {
-    let mut equal = BTreeMap::<_, Vec<(i32, &Problem)>>::new();
+    let mut equal = BTreeMap::<_, (Vec<(i32, &Problem)>, Option<&Fact>)>::new();
     for broker in brokers {
         for problem in broker.problems.iter().filter(|it| is_wanted(it)) {
             let key = (
@@ -220,16 +223,18 @@ fn reported(brokers: &[BrokerState], is_wanted: impl Fn(&Problem) -> bool) -> Ve
                 &problem.text,
                 &problem.principal,
             );
-            equal.entry(key).or_default().push((broker.id, problem));
+            let (all, fact) = equal.entry(key).or_default();
+            all.push((broker.id, problem));
+            *fact = fact.or(broker.fact_of(problem));
         }
     }
-    let findings = equal.into_values().map(|all| merged(&all));
+    let findings = equal.into_values().map(|(all, fact)| merged(&all, fact));
     findings.collect()
 }
 
 /// The finding for equal problems, of which there is at least one. Details that differ become its evidence.
-fn merged(all: &[(i32, &Problem)]) -> Finding {
-    if let Some(refused) = Refused::of(all[0].1) {
+fn merged(all: &[(i32, &Problem)], fact: Option<&Fact>) -> Finding {
+    if let Some(Fact::Refused(refused)) = fact {
         return refusals::merged(all, refused);
     }
     let mut problem = all[0].1.clone();
@@ -291,6 +296,7 @@ fn merged(all: &[(i32, &Problem)]) -> Finding {
         problem,
         brokers,
         about,
+        is_invalid_between_nodes: fact == Some(&Fact::InvalidCertificate),
     }
 }
 

@@ -18,6 +18,8 @@ pub mod initialize_share_group_state;
 pub mod offset_commit;
 pub mod offset_fetch;
 #[doc(hidden)]
+pub mod ottla_diagnosis;
+#[doc(hidden)]
 pub mod ottla_disks;
 pub mod ottla_events;
 pub mod ottla_health;
@@ -92,7 +94,7 @@ pub static ALL: &[DeclaredApi] = &[
 ];
 
 /// The APIs that only Ottla has. They are not in [`ALL`], because Kafka has no files to compare them with.
-/// OttlaHealth and OttlaStatus have a table for each of their two versions.
+/// OttlaHealth and OttlaStatus have one table for version 0, and another for later versions.
 static OWN: &[DeclaredApi] = &[
     api::<ottla_events::OttlaEventsRequest>(),
     api::<ottla_mirror::OttlaMirrorRequest>().large(),
@@ -100,7 +102,7 @@ static OWN: &[DeclaredApi] = &[
     api::<ottla_usage::OttlaUsageRequest>(),
     api::<ottla_lag::OttlaLagRequest>(),
     api::<ottla_health::OttlaHealthRequest>(),
-    api::<ottla_problems::OttlaProblemsRequest>(),
+    api::<ottla_diagnosis::OttlaDiagnosisRequest>(),
     api::<ottla_missing_dirs::OttlaMissingDirsRequest>(),
     api::<ottla_open_transactions::OttlaOpenTransactionsRequest>(),
     api::<ottla_raft::OttlaRaftRequest>().large(),

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
+use self::problem::fact::Diagnosed;
 use self::problem::node_refusals::NodeRefusals;
 use self::problem::{Problem, Problems, Purpose, RecentProblems};
 use crate::clock::{Clock, SystemClock};
@@ -218,11 +219,19 @@ impl Telemetry {
         self.find_problems(purpose).into_list()
     }
 
+    /// The problems of this node for a report, with their facts. May block.
+    #[doc(hidden)]
+    pub fn diagnosis(&self) -> Vec<Diagnosed> {
+        self.find_problems(Purpose::Report).into_diagnosed()
+    }
+
     fn find_problems(&self, purpose: Purpose) -> Problems {
         let mut found = Problems::new(purpose, self.clock.now(), self.clock.monotonic());
         self.health.find_problems(&mut found);
         found.extend(self.recent_problems.at(SystemClock.monotonic()));
-        found.extend(self.node_refusals.at(found.monotonic));
+        for refusal in self.node_refusals.diagnosed_at(found.monotonic) {
+            found.add_diagnosed(refusal);
+        }
         let collectors = lock(&self.collectors).clone();
         for collector in collectors {
             collector.find_problems(&mut found);

@@ -1,6 +1,6 @@
 //! OttlaHealth, version 0: asks for this broker's clock and the state of its replicas, which needs Describe or ClusterAction
 //! on the cluster. Starting a scrub needs Alter, and naming suspect offsets or a slow disk needs ClusterAction.
-//! Version 1 is in `ottla_health/problems.rs`.
+//! Later versions are in `ottla_health/problems.rs`.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,7 @@ mod problems;
 
 /// The OttlaHealth API, whose versions have different messages.
 pub(super) const API: Api = Api {
-    max: 1,
+    max: 2,
     run: |broker, context, version, body| match version {
         0 => run::<OttlaHealth>(broker, context, version, body),
         _ => run::<problems::OttlaProblems>(broker, context, version, body),

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ottla_protocol::declared::ottla_problems::{OttlaProblemsRequest, OttlaProblemsResponse};
+use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
 use ottla_protocol::declared::ottla_status::{GroupStatus, OttlaStatusRequest, PartitionStatus};
 use ottla_protocol::ids::{BrokerId, PartitionIndex};
 
@@ -32,7 +32,8 @@ use crate::metadata::image::{MetadataImage, TopicImage};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, is_internal};
 use crate::security::{Operation, Resource};
 use crate::telemetry::events::Event;
-use crate::telemetry::problem::{Problem, Purpose};
+use crate::telemetry::problem::fact::Diagnosed;
+use crate::telemetry::problem::wire;
 
 /// The cluster as this node can see it. All methods may block.
 pub(super) struct Cluster<'a> {
@@ -175,37 +176,34 @@ impl Cluster<'_> {
             .filter(|id| *id != self.own_id())
     }
 
-    /// Send version 1 of OttlaHealth to the other brokers that run.
+    /// Send OttlaHealth, in version 1 or later, to the other brokers that run.
     fn ask_others(
         &self,
-        request: &OttlaProblemsRequest,
-    ) -> Vec<(i32, Pending<OttlaProblemsResponse>)> {
+        request: &OttlaDiagnosisRequest,
+    ) -> Vec<(i32, Pending<OttlaDiagnosisResponse>)> {
         self.running_others()
-            .map(|id| (id, self.peers.ask(id, request.clone(), 1)))
+            .map(|id| (id, self.peers.ask(id, request.clone(), wire::WITH_FACTS)))
             .collect()
     }
 
     /// Ask all brokers for their problems. The function waits for the lists, which a broker of an older release lacks.
     pub(super) fn ask_problems(
         &self,
-    ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Problem>, Absence>> {
-        let asked = self.ask_others(&OttlaProblemsRequest {
+    ) -> impl FnOnce() -> HashMap<i32, Result<Vec<Diagnosed>, Absence>> {
+        let asked = self.ask_others(&OttlaDiagnosisRequest {
             lists_problems: true,
-            ..OttlaProblemsRequest::default()
+            ..OttlaDiagnosisRequest::default()
         });
         move || {
-            let own = self.reader.broker.telemetry().problems(Purpose::Report);
+            let own = self.reader.broker.telemetry().diagnosis();
             let mut lists = HashMap::from([(self.own_id(), Ok(own))]);
             for (id, pending) in asked {
                 let answer = pending
                     .wait()
                     .and_then(|it| Absence::check(it.error_code).map(|()| it));
-                lists.insert(
-                    id,
-                    answer.map(|it| it.problems.into_iter().map(Problem::from).collect()),
-                );
+                lists.insert(id, answer.map(|it| wire::decode(it.problems, it.facts)));
             }
-            for problem in lists.values_mut().flatten().flatten() {
+            for Diagnosed { problem, .. } in lists.values_mut().flatten().flatten() {
                 problem.principal.take_if(|_| !self.may_see_records);
             }
             lists
@@ -217,9 +215,9 @@ impl Cluster<'_> {
         // One offset of each group comes first, so that a group with many does not use up the request.
         let first = groups.iter().filter_map(|group| group.offsets.first());
         let further = groups.iter().flat_map(|group| group.offsets.iter().skip(1));
-        let request = OttlaProblemsRequest {
+        let request = OttlaDiagnosisRequest {
             stalls: first.chain(further).take(MAX_STALLS).cloned().collect(),
-            ..OttlaProblemsRequest::default()
+            ..OttlaDiagnosisRequest::default()
         };
         if request.stalls.is_empty() {
             return Obstacles::default();
@@ -253,7 +251,7 @@ impl Cluster<'_> {
                     None => Standing::Down,
                 },
                 address: self.inter_broker_address(id),
-                problems: Vec::new(),
+                ..BrokerState::default()
             }
         });
         let partitions = self.image.topics.iter().flat_map(|it| it.partitions());

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use ottla_protocol::declared::ottla_diagnosis::OttlaDiagnosisRequest;
 use ottla_protocol::declared::ottla_events::{OttlaEventsRequest, OttlaEventsResponse};
 use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::ids::BrokerId;
@@ -17,8 +18,8 @@ use crate::client::{Brokers, ClientConfig, ClientError, Connection};
 use crate::config::Endpoint;
 use crate::lock::lock;
 use crate::metadata::image::MetadataImage;
-use crate::telemetry::problem::node_refusals::Refused;
-use crate::telemetry::problem::{Kind, Problem, Subject, outsider};
+use crate::telemetry::problem::fact::{Diagnosed, Fact};
+use crate::telemetry::problem::{Kind, Problem, Subject, outsider, wire};
 use crate::version;
 
 /// Number of nodes that are asked in each period. In a larger cluster they take turns, and pass on their copies.
@@ -29,7 +30,7 @@ struct Controllers {
     client: ClientConfig,
     open: Mutex<HashMap<i32, Connection>>,
     /// What each has answered last.
-    problems: Mutex<BTreeMap<i32, Vec<Problem>>>,
+    problems: Mutex<BTreeMap<i32, Vec<Diagnosed>>>,
 }
 
 pub(super) struct EventExchange {
@@ -81,7 +82,7 @@ impl EventExchange {
     }
 
     /// The problems that this broker passes on for the controllers without a running broker.
-    pub(super) fn problems_of_controllers(&self, image: &MetadataImage) -> Vec<Problem> {
+    pub(super) fn problems_of_controllers(&self, image: &MetadataImage) -> Vec<Diagnosed> {
         let all = self
             .controllers
             .iter()
@@ -170,25 +171,30 @@ async fn ask_controller(
 }
 
 /// The problems of controller `id` that a broker passes on. A controller of an older release lists none.
-async fn problems_of(id: i32, connection: &Connection) -> Vec<Problem> {
-    let request = OttlaProblemsRequest {
+async fn problems_of(id: i32, connection: &Connection) -> Vec<Diagnosed> {
+    let request = OttlaDiagnosisRequest {
         lists_problems: true,
-        ..OttlaProblemsRequest::default()
+        ..OttlaDiagnosisRequest::default()
     };
-    let answer = connection.call(&request, 1).await;
-    let listed = answer.map(|it| it.problems).unwrap_or_default();
-    let problems = listed.into_iter().map(Problem::from);
-    let passed_on = problems.filter_map(|problem| match problem.kind {
-        Kind::CertificateInvalid | Kind::CertificateExpiring | Kind::CertificateNotRenewed => {
-            Some(Problem {
-                subject: Subject::Broker(id),
-                text: format!("controller {id}: {}", problem.text),
-                is_urgent: false,
-                ..problem
-            })
-        }
-        _ if outsider::is_note(&problem) => Some(problem),
-        _ => Refused::of(&problem).map(|_| problem),
+    let answer = connection
+        .call(&request, wire::WITH_FACTS)
+        .await
+        .unwrap_or_default();
+    let all = wire::decode(answer.problems, answer.facts).into_iter();
+    let passed_on = all.filter_map(|Diagnosed { problem, fact }| {
+        let problem = match problem.kind {
+            Kind::CertificateInvalid | Kind::CertificateExpiring | Kind::CertificateNotRenewed => {
+                Problem {
+                    subject: Subject::Broker(id),
+                    text: format!("controller {id}: {}", problem.text),
+                    is_urgent: false,
+                    ..problem
+                }
+            }
+            _ if outsider::is_note(&problem) || matches!(fact, Some(Fact::Refused(_))) => problem,
+            _ => return None,
+        };
+        Some(Diagnosed { problem, fact })
     });
     passed_on.collect()
 }

@@ -61,7 +61,9 @@ impl Collect for Pages {
             Purpose::OlderReader => {}
             Purpose::Report => {
                 of_groups(&cluster, found);
-                found.extend(self.exchange.problems_of_controllers(&cluster.image));
+                for passed_on in self.exchange.problems_of_controllers(&cluster.image) {
+                    found.add_diagnosed(passed_on);
+                }
             }
             Purpose::Metric => {
                 self.last_scrape.add_groups(&cluster, found);

@@ -16,6 +16,7 @@ use crate::cluster_health::{
 };
 use crate::coordinator::group::group_type::GroupType;
 use crate::telemetry::http::html::link;
+use crate::telemetry::problem::fact::Diagnosed;
 use crate::telemetry::problem::{Kind, Problem, Subject, sentence};
 
 /// Number of groups or records that are named in a line.
@@ -123,7 +124,7 @@ impl Line {
 pub(super) fn add_reports(
     cluster: &mut ClusterState,
     reports: &Reports,
-    mut lists: HashMap<i32, Result<Vec<Problem>, Absence>>,
+    mut lists: HashMap<i32, Result<Vec<Diagnosed>, Absence>>,
 ) -> Vec<i32> {
     let mut older = Vec::new();
     for broker in &mut cluster.brokers {
@@ -139,17 +140,17 @@ pub(super) fn add_reports(
         let Some((_, node)) = reports.nodes().find(|(sender, _)| *sender == id) else {
             continue;
         };
-        broker.problems = match lists.remove(&id) {
-            Some(Ok(problems)) => problems,
+        match lists.remove(&id) {
+            Some(Ok(problems)) => broker.add_problems(problems),
             Some(Err(Absence::Silent(why))) => {
                 (cluster.unchecked).push(format!("the groups and clients of broker {id}: {why}"));
-                older_nodes::of_report(node)
+                broker.problems = older_nodes::of_report(node);
             }
             _ => {
                 older.push(id);
-                older_nodes::of_report(node)
+                broker.problems = older_nodes::of_report(node);
             }
-        };
+        }
         let factors = node.default_replicas.iter();
         (cluster.default_replicas).add(factors.map(|factor| usize::try_from(*factor).unwrap_or(0)));
     }

@@ -4,7 +4,7 @@ use clap::{CommandFactory, Parser};
 
 use super::client_command::ClientCommand;
 use super::exit::Exit;
-use super::surroundings::{self, Invocation, Printed};
+use super::surroundings::{self, Invocation, Printed, RefusedRecord};
 
 /// For the fuzz target of the forms: the parser that [`run`] uses.
 #[doc(hidden)]
@@ -12,23 +12,41 @@ pub fn parser() -> clap::Command {
     ClientCommand::command()
 }
 
+/// Why a command has failed.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Failure {
+    /// What the command would have printed.
+    pub reason: String,
+    /// The record of its input that is the cause, if it is one.
+    pub record: Option<RefusedRecord>,
+}
+
 /// Blocks. The error is the reason that the command would have printed.
 pub fn run(words: &[String], invocation: Invocation) -> Result<Printed, String> {
+    try_run(words, invocation).map_err(|failure| failure.reason)
+}
+
+/// As [`run`], with an error that the caller can act on.
+pub fn try_run(words: &[String], invocation: Invocation) -> Result<Printed, Failure> {
     let command = ClientCommand::try_parse_from(words).map_err(|error| {
         let text = error.to_string();
         // The rest is about --help.
-        text.split("\n\n")
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches("error: ")
-            .to_owned()
+        let first = text.split("\n\n").next().unwrap_or_default();
+        Failure {
+            reason: first.trim_start_matches("error: ").to_owned(),
+            record: None,
+        }
     })?;
     let mut exit = Exit::Failure;
-    let mut printed = surroundings::in_console(invocation, || {
+    let (mut printed, record) = surroundings::in_console(invocation, || {
         exit = command.run();
     });
     match exit {
         Exit::Success => Ok(printed),
-        _ => Err(printed.notices.pop().unwrap_or_default()),
+        _ => Err(Failure {
+            reason: printed.notices.pop().unwrap_or_default(),
+            record,
+        }),
     }
 }

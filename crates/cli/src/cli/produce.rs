@@ -16,7 +16,7 @@ use super::json::{self, Documents};
 use super::progress::Progress;
 use super::record_json;
 use super::signals;
-use super::surroundings::{self, is_terminal};
+use super::surroundings::{self, RefusedRecord, is_terminal, note_refused};
 use crate::client::Client;
 use crate::client::producer::{Producer, ProducerError, ProducerRecord};
 use crate::client::schema_decoder::Side;
@@ -155,19 +155,24 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         producer.abandon().await;
     }
     progress.clear();
+    let count = format!("(records written: {})", producer.written().records);
     let reason = match written {
         Ok(()) if shutdown.is_requested() => "interrupted".to_owned(),
         Ok(()) => return Ok(Exit::Success),
         Err(Stop::Input(reason)) => reason,
         Err(Stop::Cluster(ProducerError { record, error })) => match record {
-            Some(record) => format!("record {record}: {error}"),
+            Some(number) => {
+                let reason = format!("{error} {count}");
+                note_refused(RefusedRecord { number, reason });
+                format!("record {number}: {error}")
+            }
             None if error.is_retriable() => {
                 format!("{error}; records without a confirmation may be written too")
             }
             None => error.to_string(),
         },
     };
-    let reason = format!("{reason} (records written: {})", producer.written().records);
+    let reason = format!("{reason} {count}");
     Err(match shutdown.is_requested() {
         true => CommandError::Interrupted(reason),
         false => CommandError::Failed(reason),

@@ -30,13 +30,31 @@ pub struct Printed {
     pub gap: Option<String>,
 }
 
-thread_local! {
-    /// Set while this thread runs a command for the console.
-    static CONSOLE: RefCell<Option<(Invocation, Printed)>> = const { RefCell::new(None) };
+/// A record of a command's input that the cluster has refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefusedRecord {
+    /// Its place in the input, from 1.
+    pub number: u64,
+    pub reason: String,
 }
 
-/// Run `command` for the console, and return what it has printed for people.
-pub(super) fn in_console(invocation: Invocation, command: impl FnOnce()) -> Printed {
+/// A command that runs for the console.
+struct InConsole {
+    invocation: Invocation,
+    printed: Printed,
+    refused: Option<RefusedRecord>,
+}
+
+thread_local! {
+    /// Set while this thread runs a command for the console.
+    static CONSOLE: RefCell<Option<InConsole>> = const { RefCell::new(None) };
+}
+
+/// Run `command` for the console, and return what it has printed for people, and the record at which it has failed.
+pub(super) fn in_console(
+    invocation: Invocation,
+    command: impl FnOnce(),
+) -> (Printed, Option<RefusedRecord>) {
     /// The thread outlives a panic, and must not keep a download open then.
     struct Leave;
     impl Drop for Leave {
@@ -45,11 +63,15 @@ pub(super) fn in_console(invocation: Invocation, command: impl FnOnce()) -> Prin
         }
     }
     let _leave = Leave;
-    CONSOLE.set(Some((invocation, Printed::default())));
+    CONSOLE.set(Some(InConsole {
+        invocation,
+        printed: Printed::default(),
+        refused: None,
+    }));
     command();
     CONSOLE
         .take()
-        .map(|(_, printed)| printed)
+        .map(|it| (it.printed, it.refused))
         .unwrap_or_default()
 }
 
@@ -57,8 +79,17 @@ pub(super) fn in_console(invocation: Invocation, command: impl FnOnce()) -> Prin
 pub(super) fn console<T>(visit: impl FnOnce(&mut Invocation, &mut Printed) -> T) -> Option<T> {
     CONSOLE.with_borrow_mut(|it| {
         it.as_mut()
-            .map(|(invocation, printed)| visit(invocation, printed))
+            .map(|it| visit(&mut it.invocation, &mut it.printed))
     })
+}
+
+/// Tell the console at which record of its input the command fails.
+pub(super) fn note_refused(record: RefusedRecord) {
+    CONSOLE.with_borrow_mut(|console| {
+        if let Some(console) = console {
+            console.refused = Some(record);
+        }
+    });
 }
 
 pub(super) fn is_process() -> bool {

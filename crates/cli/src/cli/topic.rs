@@ -235,7 +235,7 @@ pub(super) fn run(command: TopicCommand) -> Exit {
                         .with_name(topic_name(name))
                         .with_num_partitions(-1)
                         .with_replication_factor(-1)
-                        .with_configs(vec![creatable_config("ottla.topic.undelete", &id)])
+                        .with_configs(vec![creatable_config(UNDELETE, &id)])
                 });
                 let report = |_: &str, name: &str| done("undeleted", name, common.json);
                 create(&client, wanted.collect(), false, None, &report).await
@@ -457,6 +457,9 @@ pub(super) async fn configs_of(
     Ok(shown)
 }
 
+/// The config with which CreateTopics brings a deleted topic back.
+const UNDELETE: &str = "ottla.topic.undelete";
+
 /// Is told what has happened to a topic, such as `created`, and its name.
 type Report<'a> = &'a dyn Fn(&str, &str) -> Result<Exit, CommandError>;
 
@@ -473,6 +476,8 @@ pub(super) async fn create(
         let count = replicas.unsigned_abs().into();
         client.wait_for_brokers(count, limit).await?;
     }
+    let mut all_configs = topics.iter().flat_map(|topic| &topic.configs);
+    let is_undelete = all_configs.any(|config| &*config.name == UNDELETE);
     let request = CreateTopicsRequest::default()
         .with_topics(topics)
         .with_timeout_ms(TIMEOUT_MS);
@@ -490,7 +495,7 @@ pub(super) async fn create(
         }
         let message = topic.error_message.as_ref();
         // The answer to an undelete says what the trash has.
-        if let Some(message) = message.filter(|message| exists && message.contains(" with id ")) {
+        if let Some(message) = message.filter(|_| exists && is_undelete) {
             let refused = ClientError::Refused {
                 what: format!("topic {name}"),
                 code: ResponseError::TopicAlreadyExists,

@@ -3,6 +3,8 @@
 use super::key::config_keys;
 
 #[doc(hidden)]
+pub mod claim_path;
+#[doc(hidden)]
 pub mod external_logins;
 pub mod jaas;
 #[doc(hidden)]

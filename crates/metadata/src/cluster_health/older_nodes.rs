@@ -1,5 +1,5 @@
 //! Problems to and from nodes and commands of the releases that had no kinds. These send only sentences, and recognize a few
-//! of them by their wording. No other code compares the text of a problem.
+//! of them by their wording. Besides this, only `problem/wire.rs` compares the text of a problem.
 
 use ottla_protocol::declared::ottla_status::{NodeProblem, NodeStatus};
 use ottla_storage::TailKind;

@@ -5,11 +5,11 @@
 use std::collections::BTreeSet;
 
 use super::{About, Cause, ClusterState, Finding, Severity, listed};
-use crate::telemetry::problem::node_refusals::{INVALID_BETWEEN_NODES, Refused};
+use crate::telemetry::problem::fact::{Fact, Refused};
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// One finding for what both ends of a link have reported. Its text names them, so it does not say who has reported it.
-pub(super) fn merged(all: &[(i32, &Problem)], refused: Refused) -> Finding {
+pub(super) fn merged(all: &[(i32, &Problem)], refused: &Refused) -> Finding {
     let best = all.iter().find(|(id, _)| refused.nodes.first() == Some(id));
     let mut problem = best.unwrap_or(&all[0]).1.clone();
     for (_, other) in all {
@@ -21,7 +21,8 @@ pub(super) fn merged(all: &[(i32, &Problem)], refused: Refused) -> Finding {
     Finding {
         problem,
         brokers: Vec::from_iter(brokers),
-        about: About::Refusal(refused.nodes.into_iter().collect()),
+        about: About::Refusal(refused.nodes.iter().copied().collect()),
+        is_invalid_between_nodes: false,
     }
 }
 
@@ -87,7 +88,7 @@ pub(super) fn cause(findings: &mut Vec<Finding>) -> Option<Cause> {
 
 /// Takes the findings about certificates between nodes that are not valid, and all that follows from them.
 pub(super) fn invalid_certificates(findings: &mut Vec<Finding>) -> Option<Cause> {
-    let is_invalid = |it: &mut Finding| it.problem.advice == INVALID_BETWEEN_NODES;
+    let is_invalid = |it: &mut Finding| it.is_invalid_between_nodes;
     let invalid: Vec<_> = findings.extract_if(.., is_invalid).collect();
     let mut head = invalid.first()?.clone();
     let mut owners = BTreeSet::new();
@@ -173,11 +174,16 @@ impl ClusterState {
     pub(super) fn brokers_that_refuse_each_other(&self) -> Vec<i32> {
         let partitions = || self.topics.iter().flat_map(|topic| &topic.partitions);
         let is_needed = |id: &i32| partitions().any(|it| it.in_sync.contains(id));
-        let problems = self.brokers.iter().flat_map(|broker| &broker.problems);
-        let proven = problems.filter(|it| it.severity == Severity::Problem);
-        let links = proven.filter_map(Refused::of).filter(|it| it.is_to_broker);
+        let facts = self.brokers.iter().flat_map(|broker| &broker.facts);
+        let proven = facts.filter(|(problem, _)| problem.severity == Severity::Problem);
+        let links = proven.filter_map(|(_, fact)| match fact {
+            Fact::Refused(link) if link.is_to_broker => Some(link),
+            _ => None,
+        });
         let needed = links.filter(|it| it.nodes.iter().all(is_needed));
-        Vec::from_iter(BTreeSet::from_iter(needed.flat_map(|it| it.nodes)))
+        Vec::from_iter(BTreeSet::from_iter(
+            needed.flat_map(|it| &it.nodes).copied(),
+        ))
     }
 }
 
@@ -185,6 +191,7 @@ impl ClusterState {
 mod tests {
     use super::super::{BrokerState, Controllers, PartitionState, Standing, TopicState, explain};
     use super::*;
+    use crate::telemetry::problem::fact::Diagnosed;
     use crate::telemetry::problem::node_refusals::{Link, Node, Obstacle};
 
     /// Three brokers with one partition, which broker 1 leads.
@@ -221,11 +228,8 @@ mod tests {
             is_to_controller,
             is_outgoing: reporter == 3,
         };
-        let problem = link.problem(Obstacle::Login);
-        let problem = problem.with_detail(format!("says {reporter}"));
-        cluster.brokers[reporter as usize - 1]
-            .problems
-            .push(problem);
+        let diagnosed = link.diagnosed(Obstacle::Login, &format!("says {reporter}"));
+        cluster.brokers[reporter as usize - 1].add_problems([diagnosed]);
     }
 
     #[test]
@@ -275,13 +279,17 @@ mod tests {
             let mut state = cluster(&[1, 2, 3]);
             state.controllers = Controllers::Inactive(None);
             let subject = Subject::Listener("L".to_owned());
-            let mut expired = Problem::new(Kind::CertificateInvalid, subject, "it has expired");
+            let mut expired = Diagnosed::from(Problem::new(
+                Kind::CertificateInvalid,
+                subject,
+                "it has expired",
+            ));
             if is_between_nodes {
-                expired = expired.with_advice(INVALID_BETWEEN_NODES);
+                expired.fact = Some(Fact::InvalidCertificate);
                 report(&mut state, 3, 1, true);
             }
             for broker in &mut state.brokers {
-                broker.problems.push(expired.clone());
+                broker.add_problems([expired.clone()]);
             }
             let kinds = Vec::from_iter(explain(&state).iter().map(|it| it.problem.kind));
             let all = [Kind::NoController, Kind::CertificateInvalid];

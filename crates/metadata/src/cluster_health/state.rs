@@ -6,6 +6,7 @@ use ottla_storage::TailKind;
 
 use super::{Controllers, NAMED, TIER_MAP, with_rest};
 use crate::metadata::topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use crate::telemetry::problem::fact::{Diagnosed, Fact};
 use crate::telemetry::problem::{Kind, Problem, Subject};
 
 /// This many replicas are enough for `__remote_log_metadata`, however many a tiered topic has.
@@ -39,9 +40,24 @@ pub struct BrokerState {
     pub address: Option<String>,
     /// What it says about itself.
     pub problems: Vec<Problem>,
+    /// Those of its problems that have a fact.
+    pub facts: Vec<(Problem, Fact)>,
 }
 
 impl BrokerState {
+    /// Add what it says about itself.
+    pub fn add_problems(&mut self, all: impl IntoIterator<Item = Diagnosed>) {
+        for Diagnosed { problem, fact } in all {
+            self.facts.extend(fact.map(|fact| (problem.clone(), fact)));
+            self.problems.push(problem);
+        }
+    }
+
+    pub(super) fn fact_of(&self, problem: &Problem) -> Option<&Fact> {
+        let found = self.facts.iter().find(|(it, _)| it == problem);
+        found.map(|(_, fact)| fact)
+    }
+
     /// Whether clients cannot reach it.
     pub(super) fn is_absent(&self) -> bool {
         !matches!(self.standing, Standing::Running | Standing::Cordoned)

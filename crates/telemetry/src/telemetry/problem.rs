@@ -1,7 +1,7 @@
 //! Something that is wrong. The status page, `ottla cluster status` and the metric `ottla_problems` all show this type.
 //!
 //! `kind.rs` has the table of all kinds. A node finds its own problems by asking its collectors (`list.rs`), and sends them
-//! in version 1 of OttlaHealth. `cluster_health` merges the lists of all nodes, and adds what is wrong between them.
+//! in OttlaHealth (`wire.rs`). `cluster_health` merges the lists of all nodes, and adds what is wrong between them.
 
 use ottla_protocol::declared::ottla_problems::ListedProblem;
 use ottla_protocol::declared::ottla_status::OffsetStatus;
@@ -10,11 +10,15 @@ pub use self::kind::Kind;
 pub use self::list::{Problems, Purpose, RecentProblems};
 use super::events::words::quoted;
 
+#[doc(hidden)]
+pub mod fact;
 mod kind;
 mod list;
 pub mod node_refusals;
 #[doc(hidden)]
 pub mod outsider;
+#[doc(hidden)]
+pub mod wire;
 
 /// How bad a problem is, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

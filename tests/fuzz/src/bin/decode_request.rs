@@ -42,7 +42,7 @@ const DECLARED: &[fn(i16, i16, &Bytes) -> bool] = &[
     decode_as::<declared::ottla_usage::OttlaUsageRequest>,
     decode_as::<declared::ottla_lag::OttlaLagRequest>,
     decode_as::<declared::ottla_health::OttlaHealthRequest>,
-    decode_as::<declared::ottla_problems::OttlaProblemsRequest>,
+    decode_as::<declared::ottla_diagnosis::OttlaDiagnosisRequest>,
     decode_as::<declared::ottla_missing_dirs::OttlaMissingDirsRequest>,
     decode_as::<declared::ottla_open_transactions::OttlaOpenTransactionsRequest>,
     decode_as::<declared::ottla_raft::OttlaRaftRequest>,

@@ -1,4 +1,4 @@
-//! OttlaHealth, version 1: asks for this broker's list of problems, which needs Describe or ClusterAction on the cluster.
+//! OttlaHealth, from version 1 on: asks for the problems of this broker, which needs Describe or ClusterAction on the cluster.
 //! The problems of groups and clients are, like the events, only for those with ClusterAction or Alter. Asking about
 //! stalled partitions needs ClusterAction.
 
@@ -6,9 +6,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ottla_protocol::ResponseError;
-use ottla_protocol::declared::ottla_problems::{
-    AbsentBroker, NodeRelease, OttlaProblemsRequest, OttlaProblemsResponse,
-};
+use ottla_protocol::declared::ottla_diagnosis::{OttlaDiagnosisRequest, OttlaDiagnosisResponse};
+use ottla_protocol::declared::ottla_problems::{AbsentBroker, NodeRelease};
 
 use crate::broker::Broker;
 use crate::computation::run_long;
@@ -16,29 +15,30 @@ use crate::handlers::{Errors, Handler, ThrottleTime};
 use crate::lock::lock;
 use crate::request::RequestContext;
 use crate::security::{Operation, Resource};
-use crate::telemetry::problem::{Kind, Problem, Purpose, Subject};
+use crate::telemetry::problem::fact::Diagnosed;
+use crate::telemetry::problem::{Kind, Problem, Subject, wire};
 use crate::version::VERSION;
 
-/// Version 1 of the OttlaHealth API.
+/// Versions 1 and 2 of the OttlaHealth API.
 #[derive(Debug)]
 pub(super) struct OttlaProblems;
 
 impl Handler for OttlaProblems {
-    type Request = OttlaProblemsRequest;
+    type Request = OttlaDiagnosisRequest;
     const NAME: &'static str = "OttlaHealth";
-    const VERSIONS: RangeInclusive<i16> = 1..=1;
+    const VERSIONS: RangeInclusive<i16> = 1..=2;
     const ERRORS: Errors<Self> = |response, errors| errors.add(response.error_code);
     const THROTTLE_TIME: ThrottleTime<Self> = |_, _| {};
 
     async fn handle(
         broker: &Broker,
         context: &RequestContext<'_>,
-        _: i16,
-        request: OttlaProblemsRequest,
-    ) -> OttlaProblemsResponse {
-        let mut response = OttlaProblemsResponse {
+        version: i16,
+        request: OttlaDiagnosisRequest,
+    ) -> OttlaDiagnosisResponse {
+        let mut response = OttlaDiagnosisResponse {
             node_id: broker.metadata().node_id().0,
-            ..OttlaProblemsResponse::default()
+            ..OttlaDiagnosisResponse::default()
         };
         let has = |operation| broker.authorize_quietly(context, operation, Resource::Cluster);
         let needed = if request.stalls.is_empty() && !has(Operation::ClusterAction) {
@@ -58,7 +58,7 @@ impl Handler for OttlaProblems {
         }
         if request.lists_problems {
             let telemetry = Arc::clone(broker.telemetry());
-            let list = move || telemetry.problems(Purpose::Report);
+            let list = move || telemetry.diagnosis();
             let Some(mut problems) = broker.telemetry().status_reporter.in_turn(list).await else {
                 response.error_code = ResponseError::BrokerNotAvailable.code();
                 return response;
@@ -66,7 +66,7 @@ impl Handler for OttlaProblems {
             if !has(Operation::ClusterAction) && !has(Operation::Alter) {
                 hide_applications(&mut problems);
             }
-            response.problems = problems.into_iter().map(Into::into).collect();
+            (response.problems, response.facts) = wire::encode(problems, version);
         }
         if is_broker && request.lists_problems {
             let slow = broker
@@ -87,11 +87,11 @@ impl Handler for OttlaProblems {
     }
 }
 
-fn hide_applications(problems: &mut Vec<Problem>) {
+fn hide_applications(problems: &mut Vec<Diagnosed>) {
     let all = problems.len();
-    problems.retain(|it| !it.subject.is_private() && it.principal.is_none());
+    problems.retain(|it| !it.problem.subject.is_private() && it.problem.principal.is_none());
     if problems.len() < all {
         let text = "not shown: warnings about groups or clients, which need Alter on the cluster";
-        problems.push(Problem::new(Kind::Unchecked, Subject::Node, text));
+        problems.push(Problem::new(Kind::Unchecked, Subject::Node, text).into());
     }
 }

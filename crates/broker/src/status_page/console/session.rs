@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use maud::Markup;
 use ottla_cli::cli::for_console;
-use ottla_cli::cli::surroundings::{Invocation, Printed};
+use ottla_cli::cli::surroundings::{Invocation, Printed, RefusedRecord};
 use ottla_protocol::ids::PartitionIndex;
 
 use super::command_line::{CommandLine, Input};
@@ -224,19 +224,20 @@ impl Session {
             limit,
             stop: stop.clone(),
         };
-        for_console::run(&line.words(), invocation).map_err(|reason| {
-            copied
-                .and_then(|records| with_place(&reason, &records))
-                .unwrap_or(reason)
+        for_console::try_run(&line.words(), invocation).map_err(|failure| {
+            let refused = failure.record.zip(copied);
+            refused
+                .and_then(|(record, input)| with_place(&record, &input))
+                .unwrap_or(failure.reason)
         })
     }
 }
 
 /// `ottla produce` names a refused record by its number in the input, which the visitor does not see.
-fn with_place(reason: &str, input: &[u8]) -> Option<String> {
-    let (number, rest) = reason.strip_prefix("record ")?.split_once(':')?;
-    let record = StoredRecord::all_in(input).nth(number.parse::<usize>().ok()?.checked_sub(1)?)?;
-    Some(format!("{}:{rest}", record.name()))
+fn with_place(refused: &RefusedRecord, input: &[u8]) -> Option<String> {
+    let index = usize::try_from(refused.number).ok()?.checked_sub(1)?;
+    let record = StoredRecord::all_in(input).nth(index)?;
+    Some(format!("{}: {}", record.name(), refused.reason))
 }
 
 #[derive(Clone, Default)]

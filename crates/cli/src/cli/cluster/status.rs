@@ -260,8 +260,8 @@ impl Status {
                 .retain(|of, _| of == id || !brokers.contains_key(of));
             self.versions.append(&mut report.versions);
         }
-        let mut problems = reports.values().flat_map(|it| &it.problems);
-        let do_listeners_differ = problems.any(|it| it.kind == Kind::ListenerDiffers);
+        let mut problems = reports.values().flat_map(|it| &it.listed);
+        let do_listeners_differ = problems.any(|it| it.problem.kind == Kind::ListenerDiffers);
         let mut absent = BTreeMap::new();
         for (id, (address, rack)) in brokers {
             // The lists leave out a broker without our listener, although it may run.
@@ -281,12 +281,14 @@ impl Status {
                     self.cluster.unchecked.push(what);
                 }
             }
-            let broker = BrokerState {
+            let mut broker = BrokerState {
                 id,
                 standing: report.standing,
                 address: address.as_str().map(str::to_owned),
                 problems: report.problems,
+                facts: Vec::new(),
             };
+            broker.add_problems(report.listed);
             let [replicas, leaders] = counts.get(&id).copied().unwrap_or_default();
             self.brokers.row([
                 id.into(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Uri;
 
+use super::claim_path::ClaimPath;
 use super::jwks::{JwksConfig, JwksUrl};
 use super::mechanism_keys::callback_handler;
 use super::strimzi_options::StrimziOptions;
@@ -185,7 +186,9 @@ impl StrimziConfig {
 
     /// The warning if tokens of any audience get in. A filter may check the audience as well.
     pub(super) fn unverified_audience(&self, listener: &str) -> Option<String> {
-        (self.audience.is_none() && self.custom_check.as_ref().is_none_or(|filter| !filter.contains("aud"))).then(|| {
+        let paths = ClaimPath::all_in(self.custom_check.as_deref().unwrap_or_default());
+        let is_checked = self.audience.is_some() || paths.iter().any(|path| path.is_within("aud"));
+        (!is_checked).then(|| {
             format!(
                 "on listener {listener} tokens of any audience are accepted: set oauth.check.audience=true and \
                  oauth.client.id, or check @.aud in oauth.custom.claim.check"
@@ -352,6 +355,27 @@ mod tests {
         }
         let unchecked = loaded(&with_options(USUAL), &[]).unwrap();
         assert!(unchecked.notable.contains("tokens of any audience"));
+    }
+
+    #[test]
+    fn only_a_filter_that_reads_the_audience_ends_the_warning() {
+        for (filter, reads_audience) in [
+            ("'kafka' in @.aud", true),
+            ("@.aud[0] == 'kafka'", true),
+            ("'a/b' in @.roles && @['aud'] == 'kafka'", true),
+            ("@.iss =~ /it's/ && @.['aud'] contains 'kafka'", true),
+            ("'auditor' in @.roles", false),
+            ("'fraud-team' in @.roles", false),
+            ("@.audit == true", false),
+            ("@.client.aud == 'kafka'", false),
+            ("@.mail == 'me@.aud'", false),
+            ("@.mail =~ /me@.aud/", false),
+        ] {
+            let options = format!(r#"{USUAL} oauth.custom.claim.check="{filter}""#);
+            let loaded = loaded(&with_options(&options), &[]).unwrap();
+            let warns = loaded.notable.contains("tokens of any audience");
+            assert_eq!(warns, !reads_audience, "{filter}");
+        }
     }
 
     #[test]

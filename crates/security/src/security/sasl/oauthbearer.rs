@@ -22,7 +22,6 @@ pub use refreshing_jwks::{JwksError, RefreshingJwks};
 pub use signing_keys::SigningKeys;
 pub use token_error::TokenError;
 
-mod claim_path;
 #[doc(hidden)]
 pub mod client_credentials;
 mod client_initial_response;

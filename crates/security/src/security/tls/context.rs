@@ -18,10 +18,13 @@ use super::stores::Stores;
 use crate::config::{BrokerConfig, SecurityProtocol};
 use crate::security::Principal;
 use crate::telemetry::events::words::rough_span;
-use crate::telemetry::problem::node_refusals::INVALID_BETWEEN_NODES;
+use crate::telemetry::problem::fact::{Diagnosed, Fact};
 use crate::telemetry::problem::{Kind, Problem, Problems, Subject};
 use crate::telemetry::{Name, Page};
 
+/// The advice for a certificate that is not valid, on a listener between nodes.
+const INVALID_BETWEEN_NODES: &str = "The other nodes reject it, so no new connection between them succeeds. Replace its \
+    file: the node reads it again by itself.";
 /// A certificate is reported this long before it expires, ms.
 const EXPIRY_WARNING_MS: i64 = 14 * 86_400_000;
 
@@ -170,10 +173,12 @@ impl SslContext {
             };
             let text = format!("a certificate of listener {listener} {state}");
             let mut problem = problem(kind, text).with_detail(&certificate.subject);
+            let mut fact = None;
             if kind == Kind::CertificateInvalid && self.is_between_nodes {
                 problem = problem.with_advice(INVALID_BETWEEN_NODES);
+                fact = Some(Fact::InvalidCertificate);
             }
-            found.add(problem);
+            found.add_diagnosed(Diagnosed { problem, fact });
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_protocol::ids::Timestamp;
 
+use super::fact::Diagnosed;
 use super::{Kind, Problem, Subject};
 use crate::clock::{Clock, SystemClock};
 use crate::lock::lock;
@@ -35,7 +36,7 @@ pub struct Problems {
     pub now: Timestamp,
     pub monotonic: Duration,
     /// The first problems of each kind, and the number of the others.
-    by_kind: BTreeMap<Kind, (Vec<Problem>, usize)>,
+    by_kind: BTreeMap<Kind, (Vec<Diagnosed>, usize)>,
 }
 
 impl Problems {
@@ -54,6 +55,16 @@ impl Problems {
 
     /// As [`Self::add`], for a kind of which there can be very many. Those that are only counted are not put into words.
     pub fn add_with(&mut self, kind: Kind, describe: impl FnOnce() -> Problem) {
+        self.push(kind, || describe().into());
+    }
+
+    /// As [`Self::add`], for a problem that may have a fact.
+    #[doc(hidden)]
+    pub fn add_diagnosed(&mut self, diagnosed: Diagnosed) {
+        self.push(diagnosed.problem.kind, || diagnosed);
+    }
+
+    fn push(&mut self, kind: Kind, describe: impl FnOnce() -> Diagnosed) {
         let (listed, others) = self.by_kind.entry(kind).or_default();
         if listed.len() < PER_KIND {
             listed.push(describe());
@@ -65,7 +76,7 @@ impl Problems {
     /// Add all problems of another list.
     pub fn append(&mut self, other: Self) {
         for (kind, (listed, others)) in other.by_kind {
-            listed.into_iter().for_each(|problem| self.add(problem));
+            listed.into_iter().for_each(|it| self.add_diagnosed(it));
             self.by_kind.entry(kind).or_default().1 += others;
         }
     }
@@ -84,23 +95,29 @@ impl Problems {
         let worse = [Kind::DiskFull, Kind::DirectoryOffline];
         let worse = worse.iter().filter_map(|kind| self.by_kind.get(kind));
         let worse = worse.flat_map(|(listed, _)| listed);
-        let subjects: Vec<_> = worse.map(|it| it.subject.clone()).collect();
+        let subjects: Vec<_> = worse.map(|it| it.problem.subject.clone()).collect();
         if let Some((low, _)) = self.by_kind.get_mut(&Kind::DiskLow) {
-            low.retain(|problem| !subjects.contains(&problem.subject));
+            low.retain(|it| !subjects.contains(&it.problem.subject));
         }
     }
 
     /// The problems, the worst first. One more stands for those of a kind that were only counted.
     pub fn into_list(self) -> Vec<Problem> {
+        let all = self.into_diagnosed().into_iter();
+        all.map(|it| it.problem).collect()
+    }
+
+    /// As [`Self::into_list`], with the facts.
+    pub(in crate::telemetry) fn into_diagnosed(self) -> Vec<Diagnosed> {
         let mut all = Vec::new();
         for (kind, (listed, others)) in self.by_kind {
             all.extend(listed);
             if others > 0 {
                 let rest = Problem::new(kind, Subject::Node, format!("further {}", kind.summary()));
-                all.push(rest.with_detail(format!("{others} are not listed")));
+                all.push(rest.with_detail(format!("{others} are not listed")).into());
             }
         }
-        all.sort_by_key(|problem| (!problem.is_urgent, problem.severity));
+        all.sort_by_key(|it| (!it.problem.is_urgent, it.problem.severity));
         all
     }
 
@@ -113,7 +130,7 @@ impl Problems {
             if listed.is_empty() || others > 0 {
                 series.insert((kind.severity(), ""), others as i64);
             }
-            for problem in listed {
+            for Diagnosed { problem, .. } in listed {
                 let labels = (problem.severity, problem.subject.label());
                 *series.entry(labels).or_default() += 1;
             }

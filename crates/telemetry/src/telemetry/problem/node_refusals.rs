@@ -3,13 +3,13 @@
 //! Both ends note them. The node that connects knows whom it has called, so what it notes is a problem. The other end
 //! knows only who the caller claims to be, so that is a warning. But it is often the only end that can be asked.
 //!
-//! They have the kind `connections_refused`, and a broker as their subject. Their text names both nodes, and
-//! [`Refused::of`] reads them from it.
+//! They have the kind `connections_refused`, and a broker as their subject. Their [`Fact`] names both nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use super::fact::{Diagnosed, Fact, Refused};
 use super::{Kind, Problem, Severity, Subject};
 use crate::lock::lock;
 
@@ -112,15 +112,42 @@ impl NodeRefusals {
 
     /// The failures that go on.
     pub fn at(&self, now: Duration) -> Vec<Problem> {
+        let all = self.diagnosed_at(now).into_iter();
+        all.map(|it| it.problem).collect()
+    }
+
+    pub(in crate::telemetry) fn diagnosed_at(&self, now: Duration) -> Vec<Diagnosed> {
         let all = lock(&self.0);
         let is_lasting = |it: &Failures| it.last >= it.first + LEAST_SPAN && now <= it.last + QUIET;
         let lasting = all.iter().filter(|(_, failures)| is_lasting(failures));
-        let problems = lasting.map(|(link, it)| link.problem(it.obstacle).with_detail(&it.reason));
+        let problems = lasting.map(|(link, it)| link.diagnosed(it.obstacle, &it.reason));
         problems.collect()
     }
 }
 
 impl Link {
+    /// Its problem with `reason` as the detail. It has a fact unless both ends are known only by their addresses.
+    pub fn diagnosed(&self, obstacle: Obstacle, reason: &str) -> Diagnosed {
+        let ends = match obstacle {
+            Obstacle::Login | Obstacle::CertificateOfCalled => [&self.caller, &self.called],
+            Obstacle::CertificateOfCaller | Obstacle::Permission => [&self.called, &self.caller],
+        };
+        let nodes = Vec::from_iter(ends.into_iter().filter_map(|end| match end {
+            Node::Id(id) => Some(*id),
+            Node::At(_) => None,
+        }));
+        Diagnosed {
+            problem: self.problem(obstacle).with_detail(reason),
+            fact: (!nodes.is_empty()).then(|| {
+                Fact::Refused(Refused {
+                    nodes,
+                    is_to_broker: !self.is_to_controller,
+                    listener: self.listener.clone(),
+                })
+            }),
+        }
+    }
+
     /// Its text is the same at both ends.
     pub fn problem(&self, obstacle: Obstacle) -> Problem {
         let listener = &self.listener;
@@ -170,36 +197,6 @@ impl Link {
             problem.severity = Severity::Problem;
         }
         problem
-    }
-}
-
-/// The advice for a certificate that is not valid, on a listener between nodes. It marks that as a cause of refusals.
-pub const INVALID_BETWEEN_NODES: &str = "The other nodes reject it, so no new connection between them succeeds. Replace its \
-    file: the node reads it again by itself.";
-
-/// What a problem says about a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
-    /// The ends whose ids are known. The first is the one that knows the reason best.
-    pub nodes: Vec<i32>,
-    /// Whether the link leads to a broker, and not to a controller.
-    pub is_to_broker: bool,
-}
-
-impl Refused {
-    /// `None` if `problem` is about something else.
-    pub fn of(problem: &Problem) -> Option<Self> {
-        if problem.kind != Kind::ConnectionsRefused
-            || !matches!(problem.subject, Subject::Broker(_))
-        {
-            return None;
-        }
-        let (ends, _) = problem.text.split_once(" on listener ")?;
-        let words: Vec<_> = ends.split(' ').collect();
-        Some(Self {
-            nodes: words.iter().filter_map(|word| word.parse().ok()).collect(),
-            is_to_broker: words.contains(&"broker"),
-        })
     }
 }
 
@@ -262,14 +259,17 @@ mod tests {
     }
 
     #[test]
-    fn the_nodes_can_be_read_from_the_problem() {
+    fn the_fact_names_first_the_node_that_knows_the_reason() {
         for (caller, obstacle, nodes) in [
             (Node::Id(3), Obstacle::Login, vec![3, 1]),
             (Node::Id(3), Obstacle::CertificateOfCaller, vec![1, 3]),
             (Node::Id(3), Obstacle::Permission, vec![1, 3]),
             (Node::At("10.0.0.3".to_owned()), Obstacle::Login, vec![1]),
         ] {
-            let refused = Refused::of(&link(caller, true).problem(obstacle)).unwrap();
+            let Some(Fact::Refused(refused)) = link(caller, true).diagnosed(obstacle, "").fact
+            else {
+                panic!("{obstacle:?} has no fact");
+            };
             assert_eq!((refused.nodes, refused.is_to_broker), (nodes, true));
         }
     }

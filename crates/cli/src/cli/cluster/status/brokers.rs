@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_protocol::ResponseError;
+use ottla_protocol::declared::ottla_diagnosis::OttlaDiagnosisRequest;
 use ottla_protocol::declared::ottla_health::OttlaHealthRequest;
 use ottla_protocol::declared::ottla_problems::OttlaProblemsRequest;
 use ottla_protocol::declared::ottla_status::OttlaStatusRequest;
@@ -15,7 +16,8 @@ use crate::cli::configs::{self, TOPIC};
 use crate::client::{Client, ClientError, Connection, check};
 use crate::cluster_health::{KeptTails, Standing, offline_directory, older_nodes};
 use crate::partition::kept_tail::LISTING;
-use crate::telemetry::problem::{Kind, Problem, Subject};
+use crate::telemetry::problem::fact::Diagnosed;
+use crate::telemetry::problem::{Kind, Problem, Subject, wire};
 
 /// How long a broker may take to list its problems.
 const REPORT_LIMIT: Duration = Duration::from_secs(10);
@@ -28,6 +30,9 @@ pub(super) struct Report {
     pub(super) is_unconnected: bool,
     /// The size of its replicas.
     pub(super) bytes: Option<u64>,
+    /// The problems that it lists.
+    pub(super) listed: Vec<Diagnosed>,
+    /// Those that were put together for a release without such a list.
     pub(super) problems: Vec<Problem>,
     /// What other brokers have told it about their disks.
     pub(super) absent: Vec<(i32, String)>,
@@ -109,17 +114,19 @@ impl Report {
         connection: &Connection,
         id: i32,
     ) -> Result<(), ClientError> {
-        let request = OttlaProblemsRequest {
+        let request = OttlaDiagnosisRequest {
             lists_problems: true,
-            ..OttlaProblemsRequest::default()
+            ..OttlaDiagnosisRequest::default()
         };
-        let answer = connection.send(&request, 1, REPORT_LIMIT)?.await?;
+        let answer = connection
+            .send(&request, wire::WITH_FACTS, REPORT_LIMIT)?
+            .await?;
         check(answer.error_code, None, "its problems")?;
         if answer.node_id == id {
             let controllers = answer.controller_releases.into_iter();
             self.versions = controllers.map(|it| (it.node_id, it.release)).collect();
             self.versions.insert(id, answer.release);
-            self.problems = answer.problems.into_iter().map(Problem::from).collect();
+            self.listed = wire::decode(answer.problems, answer.facts);
             self.absent = answer
                 .absent
                 .into_iter()

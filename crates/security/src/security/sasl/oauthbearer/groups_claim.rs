@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::claim_path::ClaimPath;
+use crate::config::sasl::claim_path::ClaimPath;
 use crate::config::sasl::external_logins::GROUPS_CLAIM;
 use crate::security::Principal;
 

@@ -6,8 +6,8 @@
 use serde_json::Value;
 
 use super::comparison::{self, Comparison, NoList};
+use crate::config::sasl::claim_path::{ClaimPath, quoted};
 use crate::security::java_regex::{self, JavaRegex};
-use crate::security::sasl::oauthbearer::claim_path::{ClaimPath, quoted};
 
 /// Deepest nesting of parentheses and negations.
 const MAX_DEPTH: usize = 32;

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use super::StrimziError;
 use super::claim_filter::ClaimFilter;
+use crate::config::sasl::claim_path::ClaimPath;
 use crate::config::sasl::strimzi::{NameClaim, StrimziConfig, Validation};
 use crate::security::sasl::oauthbearer::TokenError;
-use crate::security::sasl::oauthbearer::claim_path::ClaimPath;
 
 /// Strimzi does not look at `nbf`. A provider sets it to its own present, so its clock may be this many seconds ahead.
 const CLOCK_SKEW: i64 = 30;

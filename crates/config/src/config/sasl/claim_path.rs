@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ClaimPath(Vec<Step>);
+pub struct ClaimPath(Vec<Step>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
@@ -13,19 +13,19 @@ enum Step {
 
 impl ClaimPath {
     /// A claim at the top of a token, whatever characters its name has.
-    pub(super) fn of_name(name: &str) -> Self {
+    pub fn of_name(name: &str) -> Self {
         Self(vec![Step::Field(name.to_owned())])
     }
 
     /// `None` unless the whole text is a path.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let dotted = format!(".{text}");
         let (path, rest) = Self::take(text.strip_prefix('$').unwrap_or(&dotted));
         (rest.is_empty() && !path.0.is_empty()).then_some(path)
     }
 
     /// The steps at the beginning of `text`, and the text behind them.
-    pub(super) fn take(mut text: &str) -> (Self, &str) {
+    pub fn take(mut text: &str) -> (Self, &str) {
         let mut steps = Vec::new();
         while let Some((step, rest)) = Step::take(text) {
             steps.push(step);
@@ -34,7 +34,30 @@ impl ClaimPath {
         (Self(steps), text)
     }
 
-    pub(super) fn find<'a>(&self, claims: &'a Value) -> Option<&'a Value> {
+    /// The paths that a filter of `oauth.custom.claim.check` reads. Its strings and regular expressions have none.
+    pub(super) fn all_in(filter: &str) -> Vec<Self> {
+        let mut paths = Vec::new();
+        let mut rest = filter;
+        while let Some(at) = rest.find(['@', '\'', '"', '/']) {
+            let behind = &rest[at + 1..];
+            rest = match rest.as_bytes()[at] {
+                b'@' => {
+                    let (path, behind) = Self::take(behind);
+                    paths.push(path);
+                    behind
+                }
+                delimiter => behind_literal(behind, delimiter),
+            };
+        }
+        paths
+    }
+
+    /// Whether this is the claim `name` at the top of a token, or a part of it.
+    pub(super) fn is_within(&self, name: &str) -> bool {
+        matches!(self.0.first(), Some(Step::Field(first)) if first == name)
+    }
+
+    pub fn find<'a>(&self, claims: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(claims, |value, step| match step {
             Step::Field(name) => value.get(name),
             Step::Item(index) => value.get(index),
@@ -60,10 +83,22 @@ impl Step {
 }
 
 /// The text between the quotes at the beginning of `text`, and what follows. Escapes are not supported.
-pub(super) fn quoted(text: &str) -> Option<(&str, &str)> {
+pub fn quoted(text: &str) -> Option<(&str, &str)> {
     let quote = text.chars().next().filter(|it| matches!(it, '\'' | '"'))?;
     let (inside, rest) = text[1..].split_once(quote)?;
     (!inside.contains('\\')).then_some((inside, rest))
+}
+
+/// What follows the first `delimiter` that no backslash escapes.
+fn behind_literal(text: &str, delimiter: u8) -> &str {
+    let mut is_escaped = false;
+    for (at, byte) in text.bytes().enumerate() {
+        if byte == delimiter && !is_escaped {
+            return &text[at + 1..];
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    ""
 }
 
 #[cfg(test)]
