@@ -25,7 +25,6 @@ mod metadata_log;
 pub mod object_key;
 mod open_segments;
 pub mod owner;
-mod platform;
 pub mod policy;
 mod pool;
 pub mod reader;

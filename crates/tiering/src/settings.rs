@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ottla_protocol::ids::BrokerId;
+pub use ottla_runtime::aws::credentials::{Credentials, Secret};
+use ottla_runtime::aws::credentials::{CredentialsError, Provider, given_keys, present};
+use ottla_runtime::aws::endpoints::{is_http_url, is_of_amazon};
 
 use crate::object_key::is_plain;
 
@@ -35,9 +38,6 @@ const S3_BACKEND: &str = "io.aiven.kafka.tieredstorage.storage.s3.S3Storage";
 const DIRECTORY_BACKEND: &str = "io.aiven.kafka.tieredstorage.storage.filesystem.FileSystemStorage";
 const DEFAULT_CHUNK_SIZE: u32 = 4 << 20;
 const DEFAULT_TIMEOUT_MS: u32 = 30_000;
-/// The token file of a container whose token is in its environment.
-pub(crate) const NO_TOKEN_FILE: &str = "/dev/null";
-
 /// Looks up a config or an environment variable.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -109,51 +109,6 @@ pub struct S3Settings {
     pub credentials: Credentials,
 }
 
-/// Where the keys for a bucket come from, in the order in which the sources are tried.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Credentials {
-    /// They are given.
-    Keys {
-        /// The access key.
-        id: Secret,
-        /// The secret key.
-        secret: Secret,
-        /// The session token.
-        token: Option<Secret>,
-    },
-    /// STS gives them for a token.
-    WebIdentity {
-        /// `AWS_WEB_IDENTITY_TOKEN_FILE`
-        token_file: String,
-        /// `AWS_ROLE_ARN`
-        role: String,
-    },
-    /// The agent of an ECS task has them.
-    Task {
-        /// `AWS_CONTAINER_CREDENTIALS_RELATIVE_URI`
-        path: Secret,
-    },
-    /// The agent of an EKS pod has them.
-    Pod {
-        /// `AWS_CONTAINER_CREDENTIALS_FULL_URI`
-        url: String,
-        /// `AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE`, or `/dev/null` if the token is in `AWS_CONTAINER_AUTHORIZATION_TOKEN`.
-        token_file: String,
-    },
-    /// The metadata service of an EC2 instance has them.
-    Instance,
-}
-
-/// Text that is never shown.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(pub String);
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
-    }
-}
-
 /// Why there is no tier with these settings. The messages have no secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
@@ -163,6 +118,12 @@ pub enum SettingsError {
     /// The plugin could use them, but this crate cannot.
     #[error("{0}")]
     Unsupported(String),
+}
+
+impl From<CredentialsError> for SettingsError {
+    fn from(error: CredentialsError) -> Self {
+        Self::Invalid(error.message_for("the bucket"))
+    }
 }
 
 impl Storage {
@@ -291,87 +252,38 @@ impl S3Settings {
             storage_class,
             stores_checksums: flag(plugin, "storage.aws.checksum.check.enabled")? == Some(true),
             timeout: Duration::from_millis(timeout.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
-            credentials: Credentials::choose(plugin, env, is_amazon)?,
+            credentials: credentials(plugin, env, is_amazon)?,
         })
     }
 }
 
-impl Credentials {
-    /// The first source that is configured, like the default chain of Amazon's SDKs without their profile files.
-    pub(crate) fn choose(
-        plugin: Lookup<'_>,
-        env: Lookup<'_>,
-        is_amazon: bool,
-    ) -> Result<Self, SettingsError> {
-        let keys = |lookup: Lookup<'_>, names: [&str; 3]| {
-            let [id, secret, token] = names.map(|name| lookup(name).map(Secret));
-            // They become parts of headers.
-            let is_text = |key: &Secret| key.0.chars().all(|c| c.is_ascii_graphic());
-            match (id, secret) {
-                (Some(id), Some(secret)) if is_text(&id) && token.as_ref().is_none_or(is_text) => {
-                    Ok(Some(Self::Keys { id, secret, token }))
-                }
-                (None, None) => Ok(None),
-                _ => Err(SettingsError::Invalid(format!(
-                    "{} and {} must both be set, and have no spaces",
-                    names[0], names[1]
-                ))),
-            }
-        };
-        let configured = [
-            "storage.aws.access.key.id",
-            "storage.aws.secret.access.key",
-            "storage.aws.session.token",
-        ];
-        if let Some(keys) = keys(plugin, configured)? {
-            return Ok(keys);
-        }
-        if plugin("storage.aws.credentials.file").is_some() {
-            return Err(unsupported("storage.aws.credentials.file"));
-        }
-        let variables = [
-            "AWS_ACCESS_KEY_ID",
-            "AWS_SECRET_ACCESS_KEY",
-            "AWS_SESSION_TOKEN",
-        ];
-        let from_environment = keys(env, variables)?;
-        let web_identity = (env("AWS_WEB_IDENTITY_TOKEN_FILE").zip(env("AWS_ROLE_ARN")))
-            .map(|(token_file, role)| Self::WebIdentity { token_file, role });
-        let token_file = env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
-            .or_else(|| env("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(|_| NO_TOKEN_FILE.into()));
-        let pod = (env("AWS_CONTAINER_CREDENTIALS_FULL_URI"))
-            .zip(token_file)
-            .map(|(url, token_file)| Self::Pod { url, token_file });
-        let task = env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(Secret);
-        let container = task.map(|path| Self::Task { path }).or(pod);
-        let is_disabled = env("AWS_EC2_METADATA_DISABLED")
-            .is_some_and(|value| !value.eq_ignore_ascii_case("false"));
-        let instance = (!is_disabled).then_some(Self::Instance);
-        // Not where another source was meant, but is incomplete.
-        let others = [
-            "AWS_WEB_IDENTITY_TOKEN_FILE",
-            "AWS_ROLE_ARN",
-            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        ];
-        let is_last_resort = is_amazon && others.iter().all(|name| env(name).is_none());
-        let class = plugin("storage.aws.credentials.provider.class");
-        let chosen = match class.as_deref().and_then(|class| class.rsplit('.').next()) {
-            None | Some("DefaultCredentialsProvider") => {
-                (from_environment.or(web_identity).or(container))
-                    .or(instance.filter(|_| is_last_resort))
-            }
-            Some("EnvironmentVariableCredentialsProvider") => from_environment,
-            Some("WebIdentityTokenFileCredentialsProvider") => web_identity,
-            Some("ContainerCredentialsProvider") => container,
-            Some("InstanceProfileCredentialsProvider") => instance,
-            Some(other) => return Err(unsupported(&format!("the provider {other}"))),
-        };
-        chosen.ok_or_else(|| {
-            let what =
-                "there are no keys for the bucket: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-            SettingsError::Invalid(what.into())
-        })
+/// The keys in the configs of the plugin, or else the source of the provider that these name.
+fn credentials(
+    plugin: Lookup<'_>,
+    env: Lookup<'_>,
+    is_amazon: bool,
+) -> Result<Credentials, SettingsError> {
+    let configured = [
+        "storage.aws.access.key.id",
+        "storage.aws.secret.access.key",
+        "storage.aws.session.token",
+    ];
+    if let Some(keys) = given_keys(plugin, configured)? {
+        return Ok(keys);
     }
+    if plugin("storage.aws.credentials.file").is_some() {
+        return Err(unsupported("storage.aws.credentials.file"));
+    }
+    let class = plugin("storage.aws.credentials.provider.class");
+    let provider = match class.as_deref().and_then(|class| class.rsplit('.').next()) {
+        None | Some("DefaultCredentialsProvider") => Provider::DefaultChain { is_amazon },
+        Some("EnvironmentVariableCredentialsProvider") => Provider::EnvironmentVariables,
+        Some("WebIdentityTokenFileCredentialsProvider") => Provider::WebIdentity,
+        Some("ContainerCredentialsProvider") => Provider::Container,
+        Some("InstanceProfileCredentialsProvider") => Provider::InstanceProfile,
+        Some(other) => return Err(unsupported(&format!("the provider {other}"))),
+    };
+    Ok(provider.choose(env)?)
 }
 
 fn refuse_other_layouts(plugin: Lookup<'_>) -> Result<(), SettingsError> {
@@ -382,47 +294,6 @@ fn refuse_other_layouts(plugin: Lookup<'_>) -> Result<(), SettingsError> {
         Some(format) => Err(unsupported(&format!("the segment format {format}"))),
         None => Ok(()),
     }
-}
-
-/// The domain of most of Amazon's regions.
-pub(crate) const COMMERCIAL: &str = "amazonaws.com";
-/// How the names of the other regions begin, and their domains.
-pub(crate) const PARTITIONS: [(&str, &str); 6] = [
-    ("cn-", "amazonaws.com.cn"),
-    ("eusc-", "amazonaws.eu"),
-    ("us-iso-", "c2s.ic.gov"),
-    ("us-isob-", "sc2s.sgov.gov"),
-    ("eu-isoe-", "cloud.adc-e.uk"),
-    ("us-isof-", "csp.hci.ic.gov"),
-];
-
-/// Whether the host of a URL is one of Amazon's.
-pub(crate) fn is_of_amazon(url: &str) -> bool {
-    let is_domain = |host: &str| {
-        let mut domains = PARTITIONS
-            .iter()
-            .map(|(_, domain)| *domain)
-            .chain([COMMERCIAL]);
-        domains.any(|domain| {
-            host.strip_suffix(domain)
-                .is_some_and(|rest| rest.ends_with('.'))
-        })
-    };
-    url.parse::<hyper::Uri>()
-        .is_ok_and(|url| url.host().is_some_and(is_domain))
-}
-
-pub(crate) fn is_http_url(url: &str) -> bool {
-    url.parse::<hyper::Uri>().is_ok_and(|uri| {
-        matches!(uri.scheme_str(), Some("http" | "https"))
-            && uri.host().is_some_and(|host| !host.is_empty())
-            && !url.contains(['@', '?', '#'])
-    })
-}
-
-pub(crate) fn present(value: Option<String>) -> Option<String> {
-    let value = value.map(|value| value.trim().to_owned());
-    value.filter(|value| !value.is_empty())
 }
 
 fn flag(plugin: Lookup<'_>, name: &str) -> Result<Option<bool>, SettingsError> {

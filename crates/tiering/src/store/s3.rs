@@ -27,19 +27,19 @@ use tokio::task::JoinHandle;
 
 use self::dialect::Dialect;
 use self::options::S3Options;
+use self::refusal::Refusal;
 use super::{Content, PART, Pace, Sink, Store, StoreError, check_key};
 use crate::lock::lock;
 use crate::object_key::OWN_FOLDER;
 use crate::settings::S3Settings;
 
 #[doc(hidden)]
-pub mod access_keys;
-mod agent;
-mod connector;
+pub use ottla_runtime::aws::access_keys;
+
 mod dialect;
 mod http;
 pub mod options;
-mod retries;
+mod refusal;
 
 /// Parts that all uploads together have in memory.
 const PARTS_IN_MEMORY: usize = 4;
@@ -49,12 +49,30 @@ const ABORT_LIMIT: Duration = Duration::from_secs(2);
 /// and a file gets large pages.
 const PIECE: usize = 512 << 10;
 
-/// The errors of Amazon and of MinIO for an upload without a checksum to a bucket with Object Lock.
-const WITHOUT_CHECKSUM: [&str; 2] = ["InvalidRequest", "MissingContentMD5"];
-
 type Body = BoxStream<'static, object_store::Result<Bytes>>;
 type Outcome<T> = Result<T, StoreError>;
 type Part = JoinHandle<object_store::Result<PartId>>;
+
+/// Why a request has failed, for a caller that may try it in another dialect.
+struct Failure {
+    error: StoreError,
+    refusal: Option<Refusal>,
+}
+
+impl Failure {
+    fn is(&self, kind: fn(&Refusal) -> bool) -> bool {
+        self.refusal.as_ref().is_some_and(kind)
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self {
+            error,
+            refusal: None,
+        }
+    }
+}
 
 /// A bucket.
 pub struct S3 {
@@ -188,13 +206,19 @@ impl S3 {
         });
     }
 
-    fn error(&self, error: &object_store::Error) -> StoreError {
-        match error {
-            object_store::Error::NotFound { path, .. } if has_code(error, "NoSuchKey") => {
-                StoreError::NotFound(path.clone())
-            }
-            _ => failed(&self.settings, error),
+    fn failure(&self, error: &object_store::Error) -> Failure {
+        Failure {
+            error: failed(&self.settings, error),
+            refusal: Refusal::of(error).cloned(),
         }
+    }
+
+    /// The error of a request that reads the object at `path`.
+    fn read_error(&self, path: &Path, error: &object_store::Error) -> StoreError {
+        if Refusal::of(error).is_some_and(Refusal::is_missing_key) {
+            return StoreError::NotFound(path.to_string());
+        }
+        failed(&self.settings, error)
     }
 
     fn attributes(&self) -> Attributes {
@@ -224,14 +248,14 @@ impl S3 {
         content: Content<'_>,
         pace: &Pace<'_>,
         running: &mut Vec<Part>,
-    ) -> Outcome<()> {
+    ) -> Result<(), Failure> {
         let mut done = Vec::new();
         let mut finish_first = |running: &mut Vec<Part>| {
             let part = self.wait(client, &mut running[0])?;
             drop(running.remove(0));
             let part = part.map_err(|error| failed(&self.settings, &error))?;
-            done.push(part.map_err(|error| self.error(&error))?);
-            Outcome::Ok(())
+            done.push(part.map_err(|error| self.failure(&error))?);
+            Ok::<_, Failure>(())
         };
         for (index, part) in content.parts().enumerate() {
             while running.first().is_some_and(Part::is_finished) {
@@ -248,7 +272,7 @@ impl S3 {
             finish_first(running)?;
         }
         let completed = self.wait(client, bucket.complete_multipart(path, id, done))?;
-        completed.map(drop).map_err(|error| self.error(&error))
+        completed.map(drop).map_err(|error| self.failure(&error))
     }
 
     fn put_in(
@@ -257,17 +281,17 @@ impl S3 {
         key: &str,
         content: Content<'_>,
         pace: &Pace<'_>,
-    ) -> Outcome<()> {
+    ) -> Result<(), Failure> {
         let (client, path, attributes) = (self.client()?, path(key)?, self.attributes());
         let bucket = &self.speaking(&client, dialect)?;
         if content.size() <= PART {
             let (bytes, _in_memory) =
                 self.read_part(&client, (content, 0..content.size()), pace)?;
             let put = bucket.put_opts(&path, bytes.into(), PutOptions::from(attributes));
-            return (self.wait(&client, put)?.map(drop)).map_err(|error| self.error(&error));
+            return (self.wait(&client, put)?.map(drop)).map_err(|error| self.failure(&error));
         }
         let created = bucket.create_multipart_opts(&path, PutMultipartOptions::from(attributes));
-        let id = (self.wait(&client, created)?).map_err(|error| self.error(&error))?;
+        let id = (self.wait(&client, created)?).map_err(|error| self.failure(&error))?;
         let mut running = Vec::new();
         let outcome = self.put_parts(&client, (bucket, &path, &id), content, pace, &mut running);
         if outcome.is_err() {
@@ -282,7 +306,7 @@ impl S3 {
     }
 
     /// Delete objects whose keys all have this dialect.
-    fn delete_in(&self, dialect: Dialect, keys: &[String]) -> Outcome<()> {
+    fn delete_in(&self, dialect: Dialect, keys: &[String]) -> Result<(), Failure> {
         let client = self.client()?;
         let bucket = self.speaking(&client, dialect)?;
         let paths: Vec<Path> = keys.iter().map(|key| path(key)).collect::<Outcome<_>>()?;
@@ -291,7 +315,7 @@ impl S3 {
             let mut deleted = bucket.delete_stream(paths);
             while let Some(one) = deleted.next().await {
                 match one {
-                    Err(error) if !has_code(&error, "NoSuchKey") => return Err(self.error(&error)),
+                    Err(error) if !is_already_deleted(&error) => return Err(self.failure(&error)),
                     _ => {}
                 }
             }
@@ -323,14 +347,13 @@ impl Store for S3 {
             )
         };
         let has_checksums = self.needs_checksums.load(Ordering::Relaxed);
-        match put(has_checksums) {
-            Err(error)
-                if !has_checksums && WITHOUT_CHECKSUM.iter().any(|code| has_code(&error, code)) =>
-            {
+        let outcome = match put(has_checksums) {
+            Err(failure) if !has_checksums && failure.is(Refusal::asks_for_checksum) => {
                 put(true).inspect(|()| self.needs_checksums.store(true, Ordering::Relaxed))
             }
             outcome => outcome,
-        }
+        };
+        outcome.map_err(|failure| failure.error)
     }
 
     fn get(&self, key: &str, range: Range<u64>, to: &mut Sink<'_>) -> Outcome<u64> {
@@ -339,14 +362,14 @@ impl Store for S3 {
         let download = async {
             let options = GetOptions::new().with_range(Some(range));
             let answer = bucket.get_opts(&path, options).await;
-            let answer = answer.map_err(|error| self.error(&error))?;
+            let answer = answer.map_err(|error| self.read_error(&path, &error))?;
             let (size, expected) = (answer.meta.size, answer.range.end - answer.range.start);
             let (mut body, mut received) = (Some(answer.into_stream()), 0);
             let mut bytes = Vec::with_capacity(expected.min(2 * PIECE as u64) as usize);
             while let Some(rest) = body.take() {
                 let gathered = client.runtime().spawn(gather(rest, bytes)).await;
                 let gathered = gathered.map_err(|error| failed(&self.settings, &error))?;
-                (body, bytes) = gathered.map_err(|error| self.error(&error))?;
+                (body, bytes) = gathered.map_err(|error| self.read_error(&path, &error))?;
                 let len = bytes.len() - body.as_ref().map_or(0, |_| bytes.len() % PIECE);
                 received += len as u64;
                 if received > expected {
@@ -382,11 +405,14 @@ impl Store for S3 {
                 // The library would put the keys into DeleteObjects without their slash.
                 let is_single = of_keys.is_rooted || self.lacks_bulk_delete.load(Ordering::Relaxed);
                 match delete(is_single) {
-                    Err(error) if !is_single && is_refused(&error) => delete(true)
-                        .inspect(|()| self.lacks_bulk_delete.store(true, Ordering::Relaxed)),
+                    Err(failure) if !is_single && failure.is(Refusal::may_be_unsupported) => {
+                        delete(true)
+                            .inspect(|()| self.lacks_bulk_delete.store(true, Ordering::Relaxed))
+                    }
                     outcome => outcome,
                 }
             })
+            .map_err(|failure| failure.error)
     }
 
     fn list(&self, prefix: &str, visit: &mut dyn FnMut(&str, u64)) -> Outcome<()> {
@@ -406,7 +432,7 @@ impl Store for S3 {
                 };
                 let wanted = Some(prefix).filter(|prefix| !prefix.is_empty());
                 let page = client.bucket.list_paginated(wanted, options).await;
-                let page = page.map_err(|error| self.error(&error))?;
+                let page = page.map_err(|error| failed(&self.settings, &error))?;
                 for object in page.result.objects {
                     let key = format!("{slash}{}", object.location);
                     if key.starts_with(prefix) {
@@ -457,14 +483,13 @@ fn path(key: &str) -> Outcome<Path> {
     Path::parse(key).map_err(|error| StoreError::Invalid(error.to_string()))
 }
 
-/// Whether the store has answered with this error code; see [`http`].
-fn has_code(error: &dyn std::fmt::Display, code: &str) -> bool {
-    error.to_string().contains(&format!(": {code}"))
-}
-
-/// Whether the store has answered that it does not take such a request, rather than that it fails.
-fn is_refused(error: &StoreError) -> bool {
-    error.to_string().contains("status code: 40")
+/// Whether a deletion has failed only because the object is not there.
+fn is_already_deleted(error: &object_store::Error) -> bool {
+    match Refusal::of(error) {
+        Some(refusal) => refusal.is_missing_key(),
+        // The library has the error for one key of DeleteObjects only in its message.
+        None => error.to_string().ends_with("(code: NoSuchKey)"),
+    }
 }
 
 fn failed(settings: &S3Settings, error: &dyn std::fmt::Display) -> StoreError {

@@ -43,6 +43,21 @@ fn a_store_without_bulk_delete_is_asked_for_it_once() {
 }
 
 #[test]
+fn the_words_of_an_error_in_a_key_decide_nothing() {
+    let fake = FakeS3::start();
+    let store = open(&fake, &[], &[]);
+    fake.state().faults = [Fault::Status(404, "NoSuchBucket")].into();
+    let missing = get(&*store, "a: NoSuchKey", 0..1);
+    assert!(
+        matches!(missing, Err(store::StoreError::Failed(_))),
+        "{missing:?}"
+    );
+    fake.state().faults = [Fault::Status(403, "AccessDenied")].into();
+    assert!(put(&*store, "a: InvalidRequest", b"x").is_err());
+    assert_eq!(fake.state().requests, 2);
+}
+
+#[test]
 fn a_range_with_the_status_200_is_taken_if_it_is_the_right_one() {
     let fake = FakeS3::start();
     let store = open(&fake, &[], &[]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ottla_tiering::store::s3::access_keys::{AccessKeys, KeySource};
+use ottla_runtime::aws::access_keys::{AccessKeys, KeySource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use time::OffsetDateTime;
 
@@ -57,8 +57,7 @@ impl MskIam {
             "the IAM login needs the cluster's region, and the brokers' names do not have it: set AWS_REGION",
         )?;
         let keys = KeySource::new(&region, is_amazon, environment);
-        let keys =
-            keys.map_err(|error| error.to_string().replace("the bucket", "the IAM login"))?;
+        let keys = keys.map_err(|error| error.message_for("the IAM login"))?;
         Ok(Self { region, keys })
     }
 

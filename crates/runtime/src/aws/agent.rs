@@ -7,9 +7,8 @@ use hyper::Uri;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use object_store::client::HttpRequest;
 
-use super::options::S3Options;
-use crate::settings::{Credentials, NO_TOKEN_FILE, S3Settings};
-use crate::store::StoreError;
+use super::credentials::{Credentials, NO_TOKEN_FILE};
+use super::options::AwsOptions;
 
 /// Where the agent of an ECS task is.
 const OF_TASKS: &str = "http://169.254.170.2";
@@ -24,10 +23,10 @@ pub(super) struct AgentToken {
 impl AgentToken {
     /// `None` unless the keys come from an agent, and its token from the environment.
     pub(super) fn of(
-        settings: &S3Settings,
-        options: &S3Options,
-    ) -> Result<Option<Self>, StoreError> {
-        let url = match &settings.credentials {
+        credentials: &Credentials,
+        options: &AwsOptions,
+    ) -> Result<Option<Self>, String> {
+        let url = match credentials {
             Credentials::Pod { url, token_file } if token_file == NO_TOKEN_FILE => url.parse(),
             Credentials::Task { path } => format!("{OF_TASKS}{}", path.0).parse(),
             _ => return Ok(None),
@@ -35,9 +34,8 @@ impl AgentToken {
         let (Ok(url), Some(token)) = (url, &options.agent_token) else {
             return Ok(None);
         };
-        let mut token = HeaderValue::from_str(&token.0).map_err(|_| {
-            StoreError::Failed("AWS_CONTAINER_AUTHORIZATION_TOKEN must be one line of text".into())
-        })?;
+        let mut token = HeaderValue::from_str(&token.0)
+            .map_err(|_| "AWS_CONTAINER_AUTHORIZATION_TOKEN must be one line of text")?;
         token.set_sensitive(true);
         Ok(Some(Self { url, token }))
     }

@@ -1,11 +1,10 @@
-//! Amazon's access keys for another service than S3, from the sources that a bucket has.
+//! Amazon's access keys for a service whose requests the caller signs itself.
 
 use std::time::Duration;
 
-use super::dialect::{self, Dialect};
-use super::http::Http;
-use super::options::S3Options;
-use crate::settings::{Credentials, Lookup, S3Settings, Secret, SettingsError, present};
+use super::credentials::{Credentials, CredentialsError, Lookup, Provider, Secret};
+use super::options::AwsOptions;
+use super::transport::Transport;
 
 /// How long a request for the keys may make no progress.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,8 +21,9 @@ pub struct AccessKeys {
 /// Where the environment says that the keys are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
-    settings: S3Settings,
-    options: S3Options,
+    region: String,
+    credentials: Credentials,
+    options: AwsOptions,
 }
 
 impl KeySource {
@@ -32,29 +32,22 @@ impl KeySource {
         region: &str,
         is_amazon: bool,
         environment: Lookup<'_>,
-    ) -> Result<Self, SettingsError> {
-        let variable = |name: &str| present(environment(name));
+    ) -> Result<Self, CredentialsError> {
         Ok(Self {
-            // The library has its sources of keys only as a part of a bucket. This one gets no request.
-            settings: S3Settings {
-                bucket: "none".to_owned(),
-                region: region.to_owned(),
-                endpoint: None,
-                is_path_style: true,
-                storage_class: None,
-                stores_checksums: false,
-                timeout: TIMEOUT,
-                credentials: Credentials::choose(&|_| None, &variable, is_amazon)?,
-            },
-            options: S3Options::from_environment(environment)?,
+            region: region.to_owned(),
+            credentials: Provider::DefaultChain { is_amazon }.choose(environment)?,
+            options: AwsOptions::from_environment(environment)?,
         })
     }
 
     /// Gets the keys anew. An error has no secret.
     pub async fn keys(&self) -> Result<AccessKeys, String> {
-        let all = (&self.settings, &self.options);
-        let bucket = Http::new(&self.settings, &self.options)
-            .and_then(|http| dialect::build(all, Dialect::default(), None, http))
+        let transport = Transport::new(&self.credentials, &self.options, TIMEOUT)?;
+        // The library has its sources of keys only as a part of a bucket. This one gets no request.
+        let bucket = (self.options.builder(&self.credentials, &self.region, None))
+            .with_bucket_name("none")
+            .with_http_connector(transport)
+            .build()
             .map_err(|error| error.to_string())?;
         let keys = bucket.credentials().get_credential().await;
         let keys = keys.map_err(|error| error.to_string())?;

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::future::Future;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -18,12 +19,14 @@ use rustls::pki_types::pem::PemObject;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
-use super::options::S3Options;
+use super::credentials::Credentials;
+use super::options::AwsOptions;
 use crate::platform;
-use crate::settings::{Credentials, S3Settings};
-use crate::store::StoreError;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// Little unsent data stays in the kernel, so that an upload whose bytes were all written is nearly done. Otherwise a slow
+/// link can take longer to empty the buffer than a request may make no progress.
+const MAX_UNSENT: u32 = 128 << 10;
 
 /// Opens TCP connections.
 #[derive(Clone, Debug)]
@@ -36,13 +39,13 @@ pub(super) struct Connector {
 
 /// The connector for a bucket, and for the source of its keys.
 pub(super) fn with_tls(
-    settings: &S3Settings,
-    options: &S3Options,
-) -> Result<HttpsConnector<Connector>, StoreError> {
+    credentials: &Credentials,
+    options: &AwsOptions,
+) -> Result<HttpsConnector<Connector>, String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| StoreError::Failed(error.to_string()))?
+        .map_err(|error| error.to_string())?
         .with_root_certificates(roots(options)?)
         .with_no_client_auth();
     let mut direct = TcpConnector::new();
@@ -56,7 +59,7 @@ pub(super) fn with_tls(
             None => tunnel,
         }
     });
-    let agent = match &settings.credentials {
+    let agent = match credentials {
         Credentials::Pod { url, .. } => url.parse().ok(),
         _ => None,
     };
@@ -72,13 +75,12 @@ pub(super) fn with_tls(
 }
 
 /// The certificates of the system, and those of `AWS_CA_BUNDLE`.
-fn roots(options: &S3Options) -> Result<RootCertStore, StoreError> {
+fn roots(options: &AwsOptions) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if let Some(path) = &options.ca_bundle {
-        let unusable = |what: &dyn std::fmt::Display| {
-            StoreError::Failed(format!("AWS_CA_BUNDLE {}: {what}", path.display()))
-        };
+        let unusable =
+            |what: &dyn std::fmt::Display| format!("AWS_CA_BUNDLE {}: {what}", path.display());
         let pem = std::fs::read(path).map_err(|error| unusable(&error))?;
         let (added, _) =
             roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
@@ -123,7 +125,7 @@ impl Service<Uri> for Connector {
                 Some(mut tunnel) => tunnel.call(to).await?,
                 None => direct.call(to).await?,
             };
-            platform::limit_unsent(stream.inner());
+            platform::current().limit_unsent(stream.inner().as_fd(), MAX_UNSENT);
             Ok(stream)
         })
     }

@@ -11,11 +11,10 @@ use hyper::Uri;
 use hyper::http::uri::Authority;
 use object_store::{BackoffConfig, RetryConfig};
 
-use super::options::S3Options;
 use crate::lock::lock;
 
 /// The library repeats no request whose first attempt began longer ago than this. On a slow link one attempt takes
-/// minutes, so only the number of attempts is meant to be a limit. `http.rs` ends a request that makes no progress.
+/// minutes, so only the number of attempts is meant to be a limit. `transport.rs` ends a request that makes no progress.
 const BUDGET: Duration = Duration::from_secs(60 * 60);
 /// A command takes an address for wrong if this many attempts to connect fail, and none has ever worked.
 const FIRST_ATTEMPTS: u32 = 3;
@@ -23,8 +22,8 @@ const FIRST_ATTEMPTS: u32 = 3;
 const MAX_ADDRESSES: usize = 16;
 
 /// A request is signed only once, so all its pauses together must stay below the 15 minutes for which that is valid.
-pub(super) fn config(options: &S3Options) -> RetryConfig {
-    let (max_retries, least_pause_ms, most_pause_ms) = if options.is_for_command {
+pub(super) fn config(is_for_command: bool) -> RetryConfig {
+    let (max_retries, least_pause_ms, most_pause_ms) = if is_for_command {
         (40, 500, 5000)
     } else {
         (4, 50, 2000)
