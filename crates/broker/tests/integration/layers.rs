@@ -1,7 +1,10 @@
-//! The modules of the broker form layers: a module imports only from layers below its own.
+//! The modules of the broker form layers: a module imports only from layers below its own. And sibling files do not
+//! import each other.
 
 #[path = "../../../storage/tests/layers/imports.rs"]
 mod imports;
+#[path = "layers/siblings.rs"]
+mod siblings;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,6 +29,7 @@ const LAYERS: [&[&str]; 21] = [
     &["key_name", "lock", "logging"],
     &["clock", "computation", "platform"],
     &[
+        "aws",
         "config",
         "error_code",
         "expression",
@@ -65,6 +69,30 @@ fn no_module_imports_from_its_own_layer_or_one_above() {
         let wrong = imports::upward_imports(&source_of(name), &LAYERS);
         assert!(wrong.is_empty(), "{name}: {wrong:#?}");
     }
+}
+
+/// If this fails, move what the files share into a new file that both import.
+#[test]
+fn no_sibling_files_import_each_other() {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let mut cycles = Vec::new();
+    for entry in fs::read_dir(crates).expect("a readable directory") {
+        let root = entry.expect("a readable entry").path().join("src");
+        if !root.is_dir() {
+            continue;
+        }
+        let files = imports::sources(&root).into_iter().map(|path| {
+            let text = fs::read_to_string(&path).expect("a readable source file");
+            let inside = path.strip_prefix(&root).expect("a path below the root");
+            (inside.to_owned(), text)
+        });
+        let found = siblings::cycles(files).into_iter();
+        cycles.extend(found.map(|files| (root.clone(), files)));
+    }
+    assert!(
+        cycles.is_empty(),
+        "these files import each other: {cycles:#?}"
+    );
 }
 
 /// The macros of `tracing` would name the target after the crate, so that `ottla_broker::...` in a filter misses it.
