@@ -260,3 +260,22 @@ impl Write for Pipe {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_record_is_named_by_its_place_in_the_topic() {
+        let input = b"{\"partition\":0,\"offset\":4}\n{\"partition\":2,\"offset\":9}\n";
+        let named = |number| {
+            let reason = "it is too large".to_owned();
+            with_place(&RefusedRecord { number, reason }, input)
+        };
+        assert_eq!(
+            named(2).as_deref(),
+            Some("the record at offset 9 of partition 2: it is too large")
+        );
+        assert_eq!([named(0), named(3)], [None, None]);
+    }
+}
