@@ -16,7 +16,7 @@ use ottla_protocol::messages::{
 };
 use serde_json::{Value, json};
 
-use super::cluster::{demote, is_drained, layout};
+use super::cluster::{demoted_brokers, is_drained, layout};
 use super::configs::{self, OF_TOPIC, TOPIC, key_and_value, text};
 use super::connect::{self, CommandError, Common};
 use super::exit::Exit;
@@ -571,7 +571,8 @@ async fn change_replicas(client: &Client, name: &str, factor: usize) -> Result<(
         let reason = format!("replicas of topic {name} are being moved already: try again later");
         return Err(ClientError::Invalid(reason).into());
     }
-    let demoted = match demote::demoted(client, &layout::running_brokers(&metadata)).await {
+    let demoted = match demoted_brokers::demoted(client, &layout::running_brokers(&metadata)).await
+    {
         Err(error) if error.code().is_some() => {
             connect::notice(&format!("demoted brokers are not known: {error}"));
             Vec::new()
