@@ -11,7 +11,7 @@ use rustls::{CommonState, ServerConfig};
 use super::certificate::Certificate;
 use super::engine::SslEngine;
 use super::principal_mapper::NoMatchingRule;
-use super::renewal::{Overrides, Source, ssl_config};
+use super::renewal::{Source, ssl_config};
 use super::roles::is_between_nodes;
 use super::ssl_error::SslError;
 use super::stores::Stores;

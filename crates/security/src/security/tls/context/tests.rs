@@ -1,5 +1,6 @@
 use std::path::Path;
 
+use super::super::renewal::Overrides;
 use super::super::testing::{NOW, ca, params, self_signed, server, write};
 use super::*;
 use crate::config::ClientAuth;
