@@ -205,7 +205,7 @@ class History:
                 after.update(record)
         minimum = self.min_isr[name]
         has_former_replicas = not set(after["elr"] + after["last_known_elr"]) <= set(after["replicas"])
-        is_moving = any(state["adding"] + state["removing"] for state in (before, after))
+        is_moving = any(state["adding"] + state["removing"] for state in (before, after)) or before["replicas"] != after["replicas"]
         is_small = len(after["isr"]) < minimum or before["leader"] == NO_LEADER
         if self.has_elr:
             keeps_elr = after["leader"] == NO_LEADER and len(after["isr"]) >= min(minimum, len(after["replicas"]))
@@ -367,6 +367,9 @@ class History:
         known = self.partitions.get(name)
         if known and known["adding"] + known["removing"]:
             replicas = None
+            # Ours never cancels by an unclean election, and does cancel while only original replicas are eligible.
+            if set(known["isr"]) <= set(known["adding"]):
+                return
         # Only Ottla lets a cordoned broker keep its replica.
         if known and replicas and any(self.is_cordoned(one) for one in replicas if one in known["replicas"]):
             return

@@ -65,7 +65,7 @@ pub use heartbeat_manager::BrokerHeartbeatManager;
 #[doc(hidden)]
 pub use presence::{
     FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE,
-    controllers_derive_elr, controllers_have_majority_commits, has_majority_commits,
+    controllers_derive_elr, controllers_have_majority_commits, has_majority_commits, keeps_min_isr,
     uncounted_replicas,
 };
 pub(crate) use presence::{FORMER_VOTER_FEATURE, SILENCE_LIMIT, has_feature};

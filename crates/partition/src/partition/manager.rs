@@ -59,6 +59,7 @@ mod kept_tails;
 mod late_replicas;
 mod losses;
 mod lost_metadata;
+mod min_insync_replicas;
 mod missing_dirs;
 mod moves;
 mod open_logs;
@@ -657,6 +658,7 @@ impl MetadataPublisher for PartitionManager {
         self.replicas.set_cluster(&image.cluster);
         self.allow_majority_commits(image);
         self.apply(delta);
+        self.update_min_isr(delta);
     }
 }
 

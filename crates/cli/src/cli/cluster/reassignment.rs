@@ -493,7 +493,17 @@ pub(super) async fn cancel(
 ) -> Result<Exit, CommandError> {
     let (running, layout) = (client.running_moves().await?, Layout::read(client).await?);
     check_names(&layout, &[], drained)?;
-    client.reassign(&running, true).await?;
+    if let Err(error) = client.reassign(&running, true).await {
+        let left = client.running_moves().await.map_or(0, |left| left.len());
+        if (1..running.len()).contains(&left) {
+            let cancelled = running.len() - left;
+            eprintln!(
+                "Cancelled {cancelled} of {} moves. The throttle and the cordons stay until all are cancelled.",
+                running.len()
+            );
+        }
+        return Err(error.into());
+    }
     let mut count = running.len();
     for broker in &layout.brokers {
         count += disks::cancel_moves(client, broker.id).await?;

@@ -79,22 +79,16 @@ impl Controller<'_> {
         let partition = topic.partition(index);
         let partition = partition
             .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-        let rules = self.rules(topic);
-        let (target, rules) = match &requested.replicas {
-            None => {
-                let revert = self.revert(topic, index, partition)?;
-                (revert, rules)
-            }
+        let rules = self.rules(topic).without_unclean();
+        let target = match &requested.replicas {
+            None => self.revert(topic, index, partition)?,
             Some(replicas) => {
                 let replicas = ids(replicas);
                 self.check_reassignment(partition, &replicas)?;
                 if !allow_factor_change {
                     check_factor(partition, replicas.len())?;
                 }
-                (
-                    Target::reassigning(partition, replicas),
-                    rules.without_unclean(),
-                )
+                Target::reassigning(partition, replicas)
             }
         };
         Ok(self.reassigned_change((topic.id(), index), partition, target, rules))
@@ -114,20 +108,21 @@ impl Controller<'_> {
         }
         let mut target = Target::reverted(partition);
         self.put_demoted_last(&mut target.replicas);
-        let invalid = |what| ApiError::new(ResponseError::InvalidReplicaAssignment, what);
-        if target.isr.is_empty() {
-            let first = target.replicas.first().ok_or_else(|| {
-                let what = "addingReplicas contains all replicas.";
-                invalid(format!("Invalid replica assignment: {what}"))
-            })?;
-            if !self.rules(topic).allows_unclean() {
-                return Err(invalid(format!(
-                    "Unable to revert partition assignment for {}:{index} because it would require an unclean leader \
-                     election.",
-                    topic.name()
-                )));
-            }
-            target.isr.push(*first);
+        let eligible = &partition.eligible_leader_replicas;
+        let are_originals_eligible = partition.isr.is_empty()
+            && !eligible.is_empty()
+            && eligible.iter().all(|it| target.replicas.contains(it));
+        // Apache Kafka allows this with unclean.leader.election.enable, and so deletes the only log with all records.
+        if target.isr.is_empty() && !are_originals_eligible {
+            let message = format!(
+                "Unable to revert partition assignment for {}:{index} because it would require an unclean leader \
+                 election. Start the brokers of its original replicas first.",
+                topic.name()
+            );
+            return Err(ApiError::new(
+                ResponseError::InvalidReplicaAssignment,
+                message,
+            ));
         }
         Ok(target)
     }

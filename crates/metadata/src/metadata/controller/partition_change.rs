@@ -43,7 +43,7 @@ pub(super) enum BrokerEvent {
     /// The broker was unfenced and can become leader.
     Unfenced(BrokerId),
     /// No broker event, but the controller takes over from Apache Kafka's or one of Ottla 0.3.0. They keep a removed replica
-    /// in the ELR, so the entry of a replica that is being added may be from before it has deleted its log.
+    /// in the ELR, so during a reassignment an entry may be from before its replica has deleted its log.
     Inherited,
     /// No broker event, but an election or reassignment on request.
     None,
@@ -255,17 +255,24 @@ impl Controller<'_> {
         };
         let has_lost_records = |broker: BrokerId| {
             let is_doubtful = event == BrokerEvent::Inherited
-                && partition.adding_replicas.contains(&broker)
+                && partition.is_reassigning()
                 && partition.last_known_elr != [broker];
             is_doubtful || event == BrokerEvent::UncleanShutdown(broker)
         };
         target.isr.retain(|broker| Some(*broker) != stopped);
-        self.complete_reassignment(partition, &mut target, rules);
+        // Only a leader shows that the remaining replicas still have the records.
+        if partition.has_leader() {
+            self.complete_reassignment(partition, &mut target, rules);
+        }
+        let mut candidates = target.replicas.clone();
+        if !rules.elects_preferred {
+            self.put_demoted_last(&mut candidates);
+        }
         let leaderless = target.with_leader(NO_LEADER);
         let elr = eligible_leader_replicas(partition, &leaderless, &has_lost_records, rules);
         let mut elected = elect(
             partition,
-            &target.replicas,
+            &candidates,
             &target.isr,
             &elr,
             rules,
@@ -280,7 +287,9 @@ impl Controller<'_> {
             elected.leader = NO_LEADER;
             elected.is_unclean = false;
         }
-        if elected.leader == NO_LEADER || target.isr.contains(&elected.leader) {
+        let keeps_isr = target.isr.contains(&elected.leader)
+            && (partition.has_leader() || target.isr.len() > 1);
+        if elected.leader == NO_LEADER || keeps_isr {
             return self.record(id, partition, target, elected, &has_lost_records, rules);
         }
         self.sole_leader_change(id, partition, target, elected, &has_lost_records, rules)

@@ -74,13 +74,21 @@ fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
     voters.peek().is_some() && voters.all(|it| has(it, feature))
 }
 
-/// The replicas that a leader leaves out when it limits `min.insync.replicas` to the number of replicas: those that are
-/// being added. Other controllers count them, and would keep replicas in the ELR while the leader commits without them.
+/// Whether a reassignment leaves the minimum ISR unchanged in the partitions that `leader` leads. Other controllers count the
+/// new replicas, and would keep replicas in the ELR while the leader commits without them.
+pub fn keeps_min_isr(cluster: &ClusterImage, leader: BrokerId) -> bool {
+    controllers_derive_elr(cluster)
+        && cluster
+            .broker(leader)
+            .is_some_and(|it| has_feature(it, REASSIGNMENT_FEATURE))
+}
+
+/// The replicas that the leader leaves out when it limits `min.insync.replicas` to the number of replicas.
 pub fn uncounted_replicas<'a>(
     partition: &'a PartitionRegistration,
     cluster: &ClusterImage,
 ) -> &'a [BrokerId] {
-    if partition.is_reassigning() && controllers_derive_elr(cluster) {
+    if partition.is_reassigning() && keeps_min_isr(cluster, partition.leader) {
         &partition.adding_replicas
     } else {
         &[]

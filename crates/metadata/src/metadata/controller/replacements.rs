@@ -1,7 +1,7 @@
 //! Starts the moves that `metadata/healing.rs` has planned on an earlier image, as far as their reasons still hold.
 
 use super::partition_change::Target;
-use super::presence::{REASSIGNMENT_FEATURE, controllers_derive_elr, has_feature};
+use super::presence::keeps_min_isr;
 use super::{Controller, Decision};
 use crate::config::healing::HealingSettings;
 use crate::metadata::healing::Replacement;
@@ -35,10 +35,7 @@ impl Controller<'_> {
         }
         let rules = self.rules(topic).without_unclean();
         // With older nodes, the new replica would raise the minimum ISR and stop the writes until it is in sync.
-        let leader = cluster.broker(partition.leader);
-        let keeps_minimum = controllers_derive_elr(cluster)
-            && leader.is_some_and(|it| has_feature(it, REASSIGNMENT_FEATURE));
-        if rules.min_isr() > partition.replicas.len() && !keeps_minimum {
+        if rules.min_isr() > partition.replicas.len() && !keeps_min_isr(cluster, partition.leader) {
             return None;
         }
         let mut replicas = partition.replicas.clone();

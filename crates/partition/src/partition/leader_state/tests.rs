@@ -2,8 +2,8 @@ use super::*;
 use crate::metadata::controller::REASSIGNMENT_FEATURE;
 use crate::metadata::image::MetadataImage;
 use crate::metadata::record::{
-    BrokerRegistrationChangeRecord, ControllerFeature, DIRECTORY_LOST, RegisterBrokerRecord,
-    RegisterControllerRecord,
+    BrokerFeature, BrokerRegistrationChangeRecord, ControllerFeature, DIRECTORY_LOST,
+    RegisterBrokerRecord, RegisterControllerRecord,
 };
 
 const LAG: Duration = Duration::from_secs(30);
@@ -371,6 +371,16 @@ fn adding_two_replicas(controller_feature: &str) -> World {
         features: vec![feature],
         ..Default::default()
     };
+    let leader = RegisterBrokerRecord {
+        broker_id: ONE,
+        fenced: false,
+        features: vec![BrokerFeature {
+            name: REASSIGNMENT_FEATURE.to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    image.replay(&leader.into()).unwrap();
     image.replay(&controller.into()).unwrap();
     world.cluster = image.cluster;
     world.min_isr = 3;

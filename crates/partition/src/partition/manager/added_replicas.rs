@@ -65,7 +65,11 @@ impl PartitionManager {
             topic: topic.to_owned(),
             partition,
         };
-        if slot.is_some_and(|slot| !slot.has_replica())
+        // At the start, only the metadata say that the replica is new. The last leader is known to have the records.
+        let is_found_new = known.adding_replicas.contains(&broker)
+            && known.leader != broker
+            && known.last_known_elr != [broker];
+        if slot.map_or(is_found_new, |slot| !slot.has_replica())
             && known.is_replica(broker)
             && stands_alone(known, broker)
             && !self.config.is_single_node()

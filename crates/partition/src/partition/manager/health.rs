@@ -107,6 +107,7 @@ impl PartitionManager {
         }
         found.extend(self.missing.problem(self.config.node_id()));
         found.extend(self.waiting_for_witnesses());
+        found.extend(self.blocked_by_reassignments());
         found.extend(self.strays.problems());
         found.extend(self.removed.problems());
         found.extend(self.removed_records().iter().map(KeptTails::problem));

@@ -4,6 +4,9 @@ use ottla_protocol::messages::alter_partition_reassignments_request::{
 use ottla_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
 
 use super::*;
+use crate::config::healing::DEMOTED_BROKERS;
+use crate::metadata::image::ConfigResourceType;
+use crate::metadata::record::{ConfigRecord, PartitionChangeRecord};
 
 fn reassign(cluster: &mut Cluster, topic: &str, index: i32, replicas: Option<&[i32]>) -> i16 {
     reassign_with(cluster, topic, index, replicas, true)
@@ -125,4 +128,87 @@ fn invalid_reassignments_are_rejected() {
     assert_eq!(factor, 38);
     assert_eq!(cluster.partition("t", 0).partition_epoch, 0);
     assert_eq!(reassign_with(&mut cluster, "t", 0, Some(&[2, 1]), false), 0);
+}
+
+fn set(
+    cluster: &mut Cluster,
+    resource_type: ConfigResourceType,
+    resource: &str,
+    name: &str,
+    value: &str,
+) {
+    let record = ConfigRecord {
+        resource_type: resource_type.0,
+        resource_name: resource.to_owned(),
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+    };
+    cluster.image.replay(&record.into()).unwrap();
+}
+
+/// The sole replica on broker 1 is being moved to the brokers 2 and 3.
+fn moving_a_sole_replica() -> Cluster {
+    let mut cluster = Cluster::empty(true);
+    for broker in 1..=3 {
+        cluster.start(broker, -1);
+    }
+    cluster.add_topic(&[(&[1], &[1], 1)]);
+    assert_eq!(reassign(&mut cluster, "t", 0, Some(&[2, 3])), 0);
+    cluster
+}
+
+fn join_isr(cluster: &mut Cluster, isr: &[i32]) {
+    let joined = PartitionChangeRecord {
+        topic_id: cluster.topic("t").id(),
+        partition_id: PartitionIndex(0),
+        isr: Some(isr.iter().copied().map(BrokerId).collect()),
+        ..Default::default()
+    };
+    cluster.image.replay(&joined.into()).unwrap();
+}
+
+#[test]
+fn a_move_can_be_cancelled_while_its_only_eligible_replica_is_down() {
+    let mut cluster = moving_a_sole_replica();
+    cluster.run(|it| it.shut_down_broker(BrokerId(1)));
+    assert_eq!(reassign(&mut cluster, "t", 0, None), 0);
+    assert_eq!(state(&cluster, 0).0, [vec![1], vec![], vec![], vec![]]);
+    assert_eq!(
+        cluster.partition("t", 0).eligible_leader_replicas,
+        [BrokerId(1)]
+    );
+}
+
+#[test]
+fn a_cancellation_never_removes_the_only_replica_with_all_records() {
+    let mut cluster = moving_a_sole_replica();
+    set(
+        &mut cluster,
+        ConfigResourceType::TOPIC,
+        "t",
+        "unclean.leader.election.enable",
+        "true",
+    );
+    join_isr(&mut cluster, &[1, 2]);
+    cluster.run(|it| it.shut_down_broker(BrokerId(1)));
+    assert_eq!(reassign(&mut cluster, "t", 0, None), 39);
+    assert_eq!(cluster.partition("t", 0).leader, BrokerId(2));
+}
+
+#[test]
+fn a_move_that_removes_the_leader_does_not_elect_a_demoted_broker() {
+    let mut cluster = moving_a_sole_replica();
+    set(
+        &mut cluster,
+        ConfigResourceType::BROKER,
+        "",
+        DEMOTED_BROKERS,
+        "2",
+    );
+    join_isr(&mut cluster, &[1, 2, 3]);
+    assert_eq!(reassign(&mut cluster, "t", 0, Some(&[2, 3])), 0);
+    assert_eq!(
+        state(&cluster, 0),
+        ([vec![2, 3], vec![2, 3], vec![], vec![]], 3, 1)
+    );
 }

@@ -333,15 +333,30 @@ fn shrink(mut sequence: Sequence, fails: &dyn Fn(&Sequence) -> bool) -> Sequence
     }
 }
 
-#[test]
-fn no_sequence_of_operations_loses_a_record_or_a_leader() {
-    for seed in seeds(10_000) {
-        let sequence = Sequence::generate(&mut Random(seed), STEPS);
+fn play_seeds(topic: char, count: u64) {
+    for seed in seeds(count) {
+        let random = &mut Random(seed << 8 | u64::from(topic));
+        let sequence = Sequence::generate(random, topic, STEPS);
         if let Err(violation) = play(&sequence) {
             let shortest = shrink(sequence, &|it| play(it) == Err(violation));
             panic!("this does not hold: {violation}\n{shortest}");
         }
     }
+}
+
+#[test]
+fn random_sequences_from_one_replica() {
+    play_seeds('a', 3_000);
+}
+
+#[test]
+fn random_sequences_from_two_replicas() {
+    play_seeds('b', 3_000);
+}
+
+#[test]
+fn random_sequences_from_three_replicas() {
+    play_seeds('c', 4_000);
 }
 
 /// Sequences that lose records or a leader on Apache Kafka 4.4 and on Ottla 0.3.0.
@@ -389,8 +404,7 @@ fn known_sequences_pass() {
 
 #[test]
 fn a_failing_sequence_is_shrunk_to_the_steps_that_matter() {
-    let mut sequence = Sequence::generate(&mut Random(1), STEPS);
-    sequence.topic = 'a';
+    let mut sequence = Sequence::generate(&mut Random(1), 'a', STEPS);
     let needed = [
         (Step::Reassign(vec![5, 4, 3, 2, 1]), false),
         (Step::Kill(9), true),

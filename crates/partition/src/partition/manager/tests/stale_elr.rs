@@ -5,11 +5,11 @@ use ottla_protocol::declared::ottla_presence::INCOMPLETE;
 use ottla_protocol::ids::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::metadata::controller::MAJORITY_FEATURE;
+use crate::metadata::controller::{MAJORITY_FEATURE, REASSIGNMENT_FEATURE};
 use crate::metadata::format::ELR_FEATURE;
 use crate::metadata::record::{
-    ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataVersion, PartitionChangeRecord,
-    RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
+    BrokerFeature, ControllerFeature, DIRECTORY_LOST, FeatureLevelRecord, MetadataVersion,
+    PartitionChangeRecord, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
 };
 use crate::partition::follower::Truncation;
 use crate::partition::testing::batch;
@@ -197,6 +197,22 @@ fn the_only_copy_is_reported_after_a_reassignment_that_the_broker_has_missed() {
 }
 
 #[test]
+fn a_stray_without_a_high_watermark_is_a_problem_if_the_leader_has_none_of_its_records() {
+    for (leader_end, kinds) in [
+        (0, vec![Kind::RecordsRemoved]),
+        (2, vec![Kind::RecordsSetAside]),
+        (3, vec![]),
+    ] {
+        let broker = Broker::new().restart(&[change(2, &[2], &[2], &[1]).into()]);
+        let stray = broker.manager.logs.strays().remove(0).path;
+        let file = stray.join(ottla_storage::own_files::HIGH_WATERMARK);
+        ottla_storage::fs::remove_if_exists(&broker.disk, &file).unwrap();
+        assert_eq!(broker.manager.logs.stray_high_watermark(&stray), None);
+        assert_eq!(broker.compare(Some(leader_end)), (1, kinds));
+    }
+}
+
+#[test]
 fn truncated_records_of_a_sole_replica_count_as_committed_and_outlast_its_removal() {
     let mut broker = Broker::new().restart(&[change(2, &[2, 1], &[2], &[1]).into()]);
     let partition = broker.topic().replica(ONLY).cloned().unwrap();
@@ -260,4 +276,54 @@ fn controllers_that_compare_logs_learn_that_the_replica_is_incomplete() {
     broker.change(added(-1, &[], &[1, 2]));
     assert_eq!(broker.manager.leaderless_logs()[0].history, INCOMPLETE);
     assert!(!broker.reports_lost());
+}
+
+#[test]
+fn a_replica_that_is_found_half_copied_and_eligible_at_the_start_is_incomplete() {
+    let mut broker = Broker::new();
+    let partial = PartitionChangeRecord {
+        last_known_elr: ids(&[2]),
+        ..added(-1, &[], &[1, 2])
+    };
+    broker = broker.restart(&[partial.into()]);
+    assert_eq!(broker.manager.leaderless_logs()[0].history, INCOMPLETE);
+}
+
+#[test]
+fn a_move_that_stops_writes_is_a_problem_until_the_last_voter_is_upgraded() {
+    let mut broker = Broker::new();
+    let own = RegisterBrokerRecord {
+        broker_id: BrokerId(1),
+        fenced: false,
+        features: vec![BrokerFeature {
+            name: REASSIGNMENT_FEATURE.to_owned(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let min_isr = config(ConfigResource::topic("t"), "min.insync.replicas", "2");
+    broker.publish(&[own.into(), min_isr]);
+    broker.change(PartitionChangeRecord {
+        adding_replicas: ids(&[2]),
+        ..change(1, &[1, 2], &[1], &[])
+    });
+    let takes_writes = |broker: &Broker| {
+        let partition = broker.topic().partition(ONLY).cloned().unwrap();
+        let takes_writes = partition.leader_state().unwrap().has_min_isr(2);
+        assert_eq!(
+            broker.manager.blocked_by_reassignments().is_none(),
+            takes_writes
+        );
+        takes_writes
+    };
+    assert!(!takes_writes(&broker));
+    let feature = ControllerFeature {
+        name: REASSIGNMENT_FEATURE.to_owned(),
+        ..Default::default()
+    };
+    broker.publish(&[MetadataRecord::from(RegisterControllerRecord {
+        features: vec![feature],
+        ..Default::default()
+    })]);
+    assert!(takes_writes(&broker));
 }

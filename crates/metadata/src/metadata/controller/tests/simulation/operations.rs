@@ -157,8 +157,7 @@ impl Simulation {
         let partition = &self.latest().partition;
         let mut elr = partition.eligible_leader_replicas.clone();
         let broker = BrokerId(broker);
-        let was_removed =
-            !partition.is_replica(broker) || partition.adding_replicas.contains(&broker);
+        let was_removed = !partition.is_replica(broker) || partition.is_reassigning();
         let is_listed = [&elr, &partition.isr, &partition.last_known_elr]
             .iter()
             .any(|it| it.contains(&broker));

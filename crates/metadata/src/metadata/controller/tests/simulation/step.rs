@@ -66,8 +66,7 @@ pub(super) struct Sequence {
 }
 
 impl Sequence {
-    pub(super) fn generate(random: &mut Random, count: usize) -> Self {
-        let topic = random.one_of(&['a', 'b', 'c', 'c']);
+    pub(super) fn generate(random: &mut Random, topic: char, count: usize) -> Self {
         let settling = random.one_of(&[40, 70, 90]);
         let mut down = vec![4, 5];
         let mut steps = Vec::with_capacity(count);
