@@ -30,6 +30,8 @@ fn the_commands_need_force_also_through_a_controller_listener() {
         "",
     )
     .expect("a usual change");
+    let (Ok(same) | Err(same)) = node.ask("topic alter __consumer_offsets --partitions 1", "");
+    assert!(!same.contains("--force"), "{same}");
     for (line, warning) in [
         (
             "topic alter __consumer_offsets --partitions 2",

@@ -44,7 +44,11 @@ fn run_on_node(command: NodeCommand) -> Exit {
         NodeCommand::ImportMetadata(args) => hand_over::import(&args),
         NodeCommand::MakeStandalone(config) => hand_over::standalone(&config),
         NodeCommand::LeaveQuorum(config) => quorum::leave(&config),
-        NodeCommand::RecoverQuorum { config, execute } => quorum::recover(&config, execute),
+        NodeCommand::RecoverQuorum {
+            config,
+            execute,
+            transactions,
+        } => quorum::recover(&config, execute, transactions),
         NodeCommand::AddUser(config, user) => add_user(&config.into(), user),
     }
 }

@@ -25,6 +25,7 @@ pub(crate) mod hanging_transactions;
 pub(crate) mod healing;
 mod moves;
 pub(crate) mod replica_health;
+pub(crate) mod restored_transactions;
 mod returning_topics;
 pub mod scheduler;
 mod state_budget;

@@ -242,6 +242,7 @@ impl RunningBroker {
             certificates,
             signing_keys,
             is_new,
+            is_from_backup,
             ..
         } = recovered;
         let membership = source.membership();
@@ -288,7 +289,7 @@ impl RunningBroker {
             tracing::error!(%error, "cannot start the threads that notice slow and hung disks");
         }
         let topics = StartupTopics::register(&broker);
-        let (loading, loaded) = load(&broker, membership);
+        let (loading, loaded) = load(&broker, membership, is_from_backup);
         housekeeping::tiering::start(&broker, other_brokers, loaded.clone());
         let replica = voter.map(|voter| Arc::clone(&voter.server.replica));
         backup::serve(
@@ -471,6 +472,7 @@ async fn leave(broker: &Broker) {
 fn load(
     broker: &Arc<Broker>,
     membership: Option<Membership>,
+    is_from_backup: bool,
 ) -> (JoinHandle<()>, watch::Receiver<bool>) {
     let (done, loaded) = watch::channel(false);
     let broker = Arc::clone(broker);
@@ -484,6 +486,9 @@ fn load(
         if !broker.shutdown.is_requested() {
             housekeeping::cleaner::start(&broker);
             if let Some(membership) = membership {
+                if is_from_backup {
+                    housekeeping::restored_transactions::start(&broker).await;
+                }
                 // Weak, because the signs of life end after the partitions.
                 let partitions = Arc::downgrade(&broker.parts().partitions);
                 membership.report_logs(Box::new(move || {

@@ -168,10 +168,14 @@ fn a_cluster_with_a_separate_controller_is_restored() {
     for of_controller in [&running, &stopped] {
         run(&nodes[0], "restore", of_controller).unwrap();
         run(&nodes[1], "restore", &of_broker).unwrap();
-        nodes[0].offline("quorum recover --execute").unwrap();
-        let state = fs::read(nodes[0].metadata_dir().join("quorum-state")).unwrap();
-        let state: Value = serde_json::from_slice(&state).unwrap();
-        assert_eq!(state["recovery"]["restore"], true);
+        // The controller's backup says nothing about the brokers. A repeated command keeps the last choice.
+        for (option, aborts) in [("", false), (" --transactions abort", true), ("", true)] {
+            let printed = nodes[0].offline(&format!("quorum recover --execute{option}"));
+            assert_eq!(printed.unwrap().contains("will be aborted"), aborts);
+            let state = fs::read(nodes[0].metadata_dir().join("quorum-state")).unwrap();
+            let state: Value = serde_json::from_slice(&state).unwrap();
+            assert_eq!(state["recovery"]["restore"], aborts);
+        }
         nodes[1].offline("quorum leave").unwrap();
         start(&mut nodes);
         has(&nodes[1], &["a"]);
@@ -182,4 +186,48 @@ fn a_cluster_with_a_separate_controller_is_restored() {
     }
     let refusal = run(&nodes[0], "backup", &stopped).unwrap_err();
     assert!(refusal.contains("not closed cleanly"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_restored_broker_reports_open_transactions_until_a_recovery_aborts_them() {
+    let mut nodes = Node::voters(OTTLA, 1);
+    nodes[0].only_controller();
+    let mut broker = Node::new(OTTLA, 2);
+    broker.only_broker(&nodes);
+    nodes.push(broker);
+    start(&mut nodes);
+    for topic in ["__transaction_state", "t"] {
+        create_on(&nodes[1..], &nodes[1], topic).await;
+    }
+    let mut producer = begin(&nodes[1], Version::V2).await;
+    write_at(&nodes[1], &mut producer, "t", "aborted").await;
+    let backup = tempfile::tempdir().unwrap();
+    let folder = backup.path().display();
+    nodes[1].offline(&format!("backup {folder}")).unwrap();
+    assert_eq!(producer.end(false).await, 0);
+    let recover = |nodes: &mut [Node], command: &str| {
+        nodes[0].offline(command).unwrap();
+        nodes[1].offline("quorum leave").unwrap();
+        start(nodes);
+    };
+
+    nodes.iter_mut().rev().for_each(Node::stop);
+    nodes[1].offline(&format!("restore {folder}")).unwrap();
+    recover(&mut nodes, "quorum recover --execute");
+    eventually(|| match nodes[1].ask("cluster status", "") {
+        Err(status) if status.contains("open in the restored backup of t-0") => Ok(()),
+        Ok(status) | Err(status) => Err(status),
+    });
+
+    nodes.iter_mut().rev().for_each(Node::stop);
+    recover(&mut nodes, "quorum recover --execute --transactions abort");
+    healthy(&nodes[1]);
+    let mut producer = begin(&nodes[1], Version::V2).await;
+    write_at(&nodes[1], &mut producer, "t", "after").await;
+    assert_eq!(producer.end(true).await, 0);
+    let read = eventually(|| {
+        let read = nodes[1].ask("consume t", "")?;
+        read.contains("after").then(|| read.clone()).ok_or(read)
+    });
+    assert_eq!(read, "after\n");
 }

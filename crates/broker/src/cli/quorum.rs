@@ -1,11 +1,15 @@
 //! The commands of `ottla quorum` that work on the directories of a stopped node.
 
-use ottla_cli::cli::node_command::ConfigArgs;
+use ottla_cli::cli::node_command::{ConfigArgs, OpenTransactions};
 
 use super::Exit;
 use super::hand_over::run;
 use crate::clock::{Clock, SystemClock};
 use crate::server::{Survivor, leave_quorum, recover_quorum};
+
+const WHEN_TO_ABORT: &str = "if any broker was restored from a backup of a running cluster";
+const WHEN_TO_KEEP: &str =
+    "if no broker was restored, or if the whole cluster was stopped for its backups";
 
 /// `ottla quorum leave`.
 pub(super) fn leave(args: &ConfigArgs) -> Exit {
@@ -22,9 +26,16 @@ pub(super) fn leave(args: &ConfigArgs) -> Exit {
 }
 
 /// `ottla quorum recover`.
-pub(super) fn recover(args: &ConfigArgs, execute: bool) -> Exit {
+pub(super) fn recover(
+    args: &ConfigArgs,
+    execute: bool,
+    transactions: Option<OpenTransactions>,
+) -> Exit {
     run(args, |fs, config| {
-        let has = match recover_quorum(fs, config, execute, SystemClock.now())? {
+        let is_restore = transactions.map(|it| it == OpenTransactions::Abort);
+        let (survivor, recovery) =
+            recover_quorum(fs, config, execute, is_restore, SystemClock.now())?;
+        let has = match survivor {
             Survivor::Voter(files) => {
                 let (term, leader, index) = files.last_entry.unwrap_or_default();
                 format!("Raft files up to term {term}, leader {leader}, index {index}")
@@ -43,6 +54,22 @@ pub(super) fn recover(args: &ConfigArgs, execute: bool) -> Exit {
                  2. Start this node, and then the others. Lost voters may come back with empty disks, without the records that only they had."
             }
         };
-        Ok(format!("node {} has {has}\n{next}\n", config.node_id()))
+        let choice = if !execute {
+            format!(
+                "Add `--transactions abort` {WHEN_TO_ABORT}. Add `--transactions keep` {WHEN_TO_KEEP}."
+            )
+        } else if recovery.is_some_and(|it| it.is_restore) {
+            format!(
+                "Open transactions will be aborted, including commits that have not reached all partitions. Before you start \
+                 this node, repeat the command with `--transactions keep` {WHEN_TO_KEEP}."
+            )
+        } else {
+            format!(
+                "Open transactions will be kept. Before you start this node, repeat the command with `--transactions abort` \
+                 {WHEN_TO_ABORT}. Otherwise a later commit can make aborted records visible."
+            )
+        };
+        let id = config.node_id();
+        Ok(format!("node {id} has {has}\n{next}\n\n{choice}\n"))
     })
 }

@@ -85,10 +85,16 @@ pub(super) fn refuse_partitions(
         if request.topics.iter().all(|topic| topic.name != name) {
             return None;
         }
+        // The controller has its own error for a count that adds no partition.
+        let image = broker.metadata().image();
+        let current = image.topics.by_name(topic);
+        let current = current.map_or(0, |it| it.partition_count());
+        let is_more = |count: i32| usize::try_from(count).is_ok_and(|it| it > current);
+        let grows = (request.topics.iter()).any(|it| it.name == name && is_more(it.count));
         let refusal = || {
             internal_topic::check_partitions(topic)
                 .err()
-                .filter(|_| !is_forced(context))
+                .filter(|_| grows && !is_forced(context))
         };
         let message = in_use(broker, topic).or_else(refusal)?;
         request.topics.retain(|topic| topic.name != name);

@@ -48,6 +48,10 @@ impl<'a> Restore<'a> {
         Ok(Self { opening, dirs })
     }
 
+    pub(super) fn is_from_backup(&self) -> bool {
+        !self.dirs.is_empty()
+    }
+
     /// Move producer ids and leader epochs ahead, after the broker has registered. The controllers of a cluster are not
     /// part of a backup, so theirs were not set back.
     pub(super) async fn continue_metadata(

@@ -61,6 +61,8 @@ pub(super) struct Recovered {
     pub(super) signing_keys: SigningKeys,
     /// The data directories were formatted by this start.
     pub(super) is_new: bool,
+    /// This is the first start on a restored backup.
+    pub(super) is_from_backup: bool,
     cluster_id: Arc<str>,
     broker_epoch: BrokerEpoch,
     partitions: Arc<PartitionManager>,
@@ -109,6 +111,7 @@ pub(super) async fn recover(
         lost_dirs,
         source.image(),
     )?);
+    let is_from_backup = restore.is_from_backup();
     restore.complete(&mut source, &partitions)?;
     Ok(Recovered {
         source,
@@ -116,6 +119,7 @@ pub(super) async fn recover(
         certificates: Arc::new(certificates),
         signing_keys,
         is_new,
+        is_from_backup,
         cluster_id,
         broker_epoch,
         partitions,

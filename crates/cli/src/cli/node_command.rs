@@ -22,9 +22,20 @@ pub enum NodeCommand {
     RecoverQuorum {
         config: ConfigArgs,
         execute: bool,
+        transactions: Option<OpenTransactions>,
     },
     /// Writes a user into the metadata log of a stopped single node. It prints only errors.
     AddUser(Box<BrokerConfig>, UserScramCredentialRecord),
+}
+
+/// What a recovery of the quorum does with the transactions that have not ended.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OpenTransactions {
+    /// Abort them, and fence their producers. Choose this if any broker was restored from a backup of a running cluster
+    Abort,
+    /// Let the coordinators finish them. Choose this if no broker was restored, or if the whole cluster was stopped for
+    /// its backups
+    Keep,
 }
 
 /// Runs such a command.

@@ -58,6 +58,10 @@ pub(super) enum QuorumCommand {
         /// Start the new quorum. All metadata changes that this node does not have are lost
         #[arg(long)]
         execute: bool,
+        /// What to do with open transactions. The default is abort if this node is a broker that was restored from a
+        /// backup, and keep otherwise
+        #[arg(long, value_enum, value_name = "ACTION")]
+        transactions: Option<super::node_command::OpenTransactions>,
         #[command(flatten)]
         config: ConfigArgs,
     },
@@ -67,10 +71,15 @@ pub(super) enum QuorumCommand {
 pub(super) fn run(command: &QuorumCommand, on_node: RunOnNode) -> Exit {
     let common = match command {
         QuorumCommand::Leave(config) => return on_node(NodeCommand::LeaveQuorum(config.clone())),
-        QuorumCommand::Recover { execute, config } => {
+        QuorumCommand::Recover {
+            execute,
+            transactions,
+            config,
+        } => {
             return on_node(NodeCommand::RecoverQuorum {
                 config: config.clone(),
                 execute: *execute,
+                transactions: *transactions,
             });
         }
         QuorumCommand::Status { common }

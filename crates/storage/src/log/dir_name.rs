@@ -75,6 +75,12 @@ pub(crate) fn is_stray(name: &str) -> bool {
     parts.is_some_and(|(_, unique)| Uuid::try_parse(unique).is_ok())
 }
 
+/// The partition index in the name of a stray.
+pub(crate) fn index_of_stray(name: &str) -> Option<PartitionIndex> {
+    let (log, _) = name.strip_suffix(STRAY_SUFFIX)?.rsplit_once('.')?;
+    log.rsplit_once('-')?.1.parse().ok().map(PartitionIndex)
+}
+
 /// The partition in the name of the directory of a future log. `None` if the topic name may be truncated.
 pub(crate) fn parse_future(name: &str) -> Option<TopicPartition> {
     let shown = match name.strip_suffix(DELETE_SUFFIX) {

@@ -61,13 +61,16 @@ pub(crate) fn leave_quorum(
     Ok(kept)
 }
 
-/// Says what this node has of the metadata. With `execute`, it becomes the only voter of a new quorum with that.
+/// Says what this node has of the metadata. With `execute`, it becomes the only voter of a new quorum with that, and
+/// the second result is what it has saved for its first claim. `is_restore` is the operator's choice of
+/// [`Recovery::is_restore`].
 pub(crate) fn recover_quorum(
     fs: &Arc<dyn Fs>,
     config: &BrokerConfig,
     execute: bool,
+    is_restore: Option<bool>,
     now: Timestamp,
-) -> Result<Survivor, HandOverError> {
+) -> Result<(Survivor, Option<Recovery>), HandOverError> {
     let dir = config.metadata_log_dir().join(METADATA_DIR);
     let io = |error| io_failed(&dir, error);
     let recovered = VoterState {
@@ -77,31 +80,33 @@ pub(crate) fn recover_quorum(
     let inspect = || ottla_quorum::inspect(Arc::clone(fs), &dir).map_err(failed);
     if inspect()?.is_some_and(|files| files.last_entry.is_some()) {
         let mut recovery = None;
-        // If its copy of the metadata cannot be read, the replicas wait.
-        if execute && let Ok(node) = StoppedNode::open(fs, config, now) {
-            give_up_witnesses(&**fs, config, &node.image)?;
-            let is_restore = is_backup(&**fs, &node).map_err(io)?;
-            recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
+        match execute.then(|| StoppedNode::open(fs, config, now)) {
+            Some(Ok(node)) => {
+                give_up_witnesses(&**fs, config, &node.image)?;
+                recovery = Some(recovery_of(&**fs, config, &node, is_restore).map_err(io)?);
+            }
+            Some(Err(error)) if is_restore == Some(true) => return Err(error),
+            // If its copy of the metadata cannot be read, the replicas wait.
+            Some(Err(_)) | None => {}
         }
         let _locked = lock_dirs(fs, config)?;
         if execute {
             recovered.write_with(recovery, &**fs, &dir).map_err(io)?;
             let before = ottla_quorum::recover(Arc::clone(fs), &dir).map_err(failed)?;
-            return Ok(Survivor::Voter(before));
+            return Ok((Survivor::Voter(before), recovery));
         }
-        return Ok(Survivor::Voter(
-            inspect()?.ok_or(HandOverError::NoMetadata(dir))?,
-        ));
+        let files = inspect()?.ok_or(HandOverError::NoMetadata(dir))?;
+        return Ok((Survivor::Voter(files), None));
     }
     let node = StoppedNode::open(fs, config, now)?;
     if node.voter.is_none() && node.log.is_sole_voter().map_err(failed)? {
         return Err(HandOverError::IsStandalone);
     }
     let end = node.image.provenance.last_contained_offset.0 + 1;
+    let mut recovery = None;
     if execute {
         give_up_witnesses(&**fs, config, &node.image)?;
-        let is_restore = is_backup(&**fs, &node).map_err(io)?;
-        let recovery = Some(recovery_of(&**fs, &dir, &node.image, is_restore).map_err(io)?);
+        recovery = Some(recovery_of(&**fs, config, &node, is_restore).map_err(io)?);
         let records = node.records();
         let log = node.log.hand_over(node.dirs.identity().voters(), records);
         // The mark comes first: without it, the snapshot would be that of a single node which has lost nothing.
@@ -110,28 +115,32 @@ pub(crate) fn recover_quorum(
         log.write_to(&config.metadata_log_dir(), now)
             .map_err(failed)?;
     }
-    Ok(Survivor::Copy(end))
+    Ok((Survivor::Copy(end), recovery))
 }
 
-fn is_backup(fs: &dyn Fs, node: &StoppedNode) -> std::io::Result<bool> {
-    restored::recognize(fs, node.dirs.log_dirs())
-}
-
-/// The recovery of a survivor whose metadata log in `dir` leads to `image`. An unfinished one continues: a start may have
-/// added uncommitted entries to that log since.
+/// The recovery of a survivor. An unfinished one continues: a start may have added uncommitted entries to its metadata log
+/// since.
 fn recovery_of(
     fs: &dyn Fs,
-    dir: &Path,
-    image: &MetadataImage,
-    is_restore: bool,
+    config: &BrokerConfig,
+    node: &StoppedNode,
+    is_restore: Option<bool>,
 ) -> std::io::Result<Recovery> {
-    let epoch = image.provenance.last_contained_epoch;
-    let unfinished = Recovery::read(fs, dir)?.filter(|it| !it.is_claimed(epoch));
-    Ok(unfinished.unwrap_or(Recovery {
+    let dir = config.metadata_log_dir().join(METADATA_DIR);
+    let provenance = &node.image.provenance;
+    let epoch = provenance.last_contained_epoch;
+    let is_backup = restored::recognize(fs, node.dirs.log_dirs())?;
+    let unfinished = Recovery::read(fs, &dir)?.filter(|it| !it.is_claimed(epoch));
+    let found = unfinished.unwrap_or(Recovery {
         epoch,
-        committed_end: image.provenance.last_contained_offset.plus(1),
-        is_restore,
-    }))
+        committed_end: provenance.last_contained_offset.plus(1),
+        // The backup of a controller says nothing about the partitions.
+        is_restore: is_backup && config.is_broker(),
+    });
+    Ok(Recovery {
+        is_restore: is_restore.unwrap_or(found.is_restore),
+        ..found
+    })
 }
 
 /// Let the survivor lead with the logs that it has, if no other broker can have survived. After a crash, it would otherwise

@@ -12,6 +12,7 @@ use ottla_protocol::ids::{ProducerEpoch, ProducerId};
 
 use super::message::{AfterAppend, Task};
 use super::metadata::TransactionMetadata;
+use super::state::TransactionState;
 use super::{TimerKey, TransactionShard, current_producer};
 use crate::coordinator::shard::Effect;
 use crate::metadata::controller::restore::ClusterRestore;
@@ -48,6 +49,10 @@ impl TransactionShard {
         let Some(old) = self.transactions.get(id) else {
             return;
         };
+        if old.state == TransactionState::PrepareCommit {
+            ottla_runtime::warn!(transactional_id = id, producer = %old.producer_id, partitions = ?old.partitions,
+                "the restore drops a commit that was in progress: partitions without its marker abort the transaction");
+        }
         let new = TransactionMetadata {
             // Without an epoch, any producer could continue as this one.
             producer_epoch: ProducerEpoch(0),

@@ -23,7 +23,7 @@ pub struct Recovery {
     pub epoch: LeaderEpoch,
     /// The end of that log. The survivor does not know whether later Raft entries were committed.
     pub committed_end: Offset,
-    /// The survivor was restored from a backup, and so were the other nodes.
+    /// Brokers were restored from backups, so coordinators and partitions may disagree on transactions.
     pub is_restore: bool,
 }
 

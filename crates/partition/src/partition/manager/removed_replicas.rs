@@ -10,6 +10,9 @@
 //! | all below the high watermark | the stray stays, with a note |
 //! | less | the stray stays, and is a problem |
 //!
+//! A stray may not record a high watermark, for example if it comes from a backup. Then it is a problem only if the leader has
+//! none of its records, because an uncommitted tail is normal.
+//!
 //! Records that a truncation has kept in files (`partition/kept_tail.rs`) stay in any case.
 
 use std::collections::BTreeMap;
@@ -26,6 +29,9 @@ use crate::metadata::image::stale_elr;
 use crate::metadata::image::{MetadataImage, PartitionRegistration, TopicImage};
 use crate::partition::topic::Topic;
 use crate::telemetry::problem::{Kind, Problem, Subject, argument};
+
+/// The high watermark of a stray that records none. Only a leader whose log begins anew ends below it.
+const ASSUMED_HIGH_WATERMARK: Offset = Offset(1);
 
 /// Asks the leader of a partition where a leader epoch ends in its log.
 #[derive(Clone, Copy, Debug)]
@@ -140,7 +146,7 @@ impl PartitionManager {
         if !self.is_loaded() {
             return;
         }
-        self.adopt_strays();
+        self.adopt_strays(image);
         let unchecked = |(path, state): (&PathBuf, &State)| match state {
             State::Unchecked(log) => Some((path.clone(), log.clone())),
             State::OnlyCopy(_) | State::Settled => None,
@@ -158,8 +164,8 @@ impl PartitionManager {
         }
     }
 
-    /// Take on the strays that record a high watermark, and forget those that are gone.
-    fn adopt_strays(&self) {
+    /// Take on the strays whose partitions are known, and forget those that are gone.
+    fn adopt_strays(&self, image: &MetadataImage) {
         let strays = self.strays.list();
         let mut states = lock(&self.removed.0);
         // The list is sorted. It lacks a new stray until that was looked at once.
@@ -171,6 +177,13 @@ impl PartitionManager {
         drop(states);
         for stray in unknown {
             let noted = self.logs.stray_high_watermark(&stray.path);
+            let noted = noted.or_else(|| {
+                let partition = TopicPartition {
+                    topic: image.topics.get(stray.topic_id?)?.name().to_string(),
+                    partition: stray.partition_index()?,
+                };
+                Some((partition, ASSUMED_HIGH_WATERMARK))
+            });
             let state = match stray.topic_id.zip(noted) {
                 Some((topic_id, (partition, high_watermark))) => State::Unchecked(RemovedLog {
                     topic_id,

@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
-use ottla_protocol::ids::{Timestamp, TopicId};
+use ottla_protocol::ids::{PartitionIndex, Timestamp, TopicId};
 
 use super::{LogManager, PendingDelete};
 use crate::checkpoint::partition_metadata;
 use crate::fs::size_of_dir;
 use crate::lock::lock;
-use crate::log::dir_name::is_stray;
+use crate::log::dir_name::{index_of_stray, is_stray};
 
 /// The directory of a stray.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,6 +20,13 @@ pub struct Stray {
     pub topic_id: Option<TopicId>,
     /// The size of its files.
     pub bytes: u64,
+}
+
+impl Stray {
+    /// The index of the partition that it has belonged to, according to its name.
+    pub fn partition_index(&self) -> Option<PartitionIndex> {
+        index_of_stray(self.path.file_name()?.to_str()?)
+    }
 }
 
 impl LogManager {
