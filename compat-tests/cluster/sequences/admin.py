@@ -15,7 +15,7 @@ Partition = tuple[str, int]
 PATIENCE_S = 120
 TOPIC, BROKER = 2, 4
 SET, APPEND = 0, 2
-TIMED_OUT, TOPIC_EXISTS, NOT_CONTROLLER = 7, 36, 41
+TIMED_OUT, TOPIC_EXISTS, INVALID_REPLICA_ASSIGNMENT, NOT_CONTROLLER = 7, 36, 39, 41
 
 
 class State(NamedTuple):
@@ -110,6 +110,9 @@ class Admin(Client):
         wanted = {"name": topic, "num_partitions": -1, "replication_factor": -1,
                   "assignments": [{"partition_index": index, "broker_ids": replicas} for index, replicas in enumerate(assignment)]}
         [answer] = self.call(self.any_node(), schema.CREATE_TOPICS, 5, {"topics": [wanted], "timeout_ms": TIMEOUT_MS})["topics"]
+        if answer["error_code"] == INVALID_REPLICA_ASSIGNMENT:
+            # The controller learns that a cordon has ended only with the broker's next heartbeat.
+            raise Unanswered(f"CreateTopics of {topic}: {answer['error_message']}")
         if answer["error_code"] != TOPIC_EXISTS:
             self.checked(f"CreateTopics of {topic}", answer)
 
