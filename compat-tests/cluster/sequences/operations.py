@@ -124,6 +124,7 @@ class Operations:
     def add_voter(self, node: str) -> None:
         number = self.broker(node)
         need(number not in self.nodes.voters and self.nodes.voters <= self.nodes.running, "a voter already, or a voter is down")
+        need(self.nodes.running_brokers() - {number}, "no other broker could take the command")
         self.checks.await_brokers()
         self.nodes.stop(number)
         self.nodes.local_command(number, "quorum", "leave")
