@@ -53,6 +53,7 @@ mod signals;
 mod stand_in;
 pub mod surroundings;
 mod table;
+mod timestamp_unit;
 mod topic;
 mod transaction;
 mod user;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::try_join_all;
 use futures_util::stream::FuturesUnordered;
 use ottla_protocol::ResponseError;
 use ottla_protocol::compression::Compression;
@@ -344,7 +345,7 @@ impl<'a> Producer<'a> {
         Ok(())
     }
 
-    /// Look for the new leader of partitions whose batches have failed, and send these again.
+    /// Look for the new leader of partitions whose batches have failed, and send these again. Cancel-safe.
     ///
     /// # Errors
     /// Fails when the cluster has not taken a batch for two minutes.
@@ -352,11 +353,14 @@ impl<'a> Producer<'a> {
         if !self.partitions.iter().any(|one| one.queue.can_resume()) {
             return Ok(());
         }
+        // The partitions pause together, so the time does not grow with their number.
+        let mut pauses = Vec::new();
         for partition in &mut self.partitions {
             if let Some(fault) = partition.fault.take() {
-                partition.retry.after(fault).await?;
+                pauses.push(partition.retry.after(fault));
             }
         }
+        try_join_all(pauses).await?;
         self.find_leaders().await?;
         for index in 0..self.partitions.len() {
             if self.partitions[index].queue.can_resume() {

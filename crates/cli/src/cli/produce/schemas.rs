@@ -18,7 +18,8 @@ pub(super) struct SchemaArgs {
     #[command(flatten)]
     registry: RegistryArgs,
     /// Read each value as JSON, and encode it with a schema of the registry: `latest` for that of the subject
-    /// TOPIC-value, or an id, or another subject. --schema-registry alone implies `latest`
+    /// TOPIC-value, or an id, or another subject. --schema-registry alone implies `latest`. A value may span several
+    /// lines. Each element of an array becomes a record, unless the array itself fits the schema
     #[arg(long, value_name = "SCHEMA")]
     value_schema: Option<String>,
     /// The same for each key, with the subject TOPIC-key

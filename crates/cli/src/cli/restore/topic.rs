@@ -8,9 +8,9 @@ use serde_json::json;
 use super::source::Source;
 use super::target::Target;
 use super::{RestoreArgs, records};
-use crate::cli::connect::CommandError;
+use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
-use crate::cli::signals;
+use crate::cli::signals::{self, GRACE, SHORT_GRACE};
 use crate::cli::table::Table;
 use crate::client::producer::Producer;
 use crate::client::{Client, OffsetSpec, topic_partition};
@@ -32,31 +32,53 @@ pub(super) async fn run(
         )));
     }
     let shutdown = signals::listen()?;
-    let target = Box::pin(Target::prepare(client, source, name, args.append)).await?;
+    let target = Box::pin(Target::prepare(client, source, name, args.append));
+    let target = tokio::select! {
+        target = target => target?,
+        () = shutdown.requested() => {
+            return Err(CommandError::Interrupted("interrupted (records written: 0)".to_owned()));
+        }
+    };
     let mut counts = Vec::new();
+    let mut producer = None;
     let write = Box::pin(async {
         target.accept_records(client).await?;
-        let mut producer = Producer::new(client, name, Compression::None).await?;
-        records::write(&mut producer, &source.logs, &mut counts).await
+        let producer = producer.insert(Producer::new(client, name, Compression::None).await?);
+        records::write(producer, &source.logs, &mut counts).await
     });
     let written = signals::or_interrupted(&shutdown, write).await;
-    let reset = target.reset_configs(client).await;
+    if let Some(producer) = producer.as_mut().filter(|_| shutdown.is_requested()) {
+        signals::with_grace(&shutdown, SHORT_GRACE, producer.abandon()).await;
+    }
+    let reset = signals::with_grace(&shutdown, GRACE, target.reset_configs(client)).await;
+    if !matches!(reset, Some(Ok(()))) {
+        notice(&format!(
+            "the configs of {name} may not be set back: check them with `ottla topic describe {name}`"
+        ));
+    }
     if let Err(error) = written {
+        let count = producer.map_or(0, |it| it.written().records);
         let advice = match args.append {
             true => "they follow its own records, and another run writes them again",
             false => {
                 "remove them with `ottla topic trim` or `ottla topic delete` before you try again"
             }
         };
-        let what = format!("{error}\ntopic {name} may have a part of the records: {advice}");
+        let what = format!(
+            "{error} (records written: {count})\ntopic {name} may have a part of the records: {advice}"
+        );
         return Err(match error {
             CommandError::Interrupted(_) => CommandError::Interrupted(what),
             _ => CommandError::Failed(what),
         });
     }
-    reset?;
+    reset.ok_or_else(|| {
+        CommandError::Interrupted("interrupted after all records were written".to_owned())
+    })??;
     let names = std::slice::from_ref(name);
-    let ends = client.current_offsets(names, OffsetSpec::Latest).await?;
+    let ends = client.current_offsets(names, OffsetSpec::Latest);
+    let ends = signals::with_grace(&shutdown, SHORT_GRACE, ends).await;
+    let ends = ends.transpose()?.unwrap_or_default();
     let columns = &[
         "topic",
         "partition",
