@@ -142,7 +142,7 @@ impl Broker {
             address: connection.peer_addr.ip().to_canonical(),
             client_id: context.client_id.clone(),
         });
-        let client = client.with_groups(connection.principal.group_lines().cloned());
+        let client = client.with_groups(self.authorizer.groups_to_forward(&connection.principal));
         client.reporting_to(forwarded::current())
     }
 

@@ -49,9 +49,10 @@ fn check_allowed(broker: &Broker, context: &RequestContext<'_>) -> Result<(), Re
     }
 }
 
-/// Fails unless the client may create or renew a token. A login with one has no groups, and so would escape their denials.
+/// Fails unless the client may create or renew a token. A login with one has no groups, and an older node would
+/// skip their denials.
 fn check_may_hold(broker: &Broker, context: &RequestContext<'_>) -> Result<(), ResponseError> {
-    if context.connection.principal.group_lines().is_some() {
+    if context.connection.principal.has_groups() {
         return Err(ResponseError::DelegationTokenRequestNotAllowed);
     }
     check_allowed(broker, context)

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::cluster_health::{Controllers, assess};
 use crate::config::BrokerConfig;
 use crate::config::console::CONSOLE_LOGIN_FEATURE;
-use crate::config::sasl::external_logins::GROUPS_CLAIM;
+use crate::config::sasl::external_logins::{GROUPS_CLAIM, GROUPS_CLAIM_REQUIRED, UNKNOWN_GROUPS};
 use crate::lock::lock;
 use crate::metadata::internal_topic;
 use crate::telemetry::problem::{Kind, Problem, Problems, Purpose, Severity, Subject};
@@ -39,6 +39,7 @@ impl Collect for Pages {
         };
         found.extend(of_settings(broker.config()));
         found.extend(of_group_acls(&broker));
+        found.extend(of_unknown_groups(&broker));
         found.extend(of_open_page(&broker));
         {
             let samples = self.history.lock();
@@ -159,7 +160,7 @@ fn of_groups(cluster: &Cluster<'_>, found: &mut Problems) {
     group_troubles::find(&groups, &events, &obstacles, found);
 }
 
-/// Why ACLs for groups do not apply. It is more than a warning if a denial holds on only some of the nodes.
+/// Why ACLs for groups do not apply. It is more than a warning if the cluster has any, because clients lose their rights.
 fn of_group_acls(broker: &Broker) -> Option<Problem> {
     let config = broker.config();
     let authorizer = &broker.authorizer;
@@ -170,7 +171,7 @@ fn of_group_acls(broker: &Broker) -> Option<Problem> {
     {
         let mut problem =
             Problem::new(Kind::GroupsNotInForce, Subject::Cluster, reason.to_string());
-        if has_denials {
+        if broker.metadata().image().acls.names_groups() {
             problem.severity = Severity::Problem;
         }
         return Some(problem);
@@ -191,6 +192,19 @@ fn of_group_acls(broker: &Broker) -> Option<Problem> {
     let text = format!("ACLs deny something to groups, but {GROUPS_CLAIM} {cause}");
     has_denials
         .then(|| Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(advice))
+}
+
+fn of_unknown_groups(broker: &Broker) -> Option<Problem> {
+    broker.authorizer.unknown_groups_pass_denials().then(|| {
+        let text = format!(
+            "clients whose groups are unknown pass ACLs that deny groups: they have no token with the claim of {GROUPS_CLAIM}"
+        );
+        let advice = format!(
+            "The log names them. Set {GROUPS_CLAIM_REQUIRED}=true to refuse tokens without the claim. Set {UNKNOWN_GROUPS} to \
+             deny to apply these ACLs to all such clients, or to allow if none of them can be in such a group."
+        );
+        Problem::new(Kind::DoubtfulSetting, Subject::Node, text).with_advice(advice)
+    })
 }
 
 fn of_settings(config: &BrokerConfig) -> Vec<Problem> {

@@ -39,6 +39,9 @@ config_keys! {
         /// The claim of a token that lists the client's groups, which ACLs for `Group:NAME` then match. It can have the
         /// prefix `listener.name.NAME.`. Set it on all nodes.
         String "ottla.oauth.groups.claim" = null, ReadOnly, Any, Applied;
+        /// Whether a token without the claim of `ottla.oauth.groups.claim` is refused. The tokens of super users are
+        /// exempt. This key can have the prefix `listener.name.NAME.`.
+        Boolean "ottla.oauth.groups.claim.required" = false, ReadOnly, Any, Applied;
         /// SASL mechanisms that clients may use: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI. The broker
         /// refuses a dynamic change of this key.
         List "sasl.enabled.mechanisms" = "GSSAPI", PerBroker, Any, Applied;

@@ -4,18 +4,26 @@ use crate::metadata::image::ClusterImage;
 
 /// The feature of a node that takes the groups from all tokens that it accepts, and from the requests that are passed to it.
 pub const GROUPS_FEATURE: &str = "ottla.group.acls";
+/// The feature of a broker whose clients can have groups. Then they matter on all nodes.
+pub const GROUPS_CLAIM_FEATURE: &str = "ottla.groups.claim";
 /// The tagged field in which a node passes on the groups of a client, one in each line.
 pub const GROUPS_TAG: i32 = 10_002;
 
-/// The registered nodes without [`GROUPS_FEATURE`], in words. `None` if there are none.
+/// Whether any broker has [`GROUPS_CLAIM_FEATURE`].
+pub fn any_broker_reads_groups(cluster: &ClusterImage) -> bool {
+    let mut features = cluster.brokers().flat_map(|it| &it.record().features);
+    features.any(|it| it.name == GROUPS_CLAIM_FEATURE)
+}
+
+/// The brokers and current controllers without [`GROUPS_FEATURE`], in words. `None` if there are none.
 pub fn nodes_that_ignore_groups(cluster: &ClusterImage) -> Option<String> {
     // Those of Apache Kafka 3.6 do not register.
-    if cluster.controllers().len() == 0 {
+    if cluster.current_controllers().next().is_none() {
         return Some("the controllers".to_owned());
     }
     let brokers = cluster.brokers().map(|it| it.record());
     let brokers = brokers.filter(|it| it.features.iter().all(|it| it.name != GROUPS_FEATURE));
-    let controllers = cluster.controllers();
+    let controllers = cluster.current_controllers();
     let controllers =
         controllers.filter(|it| it.features.iter().all(|it| it.name != GROUPS_FEATURE));
     let mut ids = Vec::from_iter(controllers.map(|it| it.controller_id));

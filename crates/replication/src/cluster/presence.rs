@@ -26,7 +26,7 @@ use crate::metadata::controller::{
     FLUSH_FEATURE, MAJORITY_FEATURE, PRESENCE_FEATURE, PRESENCE_INTERVAL, REASSIGNMENT_FEATURE,
     SCHEMAS_FEATURE,
 };
-use crate::metadata::group_acls::GROUPS_FEATURE;
+use crate::metadata::group_acls::{GROUPS_CLAIM_FEATURE, GROUPS_FEATURE};
 use crate::shutdown::Shutdown;
 
 /// How long a voter may take to accept a connection, or to answer. After that another connection is tried.
@@ -208,6 +208,9 @@ pub(super) fn own_features(config: &BrokerConfig) -> Vec<&'static str> {
     }
     if !config.ignores_groups() {
         names.push(GROUPS_FEATURE);
+    }
+    if config.reads_groups() {
+        names.push(GROUPS_CLAIM_FEATURE);
     }
     if config.has_schema_registry() {
         names.push(SCHEMAS_FEATURE);

@@ -2,7 +2,8 @@
 //!
 //! Super users may do everything. For everybody else an ACL that denies the operation wins over all that allow it. If no ACL
 //! matches the client, the operation is denied, unless the resource has no ACLs at all and `allow.everyone.if.no.acl.found`
-//! is set. An ACL matches a client by its user, or by one of the groups in its token.
+//! is set. An ACL matches a client by its user, or by one of the groups in its token. `unknown_groups.rs` is about
+//! clients without such a token.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,11 +14,12 @@ use std::sync::atomic::AtomicBool;
 use super::Principal;
 use crate::config::{BrokerConfig, SecuritySettings};
 use crate::metadata::cache::MetadataCache;
-use crate::metadata::image::AclsImage;
+use crate::metadata::image::MetadataImage;
 use crate::metadata::image::acls::{
     AclsVersion, Holder, LITERAL, MatchingAcls, Operations, PREFIXED, WILDCARD,
 };
 use audit::MatchingAcl;
+use unknown_groups::UnknownGroupsPolicy;
 
 mod audit;
 mod group_acls;
@@ -25,6 +27,7 @@ mod operation;
 mod resource;
 #[cfg(test)]
 mod tests;
+mod unknown_groups;
 
 pub use audit::{Decision, Rule};
 #[doc(hidden)]
@@ -54,6 +57,7 @@ struct StandardAuthorizer {
     /// Whether a client has logged in with a token that had groups, and with one that had none.
     has_seen_groups: AtomicBool,
     has_missed_groups: AtomicBool,
+    unknown_groups: UnknownGroupsPolicy,
     metadata: Arc<MetadataCache>,
 }
 
@@ -67,6 +71,7 @@ impl Authorizer {
             is_single_node: false,
             has_seen_groups: AtomicBool::new(false),
             has_missed_groups: AtomicBool::new(false),
+            unknown_groups: UnknownGroupsPolicy::default(),
             metadata,
         }))
     }
@@ -77,6 +82,7 @@ impl Authorizer {
         let authorizer = Self::new(&config.security, metadata).0;
         Self(authorizer.map(|authorizer| StandardAuthorizer {
             is_single_node: config.is_single_node(),
+            unknown_groups: UnknownGroupsPolicy::of_node(config),
             ..authorizer
         }))
     }
@@ -130,6 +136,10 @@ impl Authorizer {
     ) -> Option<Decision<'a>> {
         let authorizer = self.0.as_ref()?;
         let rule = authorizer.rule(subject, operation, resource);
+        if matches!(rule, Rule::Allows(_) | Rule::DefaultAllow) {
+            let image = authorizer.metadata.load();
+            (authorizer.unknown_groups).note_allowed(&image, subject, operation, resource);
+        }
         Some(Decision {
             subject,
             operation,
@@ -163,27 +173,33 @@ impl StandardAuthorizer {
             return Rule::SuperUser;
         }
         let (resource_type, name) = (resource.resource_type() as i8, resource.name());
-        let acls = &self.metadata.load().acls;
+        let image = self.metadata.load();
         let (mut allowing, mut denying) = (None::<MatchingAcl<'_>>, None::<MatchingAcl<'_>>);
-        subject.for_each_match(acls, resource_type, name, |holder, acls, operations| {
-            let allowed = operations.allowed & operation.allowed_by();
-            let denied = operations.denied & operation.exact_or_all();
-            // Of several ACLs, Kafka names the last that allows and the first that denies.
-            if allowed != 0 {
-                let acl = MatchingAcl::new(holder, acls, allowed.ilog2());
-                let is_last = allowing.is_none_or(|other| other.order() < acl.order());
-                allowing = if is_last { Some(acl) } else { allowing };
-            }
-            if denied != 0 {
-                let acl = MatchingAcl::new(holder, acls, denied.trailing_zeros());
-                let is_first = denying.is_none_or(|other| other.order() > acl.order());
-                denying = if is_first { Some(acl) } else { denying };
-            }
-        });
+        self.for_each_match(
+            &image,
+            subject,
+            resource_type,
+            name,
+            |holder, acls, operations| {
+                let allowed = operations.allowed & operation.allowed_by();
+                let denied = operations.denied & operation.exact_or_all();
+                // Of several ACLs, Kafka names the last that allows and the first that denies.
+                if allowed != 0 {
+                    let acl = MatchingAcl::new(holder, acls, allowed.ilog2());
+                    let is_last = allowing.is_none_or(|other| other.order() < acl.order());
+                    allowing = if is_last { Some(acl) } else { allowing };
+                }
+                if denied != 0 {
+                    let acl = MatchingAcl::new(holder, acls, denied.trailing_zeros());
+                    let is_first = denying.is_none_or(|other| other.order() > acl.order());
+                    denying = if is_first { Some(acl) } else { denying };
+                }
+            },
+        );
         match (denying, allowing) {
             (Some(acl), _) => Rule::Denies(acl),
             (None, Some(acl)) => Rule::Allows(acl),
-            (None, None) if self.allows_if_no_acls && !acls.has_acls(resource_type, name) => {
+            (None, None) if self.allows_if_no_acls && !image.acls.has_acls(resource_type, name) => {
                 Rule::DefaultAllow
             }
             (None, None) => Rule::DefaultDeny,
@@ -201,20 +217,82 @@ impl StandardAuthorizer {
         if self.rule(subject, operation, any).is_allowed() {
             return true;
         }
-        let acls = &self.metadata.load().acls;
+        let image = self.metadata.load();
+        let acls = &image.acls;
         let host = subject.host.to_canonical();
         let resource_type = resource_type as i8;
         subject.holders().any(|holder| {
             acls.any_pattern_of(resource_type, holder, host, |pattern_type, name, found| {
                 found.allowed & operation.exact_or_all() != 0
-                    && !is_denied(
-                        acls,
+                    && !self.is_denied(
+                        &image,
                         operation,
                         (resource_type, pattern_type, name),
                         subject,
                     )
             })
         })
+    }
+
+    /// Calls `visit` with all ACLs that apply when the client accesses the resource `name`.
+    fn for_each_match<'a>(
+        &self,
+        image: &MetadataImage,
+        subject: Subject<'a>,
+        resource_type: i8,
+        name: &'a str,
+        mut visit: impl FnMut(Holder<'a>, MatchingAcls<'a>, Operations),
+    ) {
+        let acls = &image.acls;
+        let host = subject.host.to_canonical();
+        for holder in subject.holders() {
+            let visit = |found, operations| visit(holder, found, operations);
+            acls.for_each_match_of(resource_type, name, holder, host, visit);
+        }
+        if !acls.denies_groups() {
+            return;
+        }
+        let mut visit_denials = |found: MatchingAcls<'a>, operations: Operations| {
+            let denials = Operations {
+                allowed: 0,
+                ..operations
+            };
+            visit(Holder::Group(found.user), found, denials);
+        };
+        for alias in subject.principal.denied_aliases().map(Holder::Group) {
+            acls.for_each_match_of(resource_type, name, alias, host, &mut visit_denials);
+        }
+        if self
+            .unknown_groups
+            .has_all_denials(image, subject.principal)
+        {
+            acls.for_each_match_of_denied_groups(resource_type, name, host, visit_denials);
+        }
+    }
+
+    /// Whether an ACL denies `operation` on everything that a resource pattern matches.
+    fn is_denied(
+        &self,
+        image: &MetadataImage,
+        operation: Operation,
+        (resource_type, pattern_type, name): (i8, i8, &str),
+        subject: Subject<'_>,
+    ) -> bool {
+        let mut is_denied = false;
+        let is_wildcard = |pattern_type, name| pattern_type == LITERAL && name == WILDCARD;
+        self.for_each_match(
+            image,
+            subject,
+            resource_type,
+            name,
+            |_, found, operations| {
+                let covers_pattern = is_wildcard(found.pattern_type, found.resource_name)
+                    || (!is_wildcard(pattern_type, name)
+                        && (found.pattern_type == PREFIXED || pattern_type == LITERAL));
+                is_denied |= covers_pattern && operations.denied & operation.exact_or_all() != 0;
+            },
+        );
+        is_denied
     }
 }
 
@@ -224,43 +302,6 @@ impl<'a> Subject<'a> {
         let user = std::iter::once(Holder::User(self.principal.name()));
         user.chain(self.principal.groups().map(Holder::Group))
     }
-
-    /// Calls `visit` with all ACLs that apply when the client accesses the resource `name`.
-    fn for_each_match(
-        self,
-        acls: &AclsImage,
-        resource_type: i8,
-        name: &'a str,
-        mut visit: impl FnMut(Holder<'a>, MatchingAcls<'a>, Operations),
-    ) {
-        for holder in self.holders() {
-            let visit = |found, operations| visit(holder, found, operations);
-            acls.for_each_match_of(resource_type, name, holder, self.host.to_canonical(), visit);
-        }
-    }
-}
-
-/// Whether an ACL denies `operation` on everything that a resource pattern matches.
-fn is_denied(
-    acls: &AclsImage,
-    operation: Operation,
-    (resource_type, pattern_type, name): (i8, i8, &str),
-    subject: Subject<'_>,
-) -> bool {
-    let mut is_denied = false;
-    let is_wildcard = |pattern_type, name| pattern_type == LITERAL && name == WILDCARD;
-    subject.for_each_match(acls, resource_type, name, |_, found, operations| {
-        let covers_pattern = match is_wildcard(pattern_type, name) {
-            true => is_wildcard(found.pattern_type, found.resource_name),
-            false => {
-                is_wildcard(found.pattern_type, found.resource_name)
-                    || found.pattern_type == PREFIXED
-                    || pattern_type == LITERAL
-            }
-        };
-        is_denied |= covers_pattern && operations.denied & operation.exact_or_all() != 0;
-    });
-    is_denied
 }
 
 impl fmt::Debug for Authorizer {

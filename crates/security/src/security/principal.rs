@@ -4,13 +4,19 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+/// Begins a line with a name that only denials match. No group has a control character in its name.
+pub(super) const DENIALS_ONLY: &str = "\u{1}";
+/// The first line of a client to which the denials of all groups apply.
+pub(super) const ALL_DENIALS: &str = "\u{2}";
+
 /// The principal of a connection, as in ACLs and quotas: `User:alice`.
 #[derive(Clone, Debug)]
 pub struct Principal {
     /// The name behind `User:`. Every authenticated client of Apache Kafka is a `User`.
     name: Arc<str>,
     is_token_authenticated: bool,
-    /// Set if the token of the login lists groups. It has those that count, one in each line.
+    /// One group in each line, as they are passed on to other nodes. `None` if they are unknown, because the client has
+    /// no token with the claim.
     groups: Option<Arc<str>>,
 }
 
@@ -55,6 +61,38 @@ impl Principal {
     /// The groups whose ACLs apply to the client.
     #[doc(hidden)]
     pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.lines().filter(|it| !it.starts_with(char::is_control))
+    }
+
+    /// Whether its token lists any group.
+    #[doc(hidden)]
+    pub fn has_groups(&self) -> bool {
+        self.lines().any(|it| it != ALL_DENIALS)
+    }
+
+    /// The names whose denials apply to the client besides those of its groups: other spellings, and parent groups.
+    pub(super) fn denied_aliases(&self) -> impl Iterator<Item = &str> {
+        self.lines().flat_map(|line| {
+            let alias = line.strip_prefix(DENIALS_ONLY);
+            alias.into_iter().chain(paths(alias.unwrap_or(line)))
+        })
+    }
+
+    /// Whether it was found at its login that the denials of all groups apply to it.
+    pub(super) fn has_all_denials(&self) -> bool {
+        (self.groups.as_ref()).is_some_and(|lines| lines.starts_with(ALL_DENIALS))
+    }
+
+    /// The same client, to which its groups allow nothing.
+    pub(super) fn with_denials_only(&self) -> Self {
+        let lines = self.lines().map(|line| {
+            let is_group = !line.starts_with(char::is_control);
+            [if is_group { DENIALS_ONLY } else { "" }, line].concat()
+        });
+        self.clone().with_groups(&Vec::from_iter(lines).join("\n"))
+    }
+
+    fn lines(&self) -> impl Iterator<Item = &str> {
         self.groups.iter().flat_map(|lines| lines.lines())
     }
 
@@ -67,6 +105,16 @@ impl Principal {
     pub fn is_token_authenticated(&self) -> bool {
         self.is_token_authenticated
     }
+}
+
+/// For `/a/b` these are `/a` and `/a/b`, each also without its first slash. Keycloak names only the subgroup.
+fn paths(group: &str) -> impl Iterator<Item = &str> {
+    let path = group.strip_prefix('/');
+    path.into_iter().flat_map(move |path| {
+        let ends = path.match_indices('/').map(|(at, _)| at);
+        let ends = ends.chain([path.len()]);
+        ends.flat_map(move |end| [&group[..end + 1], &path[..end]])
+    })
 }
 
 /// A user is the same, however it authenticated.

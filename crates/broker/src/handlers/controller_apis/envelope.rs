@@ -116,6 +116,9 @@ fn principal(bytes: Bytes) -> Option<Principal> {
     let mut user = (&*data._type == "User").then(|| Principal::user(&data.name))?;
     if let Some(lines) = data.unknown_tagged_fields.get(&GROUPS_TAG) {
         user = user.with_groups(str::from_utf8(lines).ok()?);
+    } else if !data.token_authenticated {
+        // The broker has already decided about unknown groups.
+        user = user.with_groups("");
     }
     Some(match data.token_authenticated {
         true => user.with_delegation_token(),

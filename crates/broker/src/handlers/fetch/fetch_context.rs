@@ -39,11 +39,17 @@ impl FetchContext {
         let session = sessions.get(request.session_id);
         let session = session.ok_or(ResponseError::FetchSessionIdNotFound)?;
         let acls = fetch.broker.authorizer.version(fetch.fetcher.needs());
-        // The same user can have other groups after its next login.
+        // The same user can have other groups after its next login, or log in with a delegation token.
         let principal = &fetch.context.connection.principal;
-        let member = principal
-            .group_lines()
-            .map(|lines| format!("{}\n{lines}", principal.name()));
+        let has_token = principal.is_token_authenticated();
+        let lines = principal.group_lines().map(|lines| &**lines);
+        let member = (has_token || lines.is_some()).then(|| {
+            format!(
+                "{}\n{has_token}\n{}",
+                principal.name(),
+                lines.unwrap_or_default()
+            )
+        });
         let access = acls.as_ref().map(|acls| Access {
             user: member.as_deref().unwrap_or(principal.name()),
             host: fetch.context.connection.peer_addr.ip(),

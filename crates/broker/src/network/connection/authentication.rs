@@ -212,11 +212,14 @@ impl Connection {
 
     /// Fails if other groups of the client count now than at its login. It then connects again.
     fn check_groups(&mut self) -> Result<(), Closed> {
-        let has_groups = |open: &&mut OpenSession| open.session.principal.group_lines().is_some();
+        let is_affected = |open: &&mut OpenSession| {
+            let principal = &open.session.principal;
+            principal.has_groups() || principal.is_token_authenticated()
+        };
         let Some(open) = self
             .session
             .as_mut()
-            .filter(has_groups)
+            .filter(is_affected)
             .filter(|_| !self.is_of_visitor)
         else {
             return Ok(());

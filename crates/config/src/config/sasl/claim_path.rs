@@ -53,7 +53,7 @@ impl ClaimPath {
     }
 
     /// Whether this is the claim `name` at the top of a token, or a part of it.
-    pub(super) fn is_within(&self, name: &str) -> bool {
+    pub fn is_within(&self, name: &str) -> bool {
         matches!(self.0.first(), Some(Step::Field(first)) if first == name)
     }
 

@@ -1,11 +1,36 @@
 //! The logins of a listener for which a KDC or an identity provider vouches, beyond those of Kafka's own validator.
 
+use std::collections::BTreeSet;
+
 use super::kerberos::KerberosConfig;
 use super::strimzi::StrimziConfig;
-use crate::config::{BrokerConfig, SaslListener};
+use crate::config::{BrokerConfig, SaslListener, Value};
+use crate::key_name;
 
 /// The key with the claim that has a client's groups.
 pub const GROUPS_CLAIM: &str = "ottla.oauth.groups.claim";
+/// The key that refuses tokens without that claim.
+pub const GROUPS_CLAIM_REQUIRED: &str = key_name!("ottla.oauth.groups.claim.required");
+/// The key with the policy of [`UnknownGroups`].
+pub const UNKNOWN_GROUPS: &str = key_name!("ottla.authorizer.unknown.groups");
+
+/// What the denials for groups do to a client whose groups are unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UnknownGroups {
+    /// They do not apply, which the status reports.
+    #[default]
+    Warn,
+    Deny,
+    Allow,
+}
+
+/// Where the tokens of a listener have their groups.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct GroupsClaimConfig {
+    pub name: String,
+    /// If the claim is required, the users who can do without it.
+    pub required_except_of: Option<BTreeSet<String>>,
+}
 
 /// What a listener has besides its [`SaslListener`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -16,13 +41,18 @@ pub struct ExternalLogins {
     pub strimzi_bearer: Option<StrimziConfig>,
     /// Set if Strimzi's handler checks the passwords of PLAIN.
     pub strimzi_plain: Option<StrimziConfig>,
-    pub groups_claim: Option<String>,
+    pub groups_claim: Option<GroupsClaimConfig>,
 }
 
 impl ExternalLogins {
-    pub(super) fn groups_claim(config: &BrokerConfig, listener: &str) -> Option<String> {
+    pub(super) fn groups_claim(config: &BrokerConfig, listener: &str) -> Option<GroupsClaimConfig> {
         let value = config.value_for_listener(listener, GROUPS_CLAIM)?;
-        Some(value.to_string().trim().to_owned()).filter(|claim| !claim.is_empty())
+        let name = value.to_string().trim().to_owned();
+        let is_required = config.requires_groups_claim(listener);
+        (!name.is_empty()).then(|| GroupsClaimConfig {
+            name,
+            required_except_of: is_required.then(|| config.security.super_user_names()),
+        })
     }
 
     pub(super) fn strimzi(&self) -> impl Iterator<Item = &StrimziConfig> {
@@ -49,8 +79,34 @@ impl BrokerConfig {
         self.token_listeners().any(|(_, has_groups)| !has_groups)
     }
 
-    /// Set if some listeners take the groups from tokens, and another one does not.
+    /// Whether this node has the key for groups, even if none of its listeners accepts tokens.
+    #[doc(hidden)]
+    pub fn has_groups_claim(&self) -> bool {
+        let for_all_listeners = self.get(GROUPS_CLAIM).unwrap_or_default();
+        self.reads_groups() || !for_all_listeners.trim().is_empty()
+    }
+
+    #[doc(hidden)]
+    pub fn unknown_groups(&self) -> UnknownGroups {
+        match self.get(UNKNOWN_GROUPS).as_deref() {
+            Some("deny") => UnknownGroups::Deny,
+            Some("allow") => UnknownGroups::Allow,
+            _ => UnknownGroups::Warn,
+        }
+    }
+
+    fn requires_groups_claim(&self, listener: &str) -> bool {
+        self.value_for_listener(listener, GROUPS_CLAIM_REQUIRED) == Some(Value::Boolean(true))
+    }
+
+    /// Set if a listener takes no groups from tokens, although it requires them or other listeners take them.
     pub(in crate::config) fn groups_claim_fault(&self) -> Option<String> {
+        let mut without_claim = self.token_listeners().filter(|(_, has_groups)| !has_groups);
+        if let Some((listener, _)) = without_claim.find(|(it, _)| self.requires_groups_claim(it)) {
+            return Some(format!(
+                "listener {listener}: {GROUPS_CLAIM_REQUIRED} needs {GROUPS_CLAIM}, which names the claim"
+            ));
+        }
         let (listener, _) = self.token_listeners().find(|(_, has_groups)| !has_groups)?;
         self.reads_groups().then(|| {
             format!(
@@ -98,5 +154,39 @@ mod tests {
         assert_refused(&format!("{LISTENERS}{of_a}"), &[], "listener B accepts");
         let misspelt = format!("{LISTENERS}ottla.oauth.group.claim=groups");
         assert_refused(&misspelt, &[], "ottla.oauth.groups.claim");
+    }
+
+    #[test]
+    fn no_setting_for_unknown_groups_is_ignored() {
+        let required = "ottla.oauth.groups.claim.required=true";
+        assert_refused(
+            &format!("{LISTENERS}{required}"),
+            &[],
+            "which names the claim",
+        );
+        let lines =
+            format!("{LISTENERS}ottla.oauth.groups.claim=groups\nlistener.name.b.{required}");
+        let config = loaded(&lines, &[]).unwrap().config;
+        let is_required = ["A", "B"].map(|listener| {
+            let claim = config
+                .external_logins(listener)
+                .unwrap()
+                .groups_claim
+                .as_ref();
+            claim.unwrap().required_except_of.is_some()
+        });
+        assert_eq!(is_required, [false, true]);
+        for (line, words) in [
+            (
+                "listener.name.a.ottla.authorizer.unknown.groups=deny",
+                "remove the prefix",
+            ),
+            (
+                "ottla.authorizer.unknown.group=deny",
+                "ottla.authorizer.unknown.groups",
+            ),
+        ] {
+            assert_refused(&format!("{LISTENERS}{line}"), &[], words);
+        }
     }
 }

@@ -15,7 +15,6 @@ use ottla_protocol::ids::{BrokerId, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use crate::metadata::image::{BrokerRegistration, ClusterImage, PartitionRegistration};
-use crate::metadata::record::RegisterControllerRecord;
 
 /// The feature of a broker that sends signs of life, and reports the logs of partitions without a leader.
 pub const PRESENCE_FEATURE: &str = "ottla.presence";
@@ -64,14 +63,8 @@ pub fn controllers_derive_elr(cluster: &ClusterImage) -> bool {
 }
 
 fn controllers_have(cluster: &ClusterImage, feature: &str) -> bool {
-    let has = |controller: &RegisterControllerRecord, name: &str| {
-        controller.features.iter().any(|it| it.name == name)
-    };
-    let controllers = cluster.controllers();
-    let mut voters = controllers
-        .filter(|it| !has(it, FORMER_VOTER_FEATURE))
-        .peekable();
-    voters.peek().is_some() && voters.all(|it| has(it, feature))
+    let mut voters = cluster.current_controllers().peekable();
+    voters.peek().is_some() && voters.all(|it| it.features.iter().any(|it| it.name == feature))
 }
 
 /// Whether a reassignment leaves the minimum ISR unchanged in the partitions that `leader` leads. Other controllers count the

@@ -7,6 +7,7 @@ use ottla_protocol::ids::BrokerId;
 use uuid::Uuid;
 
 use super::ReplayError;
+use crate::metadata::controller::FORMER_VOTER_FEATURE;
 use crate::metadata::record::{
     BrokerEndpoint, BrokerRegistrationChangeRecord, DIRECTORY_LOST, DIRECTORY_MIGRATING,
     DIRECTORY_UNASSIGNED, FenceBrokerRecord, MetadataRecord, RegisterBrokerRecord,
@@ -168,6 +169,12 @@ impl ClusterImage {
     /// All registered controllers, ordered by id.
     pub fn controllers(&self) -> impl ExactSizeIterator<Item = &RegisterControllerRecord> {
         self.controllers.values().map(Arc::as_ref)
+    }
+
+    /// The registered controllers without the former voters. Only their features count.
+    pub(crate) fn current_controllers(&self) -> impl Iterator<Item = &RegisterControllerRecord> {
+        let controllers = self.controllers();
+        controllers.filter(|it| it.features.iter().all(|it| it.name != FORMER_VOTER_FEATURE))
     }
 
     /// Whether a controller is registered.

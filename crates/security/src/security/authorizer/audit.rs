@@ -91,6 +91,9 @@ impl Decision<'_> {
 
     /// The first groups of the client, for the end of a line.
     fn groups(&self) -> String {
+        if matches!(self.rule, Rule::Denies(acl) if acl.is_of_group && acl.acls.user == WILDCARD) {
+            return " with unknown groups, to which the denials of all groups apply".to_owned();
+        }
         let mut groups = self.subject.principal.groups();
         let first = Vec::from_iter(groups.by_ref().take(NAMED_GROUPS)).join(", ");
         match (first.is_empty(), groups.count()) {

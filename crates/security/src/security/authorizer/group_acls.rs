@@ -38,9 +38,7 @@ impl Authorizer {
     /// This client has logged in with a token. Those of nodes and other super users need no groups.
     pub(in crate::security) fn note_token_of(&self, principal: &Principal) {
         match &self.0 {
-            Some(it) if principal.group_lines().is_some() => {
-                it.has_seen_groups.store(true, Ordering::Relaxed)
-            }
+            Some(it) if principal.has_groups() => it.has_seen_groups.store(true, Ordering::Relaxed),
             Some(it) if !it.super_users.contains(principal.name()) => {
                 it.has_missed_groups.store(true, Ordering::Relaxed)
             }
@@ -54,24 +52,25 @@ impl Authorizer {
         &self,
         principal: &Principal,
     ) -> Result<Principal, GroupsNotInForce> {
-        let Some(authorizer) = self
-            .0
-            .as_ref()
-            .filter(|_| principal.group_lines().is_some())
-        else {
+        // Other clients with unknown groups are never refused, because nodes are among them.
+        let is_affected = principal.has_groups() || principal.is_token_authenticated();
+        let Some(authorizer) = self.0.as_ref().filter(|_| is_affected) else {
             return Ok(principal.clone());
         };
         let image = authorizer.metadata.load();
-        let is_denied = || {
-            !authorizer.super_users.contains(principal.name())
-                && principal
-                    .groups()
-                    .any(|group| image.acls.denies_group(group))
+        let Some(reason) = authorizer.groups_not_in_force(&image) else {
+            return Ok(principal.clone());
         };
-        match authorizer.groups_not_in_force(&image) {
-            None => Ok(principal.clone()),
-            Some(reason) if is_denied() => Err(reason),
-            Some(_) => Ok(principal.clone().with_groups("")),
+        let mut names = principal.groups().chain(principal.denied_aliases());
+        let is_denied = names.any(|group| image.acls.denies_group(group))
+            || (image.acls.denies_groups()
+                && authorizer.unknown_groups.has_all_denials(&image, principal));
+        if is_denied && !authorizer.super_users.contains(principal.name()) {
+            Err(reason)
+        } else if principal.has_groups() {
+            Ok(principal.with_denials_only())
+        } else {
+            Ok(principal.clone())
         }
     }
 }

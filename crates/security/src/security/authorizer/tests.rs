@@ -200,6 +200,90 @@ proptest! {
 }
 
 #[test]
+fn no_client_with_unknown_groups_passes_a_denial_unnoticed() {
+    let acls = [
+        acl((LITERAL, "*"), "User:*", "*", ALL, ALLOW),
+        acl((PREFIXED, "pay"), "Group:contractors", "*", ALL, DENY),
+        acl(
+            (LITERAL, "orders"),
+            "Group:contractors",
+            "10.0.0.1",
+            ALL,
+            DENY,
+        ),
+    ];
+    let bob = Principal::user("bob");
+    let delegated = bob.clone().with_delegation_token();
+    let of_admin = Principal::user("admin").with_delegation_token();
+    for (claim, policy, principal, is_allowed, warns) in [
+        ("groups", "warn", &bob, true, true),
+        ("groups", "deny", &bob, false, false),
+        ("groups", "allow", &bob, true, false),
+        ("groups", "deny", &bob.clone().with_groups(""), true, false),
+        ("groups", "warn", &bob.clone().with_groups(""), true, false),
+        ("groups", "warn", &delegated, false, false),
+        ("groups", "allow", &delegated, false, false),
+        ("groups", "deny", &of_admin, true, false),
+        ("", "warn", &bob, true, false),
+        ("", "warn", &delegated, true, false),
+    ] {
+        let config = BrokerConfig::with_overrides([
+            ("authorizer.class.name", CLASS),
+            ("super.users", "User:admin"),
+            ("ottla.oauth.groups.claim", claim),
+            ("ottla.authorizer.unknown.groups", policy),
+        ]);
+        let cache = Arc::new(MetadataCache::new(Arc::new(image(&acls))));
+        let broker = Authorizer::of_node(&config.unwrap(), cache);
+        let may_read = |authorizer: &Authorizer, principal: &Principal, topic| {
+            let host = address("127.0.0.1");
+            authorizer.authorize(
+                Subject { principal, host },
+                Operation::Read,
+                Resource::Topic(topic),
+            )
+        };
+        let case = format!("{claim} {policy} {principal:?}");
+        assert!(may_read(&broker, principal, "orders"), "{case}");
+        assert!(!broker.unknown_groups_pass_denials(), "{case}");
+        assert_eq!(
+            may_read(&broker, principal, "payroll"),
+            is_allowed,
+            "{case}"
+        );
+        assert_eq!(broker.unknown_groups_pass_denials(), warns, "{case}");
+        // A controller without these settings decides alike.
+        let controller = authorizer(&settings("User:admin", false), image(&acls));
+        let lines = broker.groups_to_forward(principal).unwrap_or_default();
+        let forwarded = principal.clone().with_groups(&lines);
+        assert_eq!(
+            may_read(&controller, &forwarded, "payroll"),
+            is_allowed,
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn a_parent_group_denies_but_allows_nothing() {
+    let acls = [
+        acl((LITERAL, "a"), "Group:/ext", "*", ALL, ALLOW),
+        acl((LITERAL, "b"), "Group:/ext", "*", ALL, DENY),
+        acl((LITERAL, "b"), "Group:/ext/acme", "*", ALL, ALLOW),
+    ];
+    let authorizer = authorizer(&settings("", false), image(&acls));
+    let principal = Principal::user("bob").with_groups("/ext/acme");
+    let subject = Subject {
+        principal: &principal,
+        host: address("127.0.0.1"),
+    };
+    for topic in ["a", "b"] {
+        assert!(!authorizer.authorize(subject, Operation::Read, Resource::Topic(topic)));
+    }
+    assert!(!authorizer.authorize_by_resource_type(subject, Operation::Write, ResourceType::Topic));
+}
+
+#[test]
 fn super_users_may_do_everything() {
     let denied = acl((LITERAL, "*"), "User:*", "*", ALL, DENY);
     let users = "User:admin; User:CN=a,O=b:c ;;Group:x";

@@ -247,9 +247,10 @@ impl ScramSaslServer {
             return (Some(Principal::user(name)), credential.clone());
         }
         match self.of_token(name, image, now) {
-            Some((Account::TokenOwner { name, .. }, credential)) => {
-                (Some(Principal::user(&name)), credential)
-            }
+            Some((Account::TokenOwner { name, .. }, credential)) => (
+                Some(Principal::user(&name).with_delegation_token()),
+                credential,
+            ),
             _ => (
                 None,
                 self.decoy(name, image.scram.first_of(self.hash.code())),

@@ -31,7 +31,7 @@ impl Verifiers {
         sibling: Option<&Acceptor>,
     ) -> Result<Self, String> {
         let proxies = Proxies::new(system, &|name| std::env::var(name).ok());
-        let groups = config.groups_claim.as_deref();
+        let groups = config.groups_claim.as_ref();
         let strimzi =
             |config: &StrimziConfig| StrimziValidator::open(listener, config, groups, &proxies);
         let kerberos = config

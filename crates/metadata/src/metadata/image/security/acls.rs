@@ -159,25 +159,25 @@ impl AclsImage {
             return;
         };
         for (user, acls) in acls.of(holder).into_iter().flatten() {
-            acls.for_each_match(name, |pattern_type, resource_name, by_host| {
-                let mut visit = |host, operations| {
-                    if operations == Operations::default() {
-                        return;
-                    }
-                    let acls = MatchingAcls {
-                        pattern_type,
-                        resource_name,
-                        user,
-                        host,
-                    };
-                    visit(acls, operations);
-                };
-                visit(HostPattern::Any, by_host.any_host);
-                visit(HostPattern::Address(host), by_host.of(host));
-                for (network, operations) in by_host.networks_with(host) {
-                    visit(HostPattern::Network(*network), *operations);
-                }
-            });
+            visit_matches(acls, name, user, host, &mut visit);
+        }
+    }
+
+    /// As [`Self::for_each_match`], for all groups that are denied anything. [`WILDCARD`] stands for their names.
+    #[doc(hidden)]
+    pub fn for_each_match_of_denied_groups<'a>(
+        &self,
+        resource_type: i8,
+        name: &'a str,
+        host: IpAddr,
+        mut visit: impl FnMut(MatchingAcls<'a>, Operations),
+    ) {
+        let Some(acls) = self.of_type(resource_type) else {
+            return;
+        };
+        let groups = self.denials_by_group.keys();
+        for acls in groups.filter_map(|group| acls.by_group.get(group)) {
+            visit_matches(acls, name, WILDCARD, host, &mut visit);
         }
     }
 
@@ -226,6 +226,13 @@ impl AclsImage {
     #[doc(hidden)]
     pub fn denies_groups(&self) -> bool {
         !self.denials_by_group.is_empty()
+    }
+
+    /// Whether any ACL allows or denies something to a group.
+    #[doc(hidden)]
+    pub fn names_groups(&self) -> bool {
+        let mut types = self.by_resource_type.iter();
+        types.any(|acls| !acls.by_group.is_empty())
     }
 
     /// Whether any ACL, of whatever principal, applies to the resource `name`.
@@ -335,6 +342,35 @@ impl PartialEq for AclsImage {
     fn eq(&self, other: &Self) -> bool {
         self.entries == other.entries
     }
+}
+
+/// Calls `visit` with those of the `acls` of `user` that apply to the resource `name` and to `host`.
+fn visit_matches<'a>(
+    acls: &PatternMap<ByHost>,
+    name: &'a str,
+    user: &'a str,
+    host: IpAddr,
+    visit: &mut impl FnMut(MatchingAcls<'a>, Operations),
+) {
+    acls.for_each_match(name, |pattern_type, resource_name, by_host| {
+        let mut visit = |host, operations| {
+            if operations == Operations::default() {
+                return;
+            }
+            let acls = MatchingAcls {
+                pattern_type,
+                resource_name,
+                user,
+                host,
+            };
+            visit(acls, operations);
+        };
+        visit(HostPattern::Any, by_host.any_host);
+        visit(HostPattern::Address(host), by_host.of(host));
+        for (network, operations) in by_host.networks_with(host) {
+            visit(HostPattern::Network(*network), *operations);
+        }
+    });
 }
 
 fn index(resource_type: i8) -> Option<usize> {

@@ -13,6 +13,7 @@ use super::groups_claim::GroupsClaim;
 use super::jwt::Jwt;
 use super::{RefreshingJwks, TokenError};
 use crate::config::SaslMechanism;
+use crate::config::sasl::external_logins::GroupsClaimConfig;
 use crate::config::sasl::strimzi::{IntrospectionConfig, StrimziConfig, TokenEndpoint, Validation};
 use crate::security::Principal;
 use crate::security::http_get::{self, Proxies};
@@ -61,7 +62,7 @@ impl StrimziValidator {
     pub(in crate::security::sasl) fn open(
         listener: &str,
         config: &StrimziConfig,
-        groups_claim: Option<&str>,
+        groups_claim: Option<&GroupsClaimConfig>,
         proxies: &Proxies,
     ) -> Result<Self, String> {
         let provider = Provider::open(&config.provider, proxies)?;
@@ -215,11 +216,7 @@ impl StrimziValidator {
             let endpoint = ("oauth.userinfo.endpoint.uri", url);
             let info = self.provider.get(endpoint, token, deadline).await?;
             user = self.rules.user(&info).or(user);
-            if self
-                .groups
-                .as_ref()
-                .is_some_and(|it| it.find(&claims).is_none())
-            {
+            if self.groups.as_ref().is_some_and(|it| !it.is_in(&claims)) {
                 claims = info;
             }
         }
@@ -256,8 +253,13 @@ fn signed_claims(
 /// Reads a text as a filter and as a path, and applies them to the claims. For fuzzers.
 #[cfg(any(test, feature = "testing"))]
 pub fn apply_to_claims(text: &str, claims: &Value) -> bool {
-    if let Ok(groups) = GroupsClaim::new(text, None) {
-        drop(groups.member(Principal::anonymous(), claims));
+    let config = GroupsClaimConfig {
+        name: text.to_owned(),
+        required_except_of: None,
+    };
+    if let Ok(groups) = GroupsClaim::new(&config, None) {
+        let member = groups.member(Principal::anonymous(), claims);
+        drop(member.map(|it| it.denied_aliases().count()));
     }
     claim_filter::ClaimFilter::parse(text).is_ok_and(|filter| filter.admits(claims))
 }
