@@ -43,6 +43,8 @@ pub mod schema_registry;
 mod selection;
 mod socket;
 #[doc(hidden)]
+pub mod still_trying;
+#[doc(hidden)]
 pub mod topic_rates;
 #[doc(hidden)]
 pub mod usage_rows;

@@ -12,14 +12,16 @@ use thiserror::Error;
 use super::exit::{Exit, fail};
 use super::load::{self, read};
 use super::printable::printable;
-use super::{ConfigArgs, container, surroundings};
+use super::{ConfigArgs, container, progress, surroundings};
 use crate::client::address::Address;
-use crate::client::{Client, ClientConfig, ClientError, Retry};
+use crate::client::{Client, ClientConfig, ClientError, Retry, still_trying};
 use crate::computation::spawn;
 use crate::config::Endpoint;
 
 /// The address without flag, variable and file.
 const DEFAULT_SERVER: &str = "localhost:9092";
+/// The exit code after a signal.
+pub(super) const INTERRUPTED: u8 = 130;
 const HEADING: &str = "Connection";
 /// Default of `--bootstrap-server`.
 const SERVER_VARIABLE: &str = "OTTLA_BOOTSTRAP_SERVER";
@@ -115,7 +117,7 @@ impl CommandError {
         match self {
             Self::Config(_) => Exit::Config,
             Self::Client(_) | Self::Io(_) | Self::Failed(_) => Exit::Failure,
-            Self::Interrupted(_) => Exit::Signal(130),
+            Self::Interrupted(_) => Exit::Signal(INTERRUPTED),
         }
     }
 }
@@ -157,11 +159,12 @@ fn run_boxed<'a>(args: &ConnectArgs, command: Box<dyn FnOnce(Client) -> Running<
             .worker_threads(1)
             .enable_all()
             .build()?;
-        let outcome = runtime.block_on(async {
+        let work = async {
             let client = connect(config, args.wait()).await?;
             client.check_bootstrap_servers().await?;
             command(client).await
-        });
+        };
+        let outcome = still_trying::telling(notice, || runtime.block_on(work));
         // A thread may still wait for standard input.
         runtime.shutdown_background();
         outcome
@@ -213,6 +216,7 @@ async fn connect(config: ClientConfig, wait: Option<Duration>) -> Result<Client,
 /// Prints a line on standard error about a command that goes on.
 pub fn notice(text: &str) {
     if surroundings::console(|_, printed| printed.notices.push(text.to_owned())).is_none() {
+        progress::clear_line();
         eprintln!("ottla: {}", printable(text));
     }
 }

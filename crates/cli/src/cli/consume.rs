@@ -38,12 +38,12 @@ pub(super) struct ConsumeArgs {
     /// matches its 16 bytes. To match other bytes, give them in hexadecimal, such as 0x00ff
     #[arg(long, value_name = "KEY", allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// Where to start reading: `beginning`, `end`, an offset, -N for the last N records of each partition, or a time.
-    /// Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to now, such as -2h
+    /// Where to start reading: `beginning` or `earliest`, `end` or `latest`, an offset, -N for the last N records of each
+    /// partition, or a time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to
+    /// now, such as -2h
     #[arg(long, value_name = "PLACE", default_value = "beginning", allow_hyphen_values = true, value_parser = Place::parse)]
     from: Place,
-    /// The same as --from, but also accepts the values of kcat, rpk and Kafka's tools: start, earliest, oldest, latest,
-    /// newest, s@MILLISECONDS
+    /// The same as --from, but also accepts the times of kcat and rpk: s@MILLISECONDS and @SECONDS
     #[arg(short, long, value_name = "PLACE", conflicts_with = "from", allow_hyphen_values = true, value_parser = foreign_place)]
     offset: Option<Place>,
     /// The default; accepted for those who know it from Kafka's tools
@@ -147,8 +147,6 @@ fn foreign_place(text: &str) -> Result<Place, String> {
     let is_seconds =
         |time: &str| time.len() == 10 && time.bytes().all(|byte| byte.is_ascii_digit());
     match text {
-        "start" | "earliest" | "oldest" => Ok(Place::Beginning),
-        "latest" | "newest" => Ok(Place::End),
         "stored" => Err("--group NAME continues where a group has stopped".to_owned()),
         _ if text.strip_prefix('@').is_some_and(is_seconds) => Place::parse(&format!("{text}000")),
         _ if text.starts_with("s@") => Place::parse(&text[1..]),

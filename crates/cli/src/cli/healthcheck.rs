@@ -8,8 +8,10 @@ use hyper::StatusCode;
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 
+use super::connect::notice;
 use super::exit::{Exit, fail};
 use super::{ConfigArgs, load, print};
+use crate::client::still_trying;
 use crate::clock::{Clock, SystemClock};
 use crate::config::Endpoint;
 use crate::security::http_get;
@@ -31,19 +33,30 @@ pub(super) fn run(args: &ConfigArgs, wait_seconds: u32) -> Exit {
             "ottla.http.listener is empty: the broker has no health endpoint",
         );
     };
-    let deadline = SystemClock.monotonic() + Duration::from_secs(wait_seconds.into());
-    let mut answer = request(&endpoint);
-    while !matches!(answer, Ok((true, _))) && SystemClock.monotonic() < deadline {
-        std::thread::sleep(PAUSE);
-        answer = request(&endpoint);
+    let limit = Duration::from_secs(wait_seconds.into());
+    match still_trying::telling(notice, || wait_until_ready(&endpoint, limit)) {
+        Ok(body) => print(&body),
+        Err(reason) => fail(Exit::Failure, &reason),
     }
-    match answer {
-        Ok((true, body)) => print(&body),
-        Ok((false, body)) => fail(Exit::Failure, body.trim_end()),
-        Err(error) => fail(
-            Exit::Failure,
-            &format!("no response from {endpoint}: {error}"),
-        ),
+}
+
+/// The response of the ready broker, or why it is not ready after `limit`.
+fn wait_until_ready(endpoint: &Endpoint, limit: Duration) -> Result<String, String> {
+    let start = SystemClock.monotonic();
+    loop {
+        let reason = match request(endpoint) {
+            Ok((true, body)) => return Ok(body),
+            Ok((false, body)) => body.trim_end().to_owned(),
+            Err(error) => format!("no response from {endpoint}: {error}"),
+        };
+        let waited = SystemClock.monotonic().saturating_sub(start);
+        if waited >= limit {
+            return Err(reason);
+        }
+        if waited >= still_trying::QUIET {
+            still_trying::report(start, &reason.replace('\n', "; "));
+        }
+        std::thread::sleep(PAUSE);
     }
 }
 

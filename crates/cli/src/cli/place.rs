@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ottla_protocol::ids::{Offset, TopicPartition};
 
-use super::connect::CommandError;
+use super::connect::{CommandError, notice};
+use super::timestamp_unit::WrongUnit;
 pub(super) use crate::client::place::Place;
 use crate::client::{Client, OffsetQuery, OffsetSpec, Selection};
 use crate::clock::{Clock, SystemClock};
@@ -32,6 +33,15 @@ pub(super) enum Readers {
     Unknown,
     /// As `Unknown`, but they may also be at expired records, which new readers skip.
     Any,
+}
+
+/// Warn if the user has given a time that does not seem to be in milliseconds.
+pub(super) fn check_unit(place: Place) {
+    if let Place::At(time) = place
+        && let Some(unit) = WrongUnit::of(time)
+    {
+        notice(&format!("warning: {}", unit.explain(time)));
+    }
 }
 
 /// Find `place` in all partitions of `topics`. `committed` is for readers that wait for the end of transactions.

@@ -3,6 +3,7 @@
 //! `indicatif` is not used, because this is a single line of output.
 
 use std::io::{Write, stderr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::surroundings::is_terminal;
@@ -12,11 +13,20 @@ use crate::clock::{Clock, SystemClock};
 const FIRST: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_millis(200);
 
+/// Whether a progress line is on the terminal.
+static IS_SHOWN: AtomicBool = AtomicBool::new(false);
+
+/// Remove the progress line, if there is one, before other output.
+pub(super) fn clear_line() {
+    if IS_SHOWN.swap(false, Ordering::Relaxed) {
+        eprint!("\r\x1b[K");
+    }
+}
+
 /// A progress line on standard error. The line disappears when this is dropped.
 #[derive(Debug)]
 pub(super) struct Progress {
     is_enabled: bool,
-    is_shown: bool,
     start: Duration,
     next: Duration,
 }
@@ -27,7 +37,6 @@ impl Progress {
         let start = SystemClock.monotonic();
         Self {
             is_enabled: wanted && is_terminal(&stderr()),
-            is_shown: false,
             start,
             next: start + FIRST,
         }
@@ -46,7 +55,7 @@ impl Progress {
         let now = SystemClock.monotonic();
         if now >= self.next {
             self.next = now + INTERVAL;
-            self.is_shown = true;
+            IS_SHOWN.store(true, Ordering::Relaxed);
             eprint!("\r{}\x1b[K", line(records, bytes, now - self.start, share));
             let _ = stderr().flush();
         }
@@ -55,7 +64,7 @@ impl Progress {
     /// Put this text in place of the line. If that is not shown, print it as a line of its own.
     pub(super) fn show_or_print(&mut self, text: &str) {
         if self.is_enabled {
-            self.is_shown = true;
+            IS_SHOWN.store(true, Ordering::Relaxed);
             // The terminal must not wrap a long line, or it could not be replaced.
             eprint!("\r\x1b[?7l{text}\x1b[K\x1b[?7h");
         } else {
@@ -65,8 +74,8 @@ impl Progress {
 
     /// Remove the line, before other output.
     pub(super) fn clear(&mut self) {
-        if std::mem::take(&mut self.is_shown) {
-            eprint!("\r\x1b[K");
+        if self.is_enabled {
+            clear_line();
         }
     }
 }

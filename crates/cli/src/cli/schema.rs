@@ -17,6 +17,7 @@ use super::printable::printable;
 use super::registry::{self, RegistryArgs};
 use super::table::{Table, report};
 use crate::client::schema_registry::{RegistryClient, RegistryError, escaped, versions_path};
+use crate::client::still_trying;
 use file::SchemaFile;
 
 /// Subcommands of `ottla schema`.
@@ -88,11 +89,9 @@ pub(super) struct Common {
 
 impl Common {
     fn run(&self, command: &dyn Fn(&RegistryClient, bool) -> Result<Exit, CommandError>) -> Exit {
-        connect::conclude(
-            self.registry
-                .client(self.command_config.as_deref())
-                .and_then(|it| command(&it, self.json)),
-        )
+        let client = self.registry.client(self.command_config.as_deref());
+        let work = || command(&client?, self.json);
+        connect::conclude(still_trying::telling(connect::notice, work))
     }
 }
 

@@ -4,7 +4,9 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
-use super::connect::CommandError;
+use tokio::runtime::{Builder, Runtime};
+
+use super::connect::{CommandError, INTERRUPTED};
 use super::surroundings;
 use crate::computation::spawn;
 use crate::shutdown::{Shutdown, Signals};
@@ -13,6 +15,8 @@ use crate::shutdown::{Shutdown, Signals};
 pub(super) const GRACE: Duration = Duration::from_secs(2);
 /// How long it then waits for a last response, without which it can also end.
 pub(super) const SHORT_GRACE: Duration = Duration::from_millis(500);
+/// A command that has not ended this long after a signal is blocked, for example by the reader of its output.
+const BLOCKED: Duration = Duration::from_secs(4);
 
 /// Resolves when the command has to end.
 pub(super) fn listen() -> io::Result<Shutdown> {
@@ -21,11 +25,40 @@ pub(super) fn listen() -> io::Result<Shutdown> {
     }
     let shutdown = Shutdown::new();
     let signals = Signals::install(shutdown.clone())?;
+    let first = shutdown.clone();
     spawn::task(async move {
-        let code = signals.second().await;
-        std::process::exit(code.into());
+        match with_grace(&first, BLOCKED, signals.second()).await {
+            Some(code) => std::process::exit(code.into()),
+            None => {
+                exit("interrupted while it was blocked; its output may be cut off".to_owned()).await
+            }
+        }
     });
     Ok(shutdown)
+}
+
+/// For a command that blocks its thread: while the result exists, a signal ends the process with this message.
+pub(super) fn exit_at_once(
+    message: impl FnOnce() -> String + Send + 'static,
+) -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    let runtime = builder.worker_threads(1).enable_all().build()?;
+    let entered = runtime.enter();
+    let shutdown = Shutdown::new();
+    Signals::install(shutdown.clone())?;
+    spawn::task(async move {
+        shutdown.requested().await;
+        exit(message()).await;
+    });
+    drop(entered);
+    Ok(runtime)
+}
+
+/// Ends the process, even if standard error is a pipe that nobody reads.
+async fn exit(message: String) {
+    let printed = spawn::blocking(move || eprintln!("ottla: {message}"));
+    let _unless_blocked = tokio::time::timeout(SHORT_GRACE, printed).await;
+    std::process::exit(INTERRUPTED.into());
 }
 
 /// Do `work` that has to be complete before anything else can begin. A signal ends the command.

@@ -2,6 +2,8 @@
 
 use ottla_protocol::ids::Timestamp;
 
+/// In seconds this is March 1973. Smaller numbers are made up, as in tests, and have no unit.
+const MADE_UP: i64 = 100_000_000;
 /// In milliseconds this is March 1973. In seconds, every time up to the year 5000 is less.
 const TOO_EARLY: i64 = 100_000_000_000;
 /// In milliseconds this is after the year 5000. In microseconds, every time since March 1973 is more.
@@ -15,10 +17,10 @@ pub(super) enum WrongUnit {
 }
 
 impl WrongUnit {
-    /// `None` for a plausible time, and for 0 and -1, which mean the same in every unit.
+    /// `None` for a plausible time, and for a small number.
     pub(super) fn of(timestamp: Timestamp) -> Option<Self> {
         match timestamp.0 {
-            1..TOO_EARLY => Some(Self::Seconds),
+            MADE_UP..TOO_EARLY => Some(Self::Seconds),
             TOO_LATE.. => Some(Self::MicrosecondsOrLess),
             _ => None,
         }
@@ -56,6 +58,6 @@ mod tests {
                 "seed {seed}"
             );
         }
-        assert_eq!([-1, 0].map(|it| WrongUnit::of(Timestamp(it))), [None; 2]);
+        assert_eq!([-1, 0, 5].map(|it| WrongUnit::of(Timestamp(it))), [None; 3]);
     }
 }

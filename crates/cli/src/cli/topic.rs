@@ -131,9 +131,9 @@ pub(super) enum TopicCommand {
     Trim {
         #[command(flatten)]
         common: Common,
-        /// Delete the records before this position: `end`, an offset, -N to keep the last N records of each partition,
-        /// or a time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to now,
-        /// such as -7d
+        /// Delete the records before this position: `end` or `latest`, an offset, -N to keep the last N records of each
+        /// partition, or a time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or
+        /// relative to now, such as -7d
         #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
         before: Place,
         /// Trim only this partition; repeatable

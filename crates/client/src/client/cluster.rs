@@ -21,7 +21,6 @@ use super::first_answer::first_answer;
 use super::identity;
 use super::notices::{Notices, SILENT_BOOTSTRAP};
 use super::retry::Retry;
-use crate::clock::{Clock, SystemClock};
 use crate::config::{Endpoint, SecurityProtocol};
 use crate::lock::lock;
 
@@ -29,8 +28,6 @@ use crate::lock::lock;
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Version of Metadata: the first without the list of a topic's operations by default.
 const METADATA: i16 = 12;
-/// After this time the wait for a coordinator is reported. The first group of a cluster waits until its topic is created.
-const SLOW_COORDINATOR: Duration = Duration::from_secs(5);
 /// How long further bootstrap servers may take to tell their cluster.
 const BOOTSTRAP_CHECK: Duration = Duration::from_secs(2);
 
@@ -43,7 +40,7 @@ pub struct Client {
     /// `None` if the brokers have no cluster id.
     cluster_id: Option<String>,
     state: Mutex<State>,
-    pub(super) notices: Notices,
+    notices: Notices,
 }
 
 #[derive(Debug)]
@@ -351,7 +348,14 @@ impl Client {
         let mut retry = Retry::within(limit);
         loop {
             let metadata = self.metadata(Some(topics), false).await?;
-            if holds(&metadata) || !retry.wait().await {
+            let reason = match topics {
+                [] => format!("too few brokers are running: {}", metadata.brokers.len()),
+                _ => format!(
+                    "the change of topic {} has not taken effect yet",
+                    topics.join(", ")
+                ),
+            };
+            if holds(&metadata) || !retry.wait_because(&reason).await {
                 return Ok(metadata);
             }
         }
@@ -424,13 +428,7 @@ impl Client {
     pub async fn coordinator(&self, group: &str) -> Result<Arc<Connection>, ClientError> {
         let mut retry = Retry::within(PATIENCE);
         loop {
-            let start = SystemClock.monotonic();
-            let found = self.find_coordinator(group).await;
-            // A connection that fails has its own notice.
-            let refusal = found.as_ref().err().filter(|error| error.code().is_some());
-            self.notices
-                .note("coordinator", start, SLOW_COORDINATOR, refusal);
-            match found {
+            match self.find_coordinator(group).await {
                 Ok(coordinator) => return Ok(coordinator),
                 Err(error) => retry.after(error).await?,
             }

@@ -31,6 +31,7 @@ use super::config::oauthbearer::Tokens;
 use super::config::{CLIENT_ID, ClientConfig};
 use super::error::ClientError;
 use super::node_links::{ITS_CERTIFICATE, own_certificate_refused};
+use super::still_trying;
 use crate::computation::spawn;
 use crate::config::{Endpoint, SaslMechanism};
 use crate::security::sasl::client::{Credentials, SaslClient};
@@ -244,10 +245,20 @@ impl Connection {
             }
             false => self.send_raw(request, version, limit)?,
         };
+        let frame = self.reported_if_late(R::KEY, frame);
         let endpoint = self.endpoint.clone();
         Ok(Box::pin(async move {
             decode::<R>(&mut frame.await?, version, &endpoint)
         }))
+    }
+
+    #[inline(never)]
+    fn reported_if_late(&self, key: i16, frame: Reply<Bytes>) -> Reply<Bytes> {
+        if !still_trying::has_user() {
+            return frame;
+        }
+        let api = ApiKey::try_from(key).ok();
+        Box::pin(still_trying::response(self.endpoint.clone(), api, frame))
     }
 
     fn send_raw<R: Request>(

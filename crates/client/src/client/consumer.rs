@@ -108,9 +108,9 @@ impl<'a> Consumer<'a> {
     /// Fails when a leader does not come back, or an offset does not exist.
     pub async fn next(&mut self) -> Result<Option<Vec<Fetched>>, ClientError> {
         loop {
-            if self.fault.is_some() {
+            if let Some(reason) = self.fault.as_ref().map(ClientError::to_string) {
                 // The fault stays if this pause is cancelled.
-                let in_time = self.retry.wait().await;
+                let in_time = self.retry.wait_because(&reason).await;
                 match self.fault.take() {
                     Some(fault) if !in_time => return Err(fault),
                     _ => {}

@@ -1,5 +1,5 @@
-//! Tells the user of a command what it is waiting for. A command waits up to two minutes for a broker, and without a word
-//! that looks like a hang. A short wait is normal, so nothing is said about it.
+//! Finds out why a broker cannot be reached or has no controller, and tells the user of a command. A short wait is normal,
+//! so nothing is said about it. All other waits are reported by `still_trying`.
 
 use std::collections::HashMap;
 use std::pin::{Pin, pin};
@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use super::error::ClientError;
+use super::still_trying;
 use super::waiting_node::{Silence, silence_of};
 use crate::clock::{Clock, SystemClock};
 use crate::config::Endpoint;
@@ -103,13 +104,7 @@ impl Notices {
 
     /// Notes how an attempt has ended that began at `start`. An `error` that will be retried is reported once `subject`
     /// has been failing for the time `quiet`.
-    pub(super) fn note(
-        &self,
-        subject: &str,
-        start: Duration,
-        quiet: Duration,
-        error: Option<&ClientError>,
-    ) {
+    fn note(&self, subject: &str, start: Duration, quiet: Duration, error: Option<&ClientError>) {
         match error.filter(|error| error.is_retriable()) {
             Some(error) => self.report(subject, start, quiet, &error.to_string()),
             None => drop(lock(&self.waits).remove(subject)),
@@ -120,7 +115,8 @@ impl Notices {
         if let Some(say) = self.say
             && self.is_due(subject, start, quiet, SystemClock.monotonic())
         {
-            say(&format!("still trying: {text}"));
+            still_trying::note_said(text);
+            say(&still_trying::line(text));
         }
     }
 

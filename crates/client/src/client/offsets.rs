@@ -19,8 +19,6 @@ use super::selection::Selection;
 use crate::clock::{Clock, SystemClock};
 use crate::computation::in_order::InOrder;
 
-/// After this time the wait for a partition without a leader is reported.
-const SLOW_ELECTION: Duration = Duration::from_secs(2);
 /// For offsets that are only shown: how long a leader may take to answer, and how long one that is down is tried again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 const DOWN_LIMIT: Duration = Duration::from_secs(4);
@@ -114,7 +112,7 @@ impl Client {
     ) -> Result<BTreeMap<TopicPartition, BrokerId>, ClientError> {
         Retry::within(PATIENCE)
             .run(async || {
-                let (mut leaders, start) = (BTreeMap::new(), SystemClock.monotonic());
+                let mut leaders = BTreeMap::new();
                 for topic in self.metadata(Some(&selection.topics), false).await?.topics {
                     let name = topic.name.unwrap_or_default().0.to_string();
                     check(topic.error_code, None, format!("topic {name}"))?;
@@ -128,15 +126,11 @@ impl Client {
                         }
                         if partition.leader_id.0 < 0 {
                             let text = format!("{key} has no leader: its brokers are not running");
-                            let error = ClientError::NotAvailable(text);
-                            self.notices
-                                .note("leaders", start, SLOW_ELECTION, Some(&error));
-                            return Err(error);
+                            return Err(ClientError::NotAvailable(text));
                         }
                         leaders.insert(key, partition.leader_id);
                     }
                 }
-                self.notices.note("leaders", start, SLOW_ELECTION, None);
                 Ok(leaders)
             })
             .await
@@ -285,23 +279,28 @@ impl Client {
             let asked = asked.iter().map(|(leader, partitions)| {
                 tokio::time::timeout(ANSWER_LIMIT, self.ask_leader(*leader, partitions, query))
             });
-            let mut asks_again = false;
+            let mut passing = None;
             for answers in join_all(asked).await.into_iter().flatten() {
                 let answers = match answers {
                     Err(error) if error.is_retriable() => {
-                        asks_again |= SystemClock.monotonic() < start + DOWN_LIMIT;
+                        if SystemClock.monotonic() < start + DOWN_LIMIT {
+                            passing = Some(error);
+                        }
                         continue;
                     }
                     answers => answers?,
                 };
                 for (partition, answer) in answers {
                     match answer {
-                        Err(error) if error.is_retriable() => asks_again = true,
+                        Err(error) if error.is_retriable() => passing = Some(error),
                         answer => offsets.extend(answer?.map(|offset| (partition, offset))),
                     }
                 }
             }
-            if !asks_again || !retry.wait().await {
+            let Some(error) = passing else {
+                return Ok(offsets);
+            };
+            if retry.after(error).await.is_err() {
                 return Ok(offsets);
             }
         }

@@ -11,9 +11,9 @@ use crate::config::units;
 /// Where to begin or end reading, or where to set the offsets of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// `beginning`
+    /// `beginning` or `earliest`
     Beginning,
-    /// `end`
+    /// `end` or `latest`
     End,
     /// `7`: this offset in every partition.
     Offset(Offset),
@@ -29,15 +29,17 @@ impl Place {
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let expected = || {
-            "it must be beginning, end, an offset, -N for the last N, a time such as 2026-01-31T12:30:00Z (UTC) or \
-             @MILLISECONDS, or a time ago such as -2h"
+            "it must be beginning or earliest, end or latest, an offset, -N for the last N, a time such as \
+             2026-01-31T12:30:00Z (UTC) or @MILLISECONDS, or a time ago such as -2h"
                 .to_owned()
         };
-        if text.eq_ignore_ascii_case("beginning") {
-            return Ok(Self::Beginning);
-        }
-        if text.eq_ignore_ascii_case("end") {
-            return Ok(Self::End);
+        // The words of Kafka's tools and clients, of kcat and of rpk.
+        match text.to_ascii_lowercase().as_str() {
+            "beginning" | "earliest" | "start" | "oldest" | "smallest" => {
+                return Ok(Self::Beginning);
+            }
+            "end" | "latest" | "newest" | "largest" => return Ok(Self::End),
+            _ => {}
         }
         let number = |text: &str| {
             let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -120,6 +122,10 @@ mod tests {
         for (text, start) in [
             ("beginning", Place::Beginning),
             (" END", Place::End),
+            ("earliest", Place::Beginning),
+            ("Oldest", Place::Beginning),
+            ("LATEST", Place::End),
+            ("largest", Place::End),
             ("0", Place::Offset(Offset(0))),
             ("-10", Place::Last(10)),
             ("@5", Place::At(Timestamp(5))),
@@ -147,7 +153,7 @@ mod tests {
             "+5",
             "-h",
             "1h",
-            "latest",
+            "late",
             "2026-02-29",
             "2026-13-01",
             "2026-1-1",

@@ -141,7 +141,11 @@ impl Client {
                     }
                 }
             }
-            if others.is_empty() || !retry.wait().await {
+            let reason = format!(
+                "{} partitions do not have their new leader yet",
+                others.len()
+            );
+            if others.is_empty() || !retry.wait_because(&reason).await {
                 return Ok(others.len());
             }
             for partitions in others.chunks(PER_REQUEST) {

@@ -3,18 +3,19 @@
 use std::time::Duration;
 
 use super::error::ClientError;
+use super::still_trying::{self, QUIET};
 use crate::clock::{Clock, SystemClock};
 
 /// The first pause; it doubles up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// Attempts until a deadline, with growing pauses.
+/// Attempts until a deadline, with growing pauses. The user of a command is told the reason if they take long.
 #[derive(Clone, Copy, Debug)]
 pub struct Retry {
     limit: Duration,
-    /// Set by the first failure.
-    deadline: Option<Duration>,
+    /// The time of the first failure.
+    since: Option<Duration>,
     pause: Duration,
 }
 
@@ -23,7 +24,7 @@ impl Retry {
     pub fn within(limit: Duration) -> Self {
         Self {
             limit,
-            deadline: None,
+            since: None,
             pause: FIRST_PAUSE,
         }
     }
@@ -49,21 +50,37 @@ impl Retry {
     /// # Errors
     /// Returns `error` if it is final, or the deadline has come.
     pub async fn after(&mut self, error: ClientError) -> Result<(), ClientError> {
-        match error.is_retriable() && self.wait().await {
-            true => Ok(()),
-            false => Err(error),
+        if error.is_retriable() && self.wait_because(&error.to_string()).await {
+            return Ok(());
         }
+        Err(error)
     }
 
-    /// Wait before the next attempt; `false` if the deadline has come.
+    /// Wait before the next attempt; `false` if the deadline has come. The caller tells the user why.
     pub async fn wait(&mut self) -> bool {
+        self.pause(None).await
+    }
+
+    /// As [`Self::wait`], but tells the user of a command the `reason` once the attempts have taken long.
+    #[doc(hidden)]
+    pub async fn wait_because(&mut self, reason: &str) -> bool {
+        self.pause(Some(reason)).await
+    }
+
+    async fn pause(&mut self, reason: Option<&str>) -> bool {
         let now = SystemClock.monotonic();
-        let deadline = *self.deadline.get_or_insert(now + self.limit);
-        let pause = self.pause;
-        if now + pause > deadline {
+        let since = *self.since.get_or_insert(now);
+        let mut pause = self.pause;
+        if now + pause > since + self.limit {
             return false;
         }
         self.pause = (2 * pause).min(MAX_PAUSE);
+        let quiet = (since + QUIET).saturating_sub(now);
+        if let Some(reason) = reason.filter(|_| quiet < pause) {
+            tokio::time::sleep(quiet).await;
+            still_trying::report(since, reason);
+            pause -= quiet;
+        }
         tokio::time::sleep(pause).await;
         true
     }

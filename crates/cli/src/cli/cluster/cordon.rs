@@ -43,7 +43,8 @@ pub(super) async fn wait_for_controllers(client: &Client, id: i32) -> Result<(),
     loop {
         let response = client.to_controller(&request, 7).await?;
         let is_refused = response.topics.iter().any(|topic| topic.error_code != 0);
-        if is_refused || !retry.wait().await {
+        let reason = format!("the controllers do not know yet that broker {id} is cordoned");
+        if is_refused || !retry.wait_because(&reason).await {
             return Ok(());
         }
     }

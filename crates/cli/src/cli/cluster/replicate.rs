@@ -341,9 +341,10 @@ async fn wait_until_in_sync(client: &Client) -> Result<Layout, CommandError> {
         let Some((behind, _)) = all.find(|(_, it)| it.in_sync.len() < it.replicas.len()) else {
             return Ok(layout);
         };
-        if !retry.wait().await {
+        let reason = format!("replicas of {behind} are not in sync");
+        if !retry.wait_because(&reason).await {
             return Err(CommandError::Failed(format!(
-                "replicas of {behind} are not in sync, so {KEY} is not raised yet: run the command again when `ottla cluster \
+                "{reason}, so {KEY} is not raised yet: run the command again when `ottla cluster \
                  status` finds no problem"
             )));
         }

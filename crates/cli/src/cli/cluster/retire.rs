@@ -247,7 +247,7 @@ impl Retirement {
                 },
                 Err(error) => error,
             };
-            if !retry.wait().await {
+            if !retry.wait_because(&error.to_string()).await {
                 return Err(error);
             }
         }

@@ -18,7 +18,7 @@ use crate::cli::connect::{self, CommandError};
 use crate::cli::exit::Exit;
 use crate::cli::place::{self, Place, Readers};
 use crate::cli::progress::Progress;
-use crate::cli::signals;
+use crate::cli::signals::{self, GRACE, SHORT_GRACE};
 use crate::cli::surroundings;
 use crate::client::consumer::{Consumer, Fetched, Position};
 use crate::client::filter::Filter;
@@ -40,6 +40,10 @@ pub(super) async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit,
     let now = SystemClock.now();
     // A time ago must not move while the command runs.
     let fixed = |place: Place| place.time(now).map_or(place, Place::At);
+    [args.offset, Some(args.from), args.until]
+        .into_iter()
+        .flatten()
+        .for_each(place::check_unit);
     let (from, until) = (
         fixed(args.offset.unwrap_or(args.from)),
         args.until.map(fixed),
@@ -101,10 +105,20 @@ pub(super) async fn consume(client: &Client, args: &ConsumeArgs) -> Result<Exit,
         .group
         .as_ref()
         .map(|group| Membership::new(client, group));
-    let exit = reading.run(&mut membership).await;
+    let run = Box::pin(reading.run(&mut membership));
+    let exit = match signals::with_grace(&shutdown, GRACE, run).await {
+        Some(exit) => exit,
+        None if membership.is_none() || reading.uncommitted.is_empty() => reading.interrupted(),
+        None => Err(CommandError::Interrupted(format!(
+            "interrupted after {} records. The last offsets are not committed, so some records will come again",
+            reading.records
+        ))),
+    };
     // Whatever has happened, the others need not wait for this member.
     let left = match membership {
-        Some(membership) => membership.leave().await,
+        Some(membership) => signals::with_grace(&shutdown, SHORT_GRACE, membership.leave())
+            .await
+            .unwrap_or(Ok(())),
         None => Ok(()),
     };
     let exit = exit?;

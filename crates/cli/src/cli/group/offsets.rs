@@ -23,9 +23,9 @@ use crate::client::{Client, GroupMember, Selection, check, group_id, topic_name,
 #[derive(Args, Clone, Debug)]
 #[group(required = true, multiple = false)]
 pub(in crate::cli) struct Target {
-    /// Where the group continues: `beginning`, `end`, an offset, -N for the last N records of each partition, or a
-    /// time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or relative to now, such
-    /// as -2h
+    /// Where the group continues: `beginning` or `earliest`, `end` or `latest`, an offset, -N for the last N records of
+    /// each partition, or a time. Give a time as 2026-01-31T12:30:00Z (UTC), as @MILLISECONDS since the epoch, or
+    /// relative to now, such as -2h
     #[arg(long, value_name = "PLACE", allow_hyphen_values = true, value_parser = Place::parse)]
     to: Option<Place>,
     /// Move the committed offsets by N, or back by -N, but not beyond the ends of the log. To skip one record, use
@@ -154,6 +154,7 @@ pub(super) async fn reset(
         });
     }
     let to = target.to.unwrap_or(Place::End);
+    place::check_unit(to);
     let selection = wanted.selection();
     let located = place::locate_for(to, client, &selection, Readers::Unknown, &|_| true).await?;
     let mut table = Table::new(

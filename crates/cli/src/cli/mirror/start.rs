@@ -305,7 +305,9 @@ impl<'a> Plan<'a> {
                 known
                     .get(name)
                     .is_some_and(|it| it.partitions.iter().all(|it| it.end >= 0))
-            }) || !retry.wait().await
+            }) || !retry
+                .wait_because("not all leaders have begun to mirror yet")
+                .await
             {
                 break;
             }

@@ -151,7 +151,8 @@ async fn catch_up(
                 it.state != STOPPED && goal.is_some_and(|goal| it.end < goal.0)
             })
         });
-        if !is_behind || !retry.wait().await {
+        let reason = "the mirrors have not caught up with the source yet";
+        if !is_behind || !retry.wait_because(reason).await {
             return Ok(mirrors);
         }
     }

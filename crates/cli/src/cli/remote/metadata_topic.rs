@@ -116,7 +116,7 @@ impl MetadataTopic<'_> {
             let mut retry = Retry::within(PATIENCE);
             let mut leaders = loop {
                 match client.leaders(&names).await {
-                    Err(_) if retry.wait().await => {}
+                    Err(error) if retry.wait_because(&error.to_string()).await => {}
                     found => break found?,
                 }
             };

@@ -76,6 +76,7 @@ async fn check(client: &Client, args: &CheckArgs) -> Result<Exit, CommandError> 
         writers: Decoder::new(Some(&registry)),
         tallies: BTreeMap::new(),
     };
+    place::check_unit(args.from);
     // Consumers get the records of open and aborted transactions too, unless they ask not to.
     let topics = Selection::of_topics(std::slice::from_ref(&args.topic));
     let located =

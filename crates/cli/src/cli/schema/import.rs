@@ -4,6 +4,8 @@
 //! also after a failure, because it could otherwise give out an id that the source has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hyper::Method;
 use ottla_schema::{Definition, PLACEHOLDER, Subject};
@@ -11,6 +13,7 @@ use serde_json::{Value, json};
 
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::exit::Exit;
+use crate::cli::signals;
 use crate::cli::table::report;
 use crate::client::schema_registry::{RegistryClient, RegistryError, escaped, versions_path};
 
@@ -25,6 +28,9 @@ const MEMBERS: [&str; 8] = [
     "metadata",
     "ruleSet",
 ];
+
+const UNFINISHED: &str =
+    "The target stays in the mode IMPORT, and takes no new schemas. Run this command again";
 
 struct Version {
     id: i64,
@@ -68,18 +74,27 @@ pub(super) fn run(
         notice("the target is still in the mode IMPORT. After this import, its mode is READWRITE");
         mode["mode"] = "READWRITE".into();
     }
+    let copied = Arc::new(AtomicUsize::new(0));
+    let unfinished = {
+        let copied = Arc::clone(&copied);
+        move |cause: &str| {
+            let count = copied.load(Ordering::Relaxed);
+            format!("{cause} (versions copied: {count}). {UNFINISHED}")
+        }
+    };
+    let at_signal = unfinished.clone();
+    let _listener = signals::exit_at_once(move || at_signal("interrupted"))?;
     target.call(Method::PUT, "/mode?force=true", &json!({"mode": "IMPORT"}))?;
     let copy = || {
-        let copied = copy_versions(target, &wanted, &existing, reuses_deleted_ids)?;
+        copy_versions(target, &wanted, &existing, reuses_deleted_ids, &copied)?;
         skip_deleted_ids(source, target, &wanted)?;
         configs
             .iter()
             .try_for_each(|(path, config)| copy_config(target, path, config))?;
-        target.call(Method::PUT, "/mode", &mode).map(|_| copied)
+        target.call(Method::PUT, "/mode", &mode)
     };
-    let copied = copy().map_err(|error| {
-        CommandError::Failed(format!("{error}. The target stays in the mode IMPORT, and takes no new schemas. Run this command again"))
-    })?;
+    copy().map_err(|error| CommandError::Failed(unfinished(&error.to_string())))?;
+    let copied = copied.load(Ordering::Relaxed);
     let (versions, subjects) = (
         wanted.len(),
         scopes.iter().filter(|it| !it.name().is_empty()).count(),
@@ -253,19 +268,20 @@ fn check_deleted_ids(target: &RegistryClient, wanted: &Versions) -> Result<(), C
     Ok(())
 }
 
-/// Returns the number of new versions.
+/// Counts the new versions in `copied`.
 fn copy_versions(
     target: &RegistryClient,
     wanted: &Versions,
     existing: &Versions,
     reuses_deleted_ids: bool,
-) -> Result<usize, RegistryError> {
+    copied: &AtomicUsize,
+) -> Result<(), RegistryError> {
     let query = if reuses_deleted_ids {
         "?force=true"
     } else {
         ""
     };
-    let (mut by_id, mut copied) = (Vec::from_iter(wanted), 0);
+    let mut by_id = Vec::from_iter(wanted);
     // A schema usually has a higher id than those that it refers to.
     by_id.sort_by_key(|(_, it)| it.id);
     for ((subject, _), version) in by_id
@@ -277,7 +293,7 @@ fn copy_versions(
             &(versions_path(subject.as_str()) + query),
             &version.request,
         )?;
-        copied += 1;
+        copied.fetch_add(1, Ordering::Relaxed);
     }
     for (place @ (subject, number), version) in by_id.into_iter().rev() {
         if version.is_deleted && existing.get(place).is_none_or(|it| !it.is_deleted) {
@@ -292,7 +308,7 @@ fn copy_versions(
             )?;
         }
     }
-    Ok(copied)
+    Ok(())
 }
 
 /// Make the target skip the ids of schemas that the source has deleted for good.

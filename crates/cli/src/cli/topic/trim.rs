@@ -43,6 +43,7 @@ pub(super) async fn run(
     } else {
         Selection::of_partitions(named.collect())
     };
+    place::check_unit(before);
     let located = place::locate_for(before, client, &wanted, Readers::Any, &|_| true).await?;
     let is_unknown = |index: &&i32| !located.contains_key(&topic_partition(topic, **index));
     if let Some(index) = partitions.iter().find(is_unknown) {

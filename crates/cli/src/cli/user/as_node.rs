@@ -4,25 +4,21 @@
 //! node has neither, and the command writes to its metadata log while it is stopped.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use ottla_protocol::ResponseError;
 use ottla_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use ottla_storage::meta_properties;
-use tokio::time::{Instant, sleep};
 
 use super::{Mechanism, upsertion};
+use crate::cli::connect::notice;
 use crate::cli::exit::Exit;
 use crate::cli::node_command::{ConfigArgs, NodeCommand, RunOnNode};
 use crate::cli::{data_owner, load};
-use crate::client::{ClientConfig, ClientError, Connection, PATIENCE, check};
+use crate::client::{ClientConfig, ClientError, Connection, PATIENCE, Retry, check, still_trying};
 use crate::config::{BrokerConfig, SaslMechanism};
 use crate::security::sasl::scram::credential;
-
-/// The pause before all controllers are asked again.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The exit code and the reason.
 type Failure = (Exit, String);
@@ -50,7 +46,8 @@ pub(super) fn add(
         .enable_all()
         .build();
     let runtime = runtime.map_err(|error| (Exit::Failure, error.to_string()))?;
-    let asked = runtime.block_on(ask(&client, &upsertion(user, mechanism, password)));
+    let request = upsertion(user, mechanism, password);
+    let asked = still_trying::telling(notice, || runtime.block_on(ask(&client, &request)));
     asked.map_err(|reason| (Exit::Failure, reason))?;
     Ok(Exit::Success)
 }
@@ -85,7 +82,7 @@ async fn ask(
     client: &ClientConfig,
     request: &AlterUserScramCredentialsRequest,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let mut retry = Retry::within(PATIENCE);
     loop {
         let mut reasons = Vec::new();
         for controller in &client.bootstrap {
@@ -106,12 +103,9 @@ async fn ask(
                 Err(error) => reasons.push(error.to_string()),
             }
         }
-        if Instant::now() >= deadline {
-            return Err(format!(
-                "no controller has added the user: {}",
-                reasons.join("; ")
-            ));
+        let reason = format!("no controller has added the user: {}", reasons.join("; "));
+        if !retry.wait_because(&reason).await {
+            return Err(reason);
         }
-        sleep(PAUSE).await;
     }
 }

@@ -10,6 +10,8 @@ use rustls::ClientConfig;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::Instant;
 
+use crate::client::still_trying::{self, UNANSWERED};
+use crate::clock::{Clock, SystemClock};
 use crate::security::http_get::{Connection, HttpError};
 
 /// A connection that was idle for longer is not used again. A firewall may have dropped it without a word, and a request
@@ -68,6 +70,8 @@ impl Channel {
                 none.insert(built.map_err(Failure::unsent)?)
             }
         };
+        let since = SystemClock.monotonic();
+        let node = request.uri().authority().cloned();
         let (sender, receiver) = mpsc::channel();
         runtime.spawn(async move {
             let mut was_sent = false;
@@ -79,7 +83,16 @@ impl Channel {
             };
             let _ = sender.send(outcome.map_err(|reason| Failure { reason, was_sent }));
         });
-        let (connection, response) = receiver.recv().map_err(|_| Failure {
+        let answer = receiver.recv_timeout(UNANSWERED).or_else(|_| {
+            if let Some(node) = node {
+                still_trying::report(
+                    since,
+                    &format!("the schema registry at {node} has not answered yet"),
+                );
+            }
+            receiver.recv()
+        });
+        let (connection, response) = answer.map_err(|_| Failure {
             reason: "the request has failed".to_owned(),
             was_sent: true,
         })??;

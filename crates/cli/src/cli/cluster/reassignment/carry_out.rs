@@ -391,7 +391,8 @@ impl Plan {
             let Some(step) = self.steps.iter().find(differs) else {
                 return Ok(());
             };
-            if !retry.wait().await {
+            let reason = "the brokers do not show the expected replicas yet";
+            if !retry.wait_because(reason).await {
                 return Err(changed(step));
             }
         }

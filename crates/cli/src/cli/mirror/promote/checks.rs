@@ -15,7 +15,7 @@ use crate::cli::mirror::brokers::Reports;
 use crate::cli::mirror::log_comparison::{Side, compare};
 use crate::cli::mirror::selection::{Selection, check_origin, names};
 use crate::client::configs;
-use crate::client::{Client, ClientError, OffsetSpec, topic_name, topic_partition};
+use crate::client::{Client, ClientError, OffsetSpec, still_trying, topic_name, topic_partition};
 use crate::clock::{Clock, SystemClock};
 use crate::computation::in_order::InOrder;
 use crate::config::mirror_source::pattern;
@@ -120,6 +120,11 @@ impl<'a> Promotion<'a> {
             if now >= next_notice {
                 causes.for_each(|cause| notice(&format!("waiting: {cause}")));
                 next_notice = now + NOTICE;
+            } else if (start + still_trying::QUIET..start + NOTICE).contains(&now) {
+                let cause = worst
+                    .text()
+                    .unwrap_or("the source has to stay quiet for some seconds");
+                still_trying::report(start, cause);
             }
             tokio::time::sleep(POLL.max(self.groups.pause())).await;
         }
