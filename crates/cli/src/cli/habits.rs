@@ -1,15 +1,17 @@
 //! Command lines as people know them from rpk, kcat and Apache Kafka's tools.
 //!
-//! This is only consulted for a command line that does not parse, so no flag of `ottla` changes its meaning. Words in another
+//! Apart from `saved_names`, this is only consulted for a command line that does not parse, so no flag of `ottla` changes its meaning. Words in another
 //! order are put right. For what is spelt differently here, or would do something else, there is a hint. Flags that only
 //! have another name are aliases where they are declared.
 
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 
 use super::Cli;
+
+mod saved_names;
 
 /// The flags of the connection, which other tools take before the command. Each has a value.
 const CONNECTION: [&str; 6] = [
@@ -47,7 +49,7 @@ const KCAT: [(&str, &str); 5] = [
 const HINTS: &[(&str, &str, &str)] = &[
     ("", "-X -F --consumer.config --producer.config --consumer-property --producer-property --command-property --user --password --sasl-mechanism --tls-enabled",
         "brokers are named with -b HOST:PORT, and the settings of TLS and SASL are in the file of --command-config"),
-    ("", "--port", "a broker listens where `listeners` says, as in `--override listeners=PLAINTEXT://127.0.0.1:9093`; --port is for `serve --ephemeral`, and other commands take -b HOST:PORT"),
+    ("", "--port", "--port is for a broker without --config. A file sets the port with listeners=PLAINTEXT://127.0.0.1:9093, and other commands take -b HOST:PORT"),
     ("events", "events", "that is `ottla cluster events`"),
     ("group", "--delete-offsets offset-delete", "that is `ottla group delete-offsets GROUP --topic TOPIC`"),
     ("", "--zookeeper", "name a broker with -b HOST:PORT"),
@@ -97,13 +99,19 @@ pub(super) fn parse(words: &[OsString]) -> Cli {
 }
 
 fn parse_words(words: &[OsString]) -> Result<Cli, (clap::Error, Option<&'static str>)> {
-    Cli::try_parse_from(words).or_else(|_| {
-        let words = reordered(words);
-        Cli::try_parse_from(&words).map_err(|error| {
+    let words = saved_names::without_empty_lines(words);
+    try_parse(&words).or_else(|_| {
+        let words = reordered(&words);
+        try_parse(&words).map_err(|error| {
             let hint = hint(&words, &error);
             (error, hint)
         })
     })
+}
+
+fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
+    let command = saved_names::trimming_topics(Cli::command());
+    Cli::from_arg_matches(&command.try_get_matches_from(words)?)
 }
 
 /// `words` with the flags of the connection after the command, without the `topic` in `topic consume` and `topic produce`,
@@ -162,7 +170,7 @@ fn hint(words: &[OsString], error: &clap::Error) -> Option<&'static str> {
         ErrorKind::InvalidSubcommand => named(ContextKind::InvalidSubcommand)?,
         // rpk's -r has no value. Here it names the registry, as in kcat, so it has taken the topic.
         ErrorKind::MissingRequiredArgument if words.iter().any(|word| word == "-r") => "-r",
-        ErrorKind::MissingRequiredArgument | ErrorKind::ArgumentConflict
+        ErrorKind::ArgumentConflict
             if words
                 .iter()
                 .any(|word| word.as_encoded_bytes().starts_with(b"--port")) =>
@@ -223,6 +231,38 @@ mod tests {
     }
 
     #[test]
+    fn a_saved_list_names_the_same_topics_as_a_typed_one() {
+        let parsed = |line: &str| {
+            let words: Vec<_> = line.split([' ', '\n']).map(OsString::from).collect();
+            format!("{:?}", parse_words(&words).unwrap())
+        };
+        for command in [
+            "topic create",
+            "topic delete",
+            "consume",
+            "mirror start old",
+        ] {
+            let expected = parsed(&format!("ottla {command} a b"));
+            for list in ["\u{feff}a\nb", "a\r\n\r\nb\r", "\u{feff}\r\na\r\nb\u{a0}"] {
+                assert_eq!(
+                    parsed(&format!("ottla {command} {list}")),
+                    expected,
+                    "{list:?}"
+                );
+            }
+        }
+        assert_eq!(
+            parsed("ottla produce -t \u{feff}a\r"),
+            parsed("ottla produce -t a")
+        );
+        assert_ne!(parsed("ottla produce a -D \r"), parsed("ottla produce a"));
+        assert_ne!(
+            parsed("ottla group delete g\r"),
+            parsed("ottla group delete g")
+        );
+    }
+
+    #[test]
     fn a_file_needs_no_flag() {
         let expected = parsed("serve --config a.conf --strict").unwrap();
         assert_eq!(parsed("serve a.conf --strict"), Ok(expected));
@@ -241,8 +281,8 @@ mod tests {
             ("topic --bootstrap-server a:1 --list", "ottla topic list"),
             ("topic describe --topic t", "without a flag"),
             ("group seek g --to start", "reset-offsets"),
-            ("serve --port 9093", "listeners="),
-            ("--port=9093", "listeners="),
+            ("serve --port 9093 --config a", "listeners="),
+            ("--config a --port=9093", "listeners="),
             ("topic list --port 9093", "-b HOST:PORT"),
             ("topic consume -r t", "--pattern"),
             ("topic list -X brokers=a:1", "--command-config"),

@@ -35,11 +35,13 @@ pub(super) fn printable_bytes(bytes: &[u8]) -> String {
     shown
 }
 
-/// Whether a terminal may do something other than show this character: control characters, and those that reverse the order
-/// of the text around them.
+/// Whether a terminal may do something other than show this character: control characters, those that reverse the order
+/// of the text around them, and the byte-order mark, which makes two names look the same.
 fn is_control(character: char) -> bool {
     let is_direction = matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    (character.is_control() && !matches!(character, '\n' | '\t')) || is_direction
+    (character.is_control() && !matches!(character, '\n' | '\t'))
+        || is_direction
+        || character == '\u{feff}'
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub struct Address {
 impl Address {
     /// Parses a list with commas or spaces between its addresses.
     pub fn list(text: &str) -> Result<Vec<Self>, String> {
-        let parts = text.split(|c: char| c == ',' || c.is_whitespace());
+        let parts = text.split(|c: char| c == ',' || c == '\u{feff}' || c.is_whitespace());
         parts
             .filter(|one| !one.is_empty())
             .map(Self::parse)

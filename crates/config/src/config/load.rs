@@ -435,7 +435,8 @@ fn evaluate(
                 key.name
             )
         };
-        text = units::plain(key.name, &text).map_err(invalid)?;
+        // A variable or an override may have the content of a file, with its byte-order mark.
+        text = units::plain(key.name, text.trim_start_matches('\u{feff}')).map_err(invalid)?;
     }
     let value = key.parse(&text).map_err(|error| error.to_string())?;
     if let Some(reason) = protection::needs_java(key, &value) {

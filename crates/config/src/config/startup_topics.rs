@@ -91,7 +91,8 @@ fn entries(text: &str) -> Vec<String> {
     // The list form of a Compose file keeps the quotes around a value.
     let text = text.trim().trim_matches(['"', '\'']);
     let mut entries: Vec<String> = Vec::new();
-    for line in text.split([';', '\n', '\r']) {
+    // Lists that were joined have a byte-order mark each.
+    for line in text.split([';', '\n', '\r', '\u{feff}']) {
         let mut ends_with_policy = false;
         for piece in line.split(',').map(str::trim) {
             let first_word = piece.split([':', ' ']).next().unwrap_or_default();
@@ -194,6 +195,7 @@ mod tests {
         for (text, expected) in [
             ("", ""),
             ("a", "a (0, 0) {}"),
+            ("\u{feff}a\r\n\u{feff}b", "a (0, 0) {} | b (0, 0) {}"),
             ("a:3,b::2,", "a (3, 0) {} | b (0, 2) {}"),
             ("\"a:3:1\"", "a (3, 1) {}"),
             ("a:1:1:compact,delete", both),

@@ -15,8 +15,31 @@ pub(super) fn of(rule: &RuleArgs) -> Vec<String> {
     let others = rule.groups.iter().chain(&rule.transactional_ids);
     let others = others.filter_map(|name| of_name(name, rule.prefix));
     let hosts = rule.hosts.iter().filter_map(|host| of_host(host));
-    let all = principals.chain(topics).chain(others).chain(hosts);
+    let names = [
+        &rule.principals,
+        &rule.users,
+        &rule.groups,
+        &rule.transactional_ids,
+    ];
+    let saved = names
+        .into_iter()
+        .flatten()
+        .filter_map(|name| of_saved(name));
+    let all = saved
+        .chain(principals)
+        .chain(topics)
+        .chain(others)
+        .chain(hosts);
     all.map(|text| printable(&text).into_owned()).collect()
+}
+
+/// A name that was read from a file, with what an editor has added.
+fn of_saved(name: &str) -> Option<String> {
+    name.contains(['\u{feff}', '\r']).then(|| {
+        format!(
+            "{name} has a byte-order mark or a carriage return, which counts as a part of the name"
+        )
+    })
 }
 
 fn of_principal(principal: &str) -> Option<String> {
@@ -106,6 +129,7 @@ mod tests {
         for (principal, topic, host, prefix, expected) in [
             ("user:bob", "t", "*", false, "write User:bob"),
             ("User: bob", "t", "*", false, "write User:bob"),
+            ("\u{feff}bob", "t", "*", false, "byte-order mark"),
             ("Role:ops", "t", "*", false, "of the type User"),
             ("group:ops", "t", "*", false, "write Group:ops"),
             ("Group:*", "t", "*", false, "no wildcard"),
