@@ -115,13 +115,13 @@ pub(super) fn find(
         };
         if let Some(problem) = trouble(group, events, obstacles, found.now.0) {
             found.add(problem);
-        } else if group.is_stuck && group.behind_ms >= BEHIND_MS {
-            found.add(lagging(Kind::GroupBehind, "does not catch up"));
-        } else if group.member_count == 0 && group.lag > 0 {
+        } else if group.is_stuck && group.member_count == 0 {
             let kind = Kind::GroupDeserted;
             found.add_with(kind, || {
                 lagging(kind, "has no consumers, but records to read")
             });
+        } else if group.is_stuck && group.behind_ms >= BEHIND_MS {
+            found.add(lagging(Kind::GroupBehind, "does not catch up"));
         }
     }
 }
@@ -357,20 +357,22 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_behind_or_deserted_only_with_a_lag() {
-        let with = |member_count, behind_ms| {
+    fn a_group_is_behind_or_deserted_only_after_some_minutes() {
+        let with = |member_count, behind_ms, is_stuck| {
             let group = GroupStatus {
                 member_count,
                 behind_ms,
                 lag: 1,
-                is_stuck: member_count > 0,
+                is_stuck,
                 ..group(&[])
             };
             said(group, &[], &Obstacles::default(), 0)
         };
-        assert!(with(2, 60_000).starts_with("group g does not catch up"));
-        assert_eq!(with(2, 59_999), "");
-        assert!(with(0, -1).starts_with("group g has no consumers"));
+        assert!(with(2, 60_000, true).starts_with("group g does not catch up"));
+        assert_eq!(with(2, 59_999, true), "");
+        assert!(with(0, -1, true).starts_with("group g has no consumers"));
+        assert!(with(0, 60_000, true).starts_with("group g has no consumers"));
+        assert_eq!(with(0, 60_000, false), "");
     }
 
     #[test]

@@ -24,6 +24,7 @@ use super::{clients, group_troubles, groups, mirrors, remote_tier};
 use crate::cluster_health::{ClusterState, Controllers, Impact, replica_counts};
 use crate::config::Endpoint;
 use crate::coordinator::group::partition_for;
+use crate::metadata::internal_topic;
 use crate::telemetry::http::html::link;
 use crate::telemetry::problem::{Problems, Purpose};
 
@@ -41,12 +42,14 @@ pub(super) struct Overview {
     brokers: Vec<BrokerRow>,
     moves: Moves,
     controllers: Controllers,
-    /// Total size of all topics, bytes.
+    /// Total size of the users' topics, bytes.
     size: Figure,
-    /// The topics to show, and the number of all.
+    /// The users' topics to show, and the number of all.
     topics: (Vec<TopicRow>, usize),
-    /// Number of partitions.
+    /// Number of their partitions.
     partitions: usize,
+    /// Number of topics in which the brokers keep their own state.
+    internal_topics: usize,
     /// The groups to show, and the number of all.
     groups: (Vec<GroupStatus>, usize),
     /// Whether all coordinators have told their groups.
@@ -90,7 +93,11 @@ impl Overview {
         add_older_groups(cluster, &older, &groups.known, &events, &mut state);
         let verdict = verdict::of_cluster(&state, &reports, &groups, cut_off);
 
-        let topics = cluster.rows(&state.topics, &reports);
+        let mut topics = cluster.rows(&state.topics, &reports);
+        let all_topics = topics.len();
+        topics.retain(|topic| {
+            !internal_topic::is_of_brokers(cluster.reader.broker.config(), &topic.name)
+        });
         let size = Figure::sum(topics.iter().map(|topic| topic.size));
         let partitions = topics.iter().map(|topic| topic.partitions).sum();
         let shown_topics = topics.len();
@@ -119,6 +126,7 @@ impl Overview {
             size,
             topics,
             partitions,
+            internal_topics: all_topics - shown_topics,
             groups,
             has_all_groups,
             clients: first(reports.clients()),
@@ -242,6 +250,11 @@ fn totals(overview: &Overview) -> Markup {
             } @else {
                 " and " (overview.size.text(bytes)) " of records"
             }
+            @if overview.internal_topics > 0 {
+                ", not counting " a href=(link("/topics")) {
+                    (counted(overview.internal_topics as u64, "internal topic", "internal topics"))
+                }
+            }
         }
     }
 }
@@ -280,8 +293,11 @@ fn first_topic(address: Option<SocketAddr>) -> Markup {
 }
 
 fn first_group(overview: &Overview) -> Markup {
-    let mut topics = overview.topics.0.iter().filter(|topic| !topic.is_internal);
-    let topic = topics.next().map_or("greetings", |topic| &*topic.name);
+    let topic = overview
+        .topics
+        .0
+        .first()
+        .map_or("greetings", |topic| &*topic.name);
     html! {
         p {
             "There are no consumer groups yet. Their lag will be shown here."

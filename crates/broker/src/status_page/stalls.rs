@@ -1,4 +1,5 @@
-//! Finds the partitions in which a group has members and records to read, but does not get further. No I/O.
+//! Finds the partitions in which a group has records to read, but does not get further: with members it is stalled there,
+//! and without any it has deserted them. No I/O.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,6 +9,8 @@ use ottla_protocol::ids::Offset;
 
 /// A group that has committed nothing new for this long is stalled. Kafka Connect commits only once a minute.
 const LIMIT: Duration = Duration::from_secs(70);
+/// A group may be without members for this long, as after a trial read or during a restart of its consumers.
+const DESERTED: Duration = Duration::from_secs(300);
 /// Maximum number of positions that are followed.
 pub(super) const MAX_POSITIONS: usize = 20_000;
 
@@ -22,9 +25,17 @@ pub(super) struct Position {
 
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
-    /// How long each has stood with members until the last sample, and whether it had any then.
-    positions: HashMap<Position, (Duration, bool)>,
+    positions: HashMap<Position, Standing>,
     sampled_at: Duration,
+}
+
+/// What the last sample knows about a position.
+#[derive(Debug)]
+struct Standing {
+    /// How long it has stood with members.
+    stood: Duration,
+    /// Since when its group has had no members; `None` if it has some.
+    empty_since: Option<Duration>,
 }
 
 impl Stalls {
@@ -34,7 +45,9 @@ impl Stalls {
         let positions = positions.into_iter();
         let positions = positions.map(|(at, has_members)| {
             let stood = self.stood(&at, now);
-            (at, (stood, has_members))
+            let known = self.positions.get(&at).and_then(|it| it.empty_since);
+            let empty_since = (!has_members).then(|| known.unwrap_or(now));
+            (at, Standing { stood, empty_since })
         });
         (self.positions, self.sampled_at) = (positions.collect(), now);
     }
@@ -43,10 +56,20 @@ impl Stalls {
         self.stood(position, now) >= LIMIT
     }
 
+    /// Whether its group has had no members for some minutes. That is assumed for a position that is beyond the limit.
+    pub(super) fn is_deserted(&self, position: &Position, now: Duration) -> bool {
+        match self.positions.get(position) {
+            Some(known) => known
+                .empty_since
+                .is_some_and(|since| now >= since + DESERTED),
+            None => self.positions.len() >= MAX_POSITIONS,
+        }
+    }
+
     fn stood(&self, position: &Position, now: Duration) -> Duration {
         match self.positions.get(position) {
-            Some((stood, true)) => *stood + now.saturating_sub(self.sampled_at),
-            Some((stood, false)) => *stood,
+            Some(known) if known.empty_since.is_some() => known.stood,
+            Some(known) => known.stood + now.saturating_sub(self.sampled_at),
             None => Duration::ZERO,
         }
     }
@@ -56,14 +79,31 @@ impl Stalls {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_time_with_members_at_one_offset_counts() {
-        let at = |offset| Position {
+    fn at(offset: i64) -> Position {
+        Position {
             group: "g".into(),
             topic: "t".into(),
             partition: 0,
             offset: Offset(offset),
+        }
+    }
+
+    #[test]
+    fn a_position_is_deserted_after_five_minutes_without_a_member_or_a_commit() {
+        let mut stalls = Stalls::default();
+        assert!(!stalls.is_deserted(&at(7), Duration::from_secs(1000)));
+        let mut after = |seconds, offset, has_members| {
+            let now = Duration::from_secs(seconds);
+            stalls.sample(now, vec![(at(offset), has_members)]);
+            stalls.is_deserted(&at(offset), now)
         };
+        assert!(!after(0, 7, false) && !after(299, 7, false) && after(300, 7, false));
+        assert!(!after(305, 7, true) && !after(310, 7, false) && after(610, 7, false));
+        assert!(!after(615, 8, false));
+    }
+
+    #[test]
+    fn only_time_with_members_at_one_offset_counts() {
         let mut stalls = Stalls::default();
         let mut after = |seconds, offset, has_members| {
             let now = Duration::from_secs(seconds);

@@ -86,12 +86,9 @@ fn by_rate(a: &TopicRow, b: &TopicRow, rate: fn(&TrafficStatus) -> f64) -> Order
     of(b).total_cmp(&of(a))
 }
 
-/// The busiest topics of the last ten minutes; internal ones only after all others.
+/// The busiest topics of the last ten minutes.
 pub(super) fn busiest(mut rows: Vec<TopicRow>, count: usize) -> Vec<TopicRow> {
-    rows.sort_by(|a, b| {
-        let internal = a.is_internal.cmp(&b.is_internal);
-        internal.then_with(|| by_rate(a, b, |rates| rates.lately))
-    });
+    rows.sort_by(|a, b| by_rate(a, b, |rates| rates.lately));
     rows.truncate(count);
     rows
 }
@@ -179,10 +176,9 @@ mod tests {
     }
 
     #[test]
-    fn internal_topics_come_last() {
-        let row = |name: &str, is_internal, lately| TopicRow {
+    fn the_busiest_topics_come_first() {
+        let row = |name: &str, lately| TopicRow {
             name: name.into(),
-            is_internal,
             traffic: Some(Traffic {
                 known: TrafficStatus {
                     lately,
@@ -192,11 +188,7 @@ mod tests {
             }),
             ..TopicRow::default()
         };
-        let rows = vec![
-            row("a", false, 0.0),
-            row("b", false, 2.0),
-            row("c", true, 9.0),
-        ];
+        let rows = vec![row("a", 1.0), row("b", 2.0), row("c", 0.0)];
         let names = |count| {
             let rows = busiest(rows.clone(), count);
             rows.iter()

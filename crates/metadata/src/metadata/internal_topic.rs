@@ -75,6 +75,12 @@ pub fn check_deletion(topic: &str) -> Result<(), String> {
 
 /// Whether [`check_configs`] refuses anything for this topic.
 pub fn has_config_rules(config: &BrokerConfig, topic: &str) -> bool {
+    is_of_brokers(config, topic)
+}
+
+/// Whether the brokers keep their own state in this topic. Kafka calls only those of its coordinators internal.
+#[doc(hidden)]
+pub fn is_of_brokers(config: &BrokerConfig, topic: &str) -> bool {
     is_internal(topic) || topic == ottla_tiering::record::TOPIC || config.is_schema_topic(topic)
 }
 

@@ -36,6 +36,8 @@ messages! {
         release: String [1+] tag 0,
         /// Those of the nodes that are only controllers, as far as it is connected to them.
         controller_releases: Vec<NodeRelease> [1+] tag 1,
+        /// Whether it is a single node, whose controller has no listener.
+        is_single_node: bool [2+] tag 2,
     }
 
     /// What a problem means for the connections between nodes.

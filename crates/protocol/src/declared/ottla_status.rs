@@ -194,7 +194,7 @@ messages! {
         is_lag_complete: bool [0+],
         /// Whether it has committed no offset, so that it has no lag.
         lacks_offsets: bool [0+],
-        /// Whether it has members, and its lag has not shrunk for some minutes. Its age is then included.
+        /// Whether its lag has not shrunk for some minutes. If it has members, its age is then included.
         is_stuck: bool [0+],
         /// How long the oldest record that it has not read has waited, ms.
         behind_ms: i64 [0+] = -1,

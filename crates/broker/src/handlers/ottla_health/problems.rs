@@ -51,6 +51,7 @@ impl Handler for OttlaProblems {
             return response;
         }
         response.release = VERSION.to_owned();
+        response.is_single_node = version >= 2 && broker.config().is_single_node();
         let is_broker = broker.controller_server().is_none();
         if is_broker && !request.stalls.is_empty() {
             response.partitions = run_long(|| broker.stalled_partitions(&request.stalls));

@@ -64,6 +64,7 @@ impl Reader<'_> {
                     self.add_stalls(&view, &mut lags, &mut group, budget);
                     stalled += usize::from(!group.offsets.is_empty());
                 }
+                let is_deserted = wants_stalls && self.is_deserted(&view, &positions);
                 let positions = positions.into_iter().take(MAX_POSITIONS - waiting.len());
                 waiting.extend(positions.map(|at| (at, view.members > 0)));
                 group.is_stuck = request.node && stuck < MAX_STUCK && self.is_stuck(&group);
@@ -71,6 +72,7 @@ impl Reader<'_> {
                 if is_detailed || group.is_stuck {
                     self.add_behind(&view, &mut lags, &mut group);
                 }
+                group.is_stuck |= is_deserted;
                 if is_detailed {
                     let samples = self.history.lock();
                     let lags = samples.group(&view.id).cloned().unwrap_or_default();
@@ -118,6 +120,12 @@ impl Reader<'_> {
             && positions
                 .iter()
                 .any(|at| samples.stalls.is_stalled(at, now))
+    }
+
+    fn is_deserted(&self, view: &GroupView, positions: &[Position]) -> bool {
+        let samples = self.history.lock();
+        let now = self.broker.clock().monotonic();
+        view.members == 0 && (positions.iter()).any(|at| samples.stalls.is_deserted(at, now))
     }
 
     /// Add the partitions in which the group is stalled. One that no member reads any more is not among them.

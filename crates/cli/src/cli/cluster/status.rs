@@ -84,6 +84,12 @@ pub(super) async fn run(client: &Client, json: bool) -> Result<Exit, CommandErro
     status
         .find_wrong_addresses(client, &metadata, &mut reports)
         .await?;
+    // The metadata of a single node has the address that its controller would take in a cluster.
+    if let Controllers::Active(voters) = &mut status.cluster.controllers
+        && reports.values().any(|report| report.is_single_node)
+    {
+        voters.iter_mut().for_each(|voter| voter.address = None);
+    }
     let mut moves = Vec::new();
     if !matches!(status.cluster.controllers, Controllers::Inactive(_)) {
         let is_reached = |report: &Report| report.standing.is_reached();

@@ -38,6 +38,8 @@ pub(super) struct Report {
     pub(super) absent: Vec<(i32, String)>,
     /// Its version of Ottla, and those that it knows of other nodes, by node id.
     pub(super) versions: BTreeMap<i32, String>,
+    /// Whether it is its own controller, and has no listener for that.
+    pub(super) is_single_node: bool,
     pub(super) unchecked: Vec<String>,
 }
 
@@ -126,6 +128,7 @@ impl Report {
             let controllers = answer.controller_releases.into_iter();
             self.versions = controllers.map(|it| (it.node_id, it.release)).collect();
             self.versions.insert(id, answer.release);
+            self.is_single_node = answer.is_single_node;
             self.listed = wire::decode(answer.problems, answer.facts);
             self.absent = answer
                 .absent
