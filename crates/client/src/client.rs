@@ -13,6 +13,8 @@ mod config;
 pub mod configs;
 mod connection;
 pub mod consumer;
+#[doc(hidden)]
+pub mod dead_letter;
 mod error;
 #[doc(hidden)]
 pub mod filter;

@@ -15,6 +15,8 @@ pub mod ids;
 mod legacy;
 pub mod list_offsets_v0;
 pub mod murmur2;
+#[doc(hidden)]
+pub mod partitioner;
 pub mod produce_request;
 pub mod produce_response;
 pub mod record;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ottla_protocol::compression::Compression;
+use ottla_protocol::partitioner::Partitioner;
 use tokio::sync::mpsc;
 
 use super::connect::{self, CommandError, ConnectArgs};
@@ -26,6 +27,7 @@ use schemas::SchemaArgs;
 mod format;
 mod json_values;
 mod lines;
+mod placement;
 mod schemas;
 
 /// How long records wait for others to share their batch.
@@ -60,7 +62,7 @@ pub(super) struct ProduceArgs {
     /// Read JSON objects, or an array of them, such as
     /// {"key":"k","value":{"any":"JSON"},"headers":{"h":"x"},"timestamp":1767225600000}. A timestamp is in milliseconds.
     /// The command also accepts the output of `ottla consume --json` and `kcat -J`. Those records keep their partition
-    /// numbers
+    /// numbers, and a dead letter returns to the partition that its headers name
     #[arg(long, conflicts_with_all = ["key_separator", "null", "delimiter"])]
     json: bool,
     /// Header for every record; repeatable
@@ -73,24 +75,24 @@ pub(super) struct ProduceArgs {
     /// the whole input is one record. The default is the end of a line, LF or CRLF
     #[arg(short = 'D', long, value_name = "TEXT", value_parser = separator)]
     delimiter: Option<Separator>,
-    /// Write all records to this partition. By default the key determines the partition, as in Apache Kafka's clients
+    /// Write all records to this partition. By default the key determines the partition
     #[arg(short, long)]
     partition: Option<i32>,
+    /// How a key determines its partition: `murmur2` as in Java, which is the default, or `crc32` as in librdkafka, and
+    /// so in kcat and Confluent's clients for Python, Go and .NET. With this option, the key also determines the partition
+    /// of a record that was read from another topic
+    #[arg(long, value_name = "NAME", conflicts_with = "partition", value_parser = partitioner)]
+    partitioner: Option<Partitioner>,
     /// With --json: ignore the partition numbers in the input, and choose each record's partition by its key
     #[arg(long, requires = "json", conflicts_with = "partition")]
     repartition: bool,
     /// With --json: ignore the timestamps in the input, and give each record the present time
     #[arg(long, requires = "json")]
     now: bool,
-    /// Compression of the batches
-    #[arg(
-        short = 'z',
-        long,
-        alias = "compression-codec",
-        value_enum,
-        default_value = "none"
-    )]
-    compression: CompressionName,
+    /// Compression of the batches. The default is none. With --json, a record that is too large for the topic is
+    /// compressed with gzip or zstd if that makes it fit, unless you pass `none`
+    #[arg(short = 'z', long, alias = "compression-codec", value_enum)]
+    compression: Option<CompressionName>,
     #[command(flatten)]
     schemas: SchemaArgs,
 }
@@ -100,6 +102,10 @@ pub(super) struct Separator(Vec<u8>);
 
 fn separator(text: &str) -> Result<Separator, String> {
     unescape(text).map(Separator)
+}
+
+fn partitioner(name: &str) -> Result<Partitioner, &'static str> {
+    Partitioner::named(name).ok_or("it must be murmur2 (Java) or crc32 (librdkafka)")
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -136,13 +142,18 @@ async fn produce(client: &Client, args: &ProduceArgs) -> Result<Exit, CommandErr
         .unwrap_or_default();
     let format = Format::new(args, topic)?;
     let shutdown = signals::listen()?;
-    let producer = Producer::for_partition(client, topic, args.partition, args.compression.into());
+    let codec = args.compression.map(Compression::from);
+    let producer =
+        Producer::for_partition(client, topic, args.partition, codec.unwrap_or_default());
     let mut producer = tokio::select! {
         producer = producer => producer?,
         () = shutdown.requested() => {
             return Err(CommandError::Interrupted("interrupted (records written: 0)".to_owned()));
         }
     };
+    if args.json && codec != Some(Compression::None) {
+        producer.shrink_large_records();
+    }
     if is_terminal(&stdin()) {
         eprintln!("Each line is a record. Ctrl-D ends the input.");
     }

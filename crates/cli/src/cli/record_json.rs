@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A key or value that is no UTF-8 is in `keyBase64` or `valueBase64` instead; null is null. One that was decoded with
-//! its schema is plain JSON, and `keySchemaId` or `valueSchemaId` comes before it.
+//! its schema is plain JSON, and `keySchemaId` or `valueSchemaId` comes before it. So does `keyMessage` or
+//! `valueMessage`, for a Protobuf message that is not the first of its schema.
 //!
 //! Records are also read as `kcat -J` writes them, with `payload`, `ts` and a flat list of headers, and as people write
 //! them: in an array, with any JSON as key or value, and with a map of headers.
@@ -50,7 +51,12 @@ pub(super) fn write(
                 } else {
                     ""
                 };
-                write!(out, "\"{name}SchemaId\":{quote}{id}{quote},\"{name}\":")?;
+                write!(out, "\"{name}SchemaId\":{quote}{id}{quote},")?;
+                if let Some(message) = decoded.message(side) {
+                    field(out, &format!("{name}Message"), Some(message.as_bytes()))?;
+                    out.write_all(b",")?;
+                }
+                write!(out, "\"{name}\":")?;
                 out.write_all(json)?;
             }
         }
@@ -92,6 +98,10 @@ pub(super) struct ParsedRecord {
     pub(super) headers: Vec<Header>,
     pub(super) timestamp: Option<Timestamp>,
     pub(super) partition: Option<i32>,
+    /// The topic that it was read from.
+    pub(super) topic: Option<Vec<u8>>,
+    /// The Protobuf messages of the key and of the value.
+    pub(super) messages: [Option<String>; 2],
 }
 
 type Header = (Vec<u8>, Option<Vec<u8>>);
@@ -131,7 +141,8 @@ fn record(
     let mut is_of_kcat = false;
     reader.members(&mut |reader, name| match &name[..] {
         // The record gets others.
-        b"topic" | b"offset" | b"broker" | b"tstype" => reader.skip(),
+        b"offset" | b"broker" | b"tstype" => reader.skip(),
+        b"topic" => bytes(reader).map(|it| record.topic = it),
         b"partition" => partition(reader).map(|index| record.partition = index),
         b"timestamp" | b"ts" => timestamp(reader).map(|time| record.timestamp = time),
         // The last line of a download from the console.
@@ -145,7 +156,11 @@ fn record(
         b"headers" => headers(reader, &mut record.headers),
         b"keySchemaId" if is_key_json => reader.skip(),
         b"valueSchemaId" if is_value_json => reader.skip(),
-        b"keySchemaId" | b"valueSchemaId" => Err(reader.fault(DECODED)),
+        b"keyMessage" if is_key_json => message(reader).map(|it| record.messages[0] = it),
+        b"valueMessage" if is_value_json => message(reader).map(|it| record.messages[1] = it),
+        b"keySchemaId" | b"valueSchemaId" | b"keyMessage" | b"valueMessage" => {
+            Err(reader.fault(DECODED))
+        }
         b"key" if is_key_json && reader.peek() == Some(b'"') => {
             reader.compact().map(|it| key = Some(Some(it)))
         }
@@ -206,6 +221,10 @@ fn set(field: &mut Field, reader: &mut Reader<'_>, name: &[u8]) -> Result<(), Fa
         bytes(reader)?
     });
     Ok(())
+}
+
+fn message(reader: &mut Reader<'_>) -> Result<Option<String>, Fault> {
+    Ok(bytes(reader)?.map(|it| String::from_utf8_lossy(&it).into_owned()))
 }
 
 fn timestamp(reader: &mut Reader<'_>) -> Result<Option<Timestamp>, Fault> {
@@ -340,12 +359,13 @@ mod tests {
             value: some(value),
             headers: vec![(b"z".to_vec(), some(b"1")), (b"a".to_vec(), None)],
             timestamp: Some(Timestamp(5)),
-            partition: None,
+            ..ParsedRecord::default()
         };
         let of_kcat = b"{\"topic\":\"j\",\"partition\":0,\"offset\":2,\"tstype\":\"create\",\"ts\":5,\"broker\":1,\
             \"headers\":[\"z\",\"1\",\"a\",null],\"key\":\"7\",\"payload\":\"\xff\\u0000\"}";
         let expected = ParsedRecord {
             partition: Some(0),
+            topic: some(b"j"),
             ..record(b"\xff\0")
         };
         assert_eq!(parse(of_kcat), Ok(vec![expected]));

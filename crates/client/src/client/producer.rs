@@ -67,6 +67,8 @@ pub struct Producer<'a> {
     id: ProducerId,
     epoch: ProducerEpoch,
     codec: Compression,
+    /// Whether a record that the topic finds too large is sent again with a stronger compression.
+    shrinks: bool,
     partitions: Vec<Partition>,
     /// The partition that gets all records, if there is one.
     only: Option<i32>,
@@ -208,6 +210,7 @@ impl<'a> Producer<'a> {
             id: ProducerId(producer.producer_id.0),
             epoch: ProducerEpoch(producer.producer_epoch),
             codec,
+            shrinks: false,
             partitions: partitions.collect(),
             only,
             selection,
@@ -235,6 +238,13 @@ impl<'a> Producer<'a> {
             true => Ok(()),
             false => self.flush(),
         }
+    }
+
+    /// Send a record that is too large for the topic again with a stronger compression. A copy of a record needs that if
+    /// its first producer has compressed it.
+    #[doc(hidden)]
+    pub fn shrink_large_records(&mut self) {
+        self.shrinks = true;
     }
 
     /// Whether more records should be appended now.
@@ -464,9 +474,14 @@ impl<'a> Producer<'a> {
                 return self.written_batch(index, sequence);
             }
             Some(ResponseError::MessageTooLarge | ResponseError::RecordListTooLarge) => {
-                let split = partition.queue.split(sequence);
-                let split = split.map_err(|error| ClientError::Unencodable(error.to_string()))?;
-                if split {
+                let before = partition.queue.bytes();
+                let smaller = match partition.queue.split(sequence) {
+                    Ok(false) if self.shrinks => partition.queue.shrink(sequence),
+                    split => split,
+                };
+                if smaller.map_err(|error| ClientError::Unencodable(error.to_string()))? {
+                    let with_new = self.queued_bytes + partition.queue.bytes();
+                    self.queued_bytes = with_new.saturating_sub(before);
                     return Ok(());
                 }
                 let queued = partition.queue.get(sequence);

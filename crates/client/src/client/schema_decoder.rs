@@ -75,11 +75,19 @@ pub struct Encoded {
 
 /// What is known of the key and the value of a record.
 #[derive(Debug, Default)]
-pub struct Decoded([Option<Encoded>; 2]);
+pub struct Decoded {
+    sides: [Option<Encoded>; 2],
+    messages: [Option<String>; 2],
+}
 
 impl Decoded {
     pub fn get(&self, side: Side) -> Option<&Encoded> {
-        self.0[side as usize].as_ref()
+        self.sides[side as usize].as_ref()
+    }
+
+    /// The name of its Protobuf message, unless that is the first of the schema.
+    pub fn message(&self, side: Side) -> Option<&str> {
+        self.messages[side as usize].as_deref()
     }
 
     pub fn json(&self, side: Side) -> Option<&[u8]> {
@@ -151,12 +159,19 @@ impl<'a> Decoder<'a> {
 
     /// Once `is_late`, a key or value gets an error with [`Code::Timeout`].
     pub fn decode(&self, topic: &str, record: &Record<'_>, is_late: &dyn Fn() -> bool) -> Decoded {
-        Decoded(Side::BOTH.map(|side| {
+        let mut messages = [None, None];
+        let sides = Side::BOTH.map(|side| {
             let (id, payload) = side.split(record)?;
             let schema = match self.source.is_some() && is_late() {
                 true => Some(Err(Code::Timeout.because("the time for decoding is up"))),
                 false => self.schema(id, side.subject(topic)),
             };
+            if let Some(Ok(schema)) = &schema
+                && schema.has_messages()
+                && !payload.starts_with(&[0])
+            {
+                messages[side as usize] = schema.message_name(&payload);
+            }
             let json = schema.map(|it| {
                 it?.decode(&payload)
                     .map_err(|reason| Code::InvalidRequest.because(reason))
@@ -167,7 +182,8 @@ impl<'a> Decoder<'a> {
                 .is_none_or(|it| it.as_ref().is_err_and(is_of_record));
             let is_number = side == Side::Key && matches!(record.key?.len(), 8 | 16);
             (!(is_doubtful && is_number)).then_some(Encoded { id, json })
-        }))
+        });
+        Decoded { sides, messages }
     }
 }
 

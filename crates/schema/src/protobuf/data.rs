@@ -21,13 +21,15 @@ impl Protobuf {
     }
 
     pub(crate) fn encode(&self, json: &Json, name: Option<&str>) -> Result<Vec<u8>, Fault> {
-        let mut own = self
-            .linked
-            .parent_pool()
-            .all_messages()
-            .filter(|it| it.parent_file() == self.linked);
-        let of_type = own.find(|it| {
-            name.is_none_or(|name| format!(".{}", it.full_name()).ends_with(&format!(".{name}")))
+        let own = || {
+            let all = self.linked.parent_pool().all_messages();
+            all.filter(|it| it.parent_file() == self.linked)
+        };
+        // A full name can also be the end of the name of a nested message.
+        let exact = own().find(|it| name.is_none_or(|name| it.full_name() == name));
+        let of_type = exact.or_else(|| {
+            let end = format!(".{}", name?);
+            own().find(|it| it.full_name().ends_with(&end))
         });
         let of_type = of_type
             .ok_or_else(|| format!("the schema has no message {}", name.unwrap_or("at all")))?;

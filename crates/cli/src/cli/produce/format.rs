@@ -6,11 +6,12 @@ use ottla_protocol::ids::Timestamp;
 
 use super::json_values::{self, JsonValue, JsonValues, TrailingText};
 use super::lines::Delimiter;
+use super::placement::Placement;
 use super::schemas::Schemas;
 use super::{MAX_RECORD, ProduceArgs, Stop};
 use crate::cli::connect::{self, CommandError};
 use crate::cli::json::{self, Documents};
-use crate::cli::record_json;
+use crate::cli::record_json::{self, ParsedRecord};
 use crate::cli::timestamp_unit::WrongUnit;
 use crate::client::producer::{Producer, ProducerRecord};
 use crate::client::schema_decoder::Side;
@@ -21,12 +22,9 @@ pub(super) struct Format {
     pub(super) json: bool,
     key_separator: Option<Vec<u8>>,
     null: Option<Vec<u8>>,
-    partition: Option<i32>,
-    repartition: bool,
+    placement: Placement,
     keeps_timestamps: bool,
-    /// Whether the user has been told that records of the input lose their partition.
-    has_warned: Cell<bool>,
-    /// The same for a timestamp in another unit, and for an array that became one record.
+    /// Whether the user has been told of a timestamp in another unit, and of an array that became one record.
     has_warned_of_unit: Cell<bool>,
     has_warned_of_array: Cell<bool>,
     headers: Vec<(Vec<u8>, Vec<u8>)>,
@@ -56,10 +54,14 @@ impl Format {
             json: args.json,
             key_separator,
             null: args.null.as_ref().map(|text| text.as_bytes().to_vec()),
-            partition: args.partition,
-            repartition: args.repartition,
+            placement: Placement {
+                topic: topic.to_owned(),
+                partition: args.partition,
+                partitioner: args.partitioner,
+                repartition: args.repartition,
+                has_warned: Cell::new(false),
+            },
             keeps_timestamps: !args.now,
-            has_warned: Cell::new(false),
             has_warned_of_unit: Cell::new(false),
             has_warned_of_array: Cell::new(false),
             headers: headers.collect::<Result<_, CommandError>>()?,
@@ -115,47 +117,16 @@ impl Format {
             let own = own.map(|(key, value)| (key.as_slice(), value.as_deref()));
             let headers = self.headers.iter();
             let headers = headers.map(|(key, value)| (key.as_slice(), Some(value.as_slice())));
-            let count = producer.partition_count();
-            let plain_key = parsed
-                .key
-                .as_deref()
-                .filter(|_| !self.schemas.has(Side::Key));
-            self.send(
-                producer,
-                line,
-                &ProducerRecord {
-                    partition: self
-                        .partition
-                        .or_else(|| self.kept(parsed.partition?, plain_key, count)),
-                    timestamp,
-                    key: parsed.key.as_deref(),
-                    value: parsed.value.as_deref(),
-                    headers: &own.chain(headers).collect::<Vec<_>>(),
-                },
-            )?;
+            let record = ProducerRecord {
+                partition: parsed.partition,
+                timestamp,
+                key: parsed.key.as_deref(),
+                value: parsed.value.as_deref(),
+                headers: &own.chain(headers).collect::<Vec<_>>(),
+            };
+            self.send(producer, line, &record, Some(&parsed))?;
         }
         Ok(())
-    }
-
-    /// The partition that a record has in the input, if it can keep it in a topic with `count`.
-    fn kept(&self, partition: i32, key: Option<&[u8]>, count: usize) -> Option<i32> {
-        let exists = usize::try_from(partition).is_ok_and(|index| index < count);
-        if !self.repartition && !exists && !self.has_warned.replace(true) {
-            connect::notice(&format!(
-                "warning: the input has partition {partition}, but the topic has only {count} from 0. Records of the \
-                 partitions that it lacks are placed by their keys; --repartition does that for all"
-            ));
-        }
-        let is_kept = exists && !self.repartition;
-        let is_misplaced = |key| !is_usual_for(key, partition as usize, count);
-        if is_kept && !self.has_warned.get() && key.is_some_and(is_misplaced) {
-            self.has_warned.set(true);
-            connect::notice(&format!(
-                "warning: a record keeps its partition {partition}, but producers would put its key into another of the \
-                 {count} partitions. If the source has fewer partitions, use --repartition"
-            ));
-        }
-        is_kept.then_some(partition)
     }
 
     /// Warn once of a timestamp that does not seem to be in milliseconds.
@@ -239,7 +210,7 @@ impl Format {
         if !json.trim_ascii_start().starts_with(b"[") {
             return self.append_record(producer, key, &json, line, now);
         }
-        let check = |json: &[u8]| self.schemas.encode(Side::Value, Some(json)).map(drop);
+        let check = |json: &[u8]| self.schemas.check_value(json);
         let elements = json_values::elements(&json, line);
         let Err(of_array) = check(&json) else {
             let first = elements.ok().and_then(|all| all.into_iter().next());
@@ -288,53 +259,42 @@ impl Format {
         let headers = headers.map(|(key, value)| (key.as_slice(), Some(value.as_slice())));
         let not_null = |text: &&[u8]| self.null.as_deref() != Some(*text);
         let record = ProducerRecord {
-            partition: self.partition,
+            partition: None,
             timestamp: now,
             key: key.filter(not_null),
             value: Some(value).filter(not_null),
             headers: &headers.collect::<Vec<_>>(),
         };
-        self.send(producer, line, &record)
+        self.send(producer, line, &record, None)
     }
 
-    /// Append a record, with its key and value encoded if they have schemas.
+    /// Append a record, with its key and value encoded if they have schemas. With `--json`, it was made from `parsed`.
     fn send(
         &self,
         producer: &mut Producer<'_>,
         line: u64,
         record: &ProducerRecord<'_>,
+        parsed: Option<&ParsedRecord>,
     ) -> Result<(), Stop> {
-        let encode = |side, json| {
+        let mut headers = record.headers.to_vec();
+        let mut encode = |side: Side, json| {
+            let message = parsed.and_then(|it| it.messages[side as usize].as_deref());
             self.schemas
-                .encode(side, json)
+                .encode(side, json, message, &mut headers)
                 .map_err(|reason| Stop::Input(format!("line {line}: {reason}")))
         };
-        let (key, value) = (
-            encode(Side::Key, record.key)?,
-            encode(Side::Value, record.value)?,
-        );
-        // A header that names the former schema would win over the new id.
-        let is_outdated = |name: &[u8]| {
-            Side::BOTH
-                .into_iter()
-                .any(|it| self.schemas.has(it) && it.header() == name)
-        };
-        let headers: Vec<_> = record
-            .headers
-            .iter()
-            .copied()
-            .filter(|(name, _)| !is_outdated(name))
-            .collect();
-        let (key, value) = (
-            key.as_deref().or(record.key),
-            value.as_deref().or(record.value),
-        );
-        Ok(producer.append(&ProducerRecord {
-            key,
-            value,
+        let key = encode(Side::Key, record.key)?;
+        let value = encode(Side::Value, record.value)?;
+        let mut encoded = ProducerRecord {
+            key: key.as_deref().or(record.key),
+            value: value.as_deref().or(record.value),
             headers: &headers,
             ..*record
-        })?)
+        };
+        let source = parsed.and_then(|it| it.topic.as_deref());
+        let count = producer.partition_count();
+        encoded.partition = self.placement.partition(&encoded, source, count);
+        Ok(producer.append(&encoded)?)
     }
 }
 
@@ -360,14 +320,6 @@ fn invalid_json(document: &[u8], line: u64, fault: &json::Fault) -> Stop {
 fn is_blank(text: &[u8]) -> bool {
     let is_invisible = |it: char| it.is_whitespace() || matches!(it, '\u{feff}' | '\u{1a}');
     str::from_utf8(text).is_ok_and(|text| text.chars().all(is_invisible))
-}
-
-/// Whether the default partitioner of Java or that of librdkafka puts a key into this partition.
-fn is_usual_for(key: &[u8], partition: usize, count: usize) -> bool {
-    let mut crc = flate2::Crc::new();
-    crc.update(key);
-    ottla_protocol::murmur2::partition_for_key(key, count) == partition
-        || crc.sum() as usize % count == partition
 }
 
 /// The parts of `text` before and after the first `separator`, which is not empty.

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::Args;
 use ottla_schema::wire::{self, SchemaId};
 use ottla_schema::{Schema, Subject};
+use uuid::Uuid;
 
 use crate::cli::connect::{CommandError, notice};
 use crate::cli::registry::RegistryArgs;
@@ -25,15 +26,25 @@ pub(super) struct SchemaArgs {
     /// The same for each key, with the subject TOPIC-key
     #[arg(long, value_name = "SCHEMA")]
     key_schema: Option<String>,
-    /// The Protobuf message of the values. The default is the first message of the schema
+    /// The Protobuf message of the values. The default is the one that the input names, or the first of the schema
     #[arg(long, value_name = "NAME", requires = "value_schema")]
     message: Option<String>,
+    /// The same for the keys
+    #[arg(long, value_name = "NAME", requires = "key_schema")]
+    key_message: Option<String>,
 }
 
-/// The ids and schemas of the key and the value.
+/// The schemas and Protobuf messages of the key and the value.
 pub(super) struct Schemas {
-    sides: [Option<(i32, Schema)>; 2],
-    message: Option<String>,
+    sides: [Option<Registered>; 2],
+    messages: [Option<String>; 2],
+}
+
+struct Registered {
+    id: i32,
+    /// Older registries have none.
+    guid: Option<Uuid>,
+    schema: Schema,
 }
 
 impl SchemaArgs {
@@ -54,7 +65,7 @@ impl SchemaArgs {
                 .transpose()
         });
         let sides = [key?, value?];
-        for (_, schema) in sides.iter().flatten() {
+        for Registered { schema, .. } in sides.iter().flatten() {
             for pattern in schema.unchecked_patterns() {
                 notice(&format!(
                     "warning: values are not checked against the pattern {pattern}"
@@ -63,7 +74,7 @@ impl SchemaArgs {
         }
         Ok(Schemas {
             sides,
-            message: self.message.clone(),
+            messages: [self.key_message.clone(), self.message.clone()],
         })
     }
 }
@@ -72,9 +83,13 @@ fn fetch(
     client: &dyn SchemaSource,
     which: &str,
     usual: Subject,
-) -> Result<(i32, Schema), CommandError> {
+) -> Result<Registered, CommandError> {
+    let guid_in = |answer: &serde_json::Value| answer["guid"].as_str()?.parse::<Uuid>().ok();
     if let Ok(id) = which.parse() {
-        return Ok((id, client.schema(SchemaId::Id(id), &usual)?));
+        let schema = client.schema(SchemaId::Id(id), &usual)?;
+        let found = client.look_up(&format!("/schemas/ids/{id}"));
+        let guid = found.ok().and_then(|it| guid_in(&it));
+        return Ok(Registered { id, guid, schema });
     }
     let subject = if which == LATEST {
         usual
@@ -85,7 +100,11 @@ fn fetch(
     let id = found["id"].as_i64().and_then(|it| it.try_into().ok());
     let id =
         id.ok_or_else(|| CommandError::Failed(format!("the registry names no id for {subject}")))?;
-    Ok((id, client.schema(SchemaId::Id(id), &subject)?))
+    Ok(Registered {
+        id,
+        guid: guid_in(&found),
+        schema: client.schema(SchemaId::Id(id), &subject)?,
+    })
 }
 
 impl Schemas {
@@ -93,25 +112,44 @@ impl Schemas {
         self.sides[side as usize].is_some()
     }
 
-    /// `None` for a side without a schema, and for null.
+    /// Fails if `json` does not fit the schema of the values.
+    pub(super) fn check_value(&self, json: &[u8]) -> Result<(), String> {
+        self.encode(Side::Value, Some(json), None, &mut Vec::new())
+            .map(drop)
+    }
+
+    /// `None` for a side without a schema, and for null. `message` is the one that the input names.
+    ///
+    /// If a header names this schema, it stays, and the bytes get no id. One that names another schema is removed, because
+    /// it would win over the id.
     pub(super) fn encode(
         &self,
         side: Side,
         json: Option<&[u8]>,
+        message: Option<&str>,
+        headers: &mut Vec<(&[u8], Option<&[u8]>)>,
     ) -> Result<Option<Vec<u8>>, String> {
-        let Some(((id, schema), json)) = self.sides[side as usize].as_ref().zip(json) else {
+        let Some((Registered { id, guid, schema }, json)) =
+            self.sides[side as usize].as_ref().zip(json)
+        else {
             return Ok(None);
         };
-        let payload = schema.encode(
-            json,
-            self.message.as_deref().filter(|_| side == Side::Value),
-        );
-        let payload = payload.map_err(|reason| {
+        let chosen = self.messages[side as usize].as_deref();
+        let message = chosen.or(message.filter(|_| schema.has_messages()));
+        let payload = schema.encode(json, message).map_err(|reason| {
             format!(
                 "the {} is no JSON that fits schema {id}: {reason}",
                 side.name()
             )
         })?;
+        let header = headers.iter().rfind(|(name, _)| *name == side.header());
+        if let Some((named, indexes)) = header.and_then(|it| wire::id_of(&[], Some(it.1?)))
+            && (named == SchemaId::Id(*id) || Some(named) == guid.map(SchemaId::Guid))
+            && let Some(rest) = payload.strip_prefix(indexes)
+        {
+            return Ok(Some(rest.to_vec()));
+        }
+        headers.retain(|(name, _)| *name != side.header());
         Ok(Some(wire::join(*id, &payload)))
     }
 }

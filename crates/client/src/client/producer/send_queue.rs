@@ -5,6 +5,7 @@
 //! left, with the same sequence numbers: the broker recognises a batch that it has already.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use ottla_protocol::compression::{Codec, Compression};
 use ottla_protocol::ids::Sequence;
@@ -13,6 +14,13 @@ use ottla_protocol::record::{BatchBuilder, RecordError, ValidBatch};
 
 /// Batches in flight; brokers remember as many of a producer (`max.in.flight.requests.per.connection`).
 const MAX_IN_FLIGHT: usize = 5;
+/// What is tried for a record that is too large. Gzip comes first because every consumer reads it.
+const STRONG_CODECS: [Codec; 3] = [
+    Codec::Gzip { level: 9 },
+    Codec::Zstd { level: 9 },
+    SLOW_CODEC,
+];
+const SLOW_CODEC: Codec = Codec::Zstd { level: 19 };
 
 /// The unacknowledged batches of one partition, oldest first.
 #[derive(Debug, Default)]
@@ -33,6 +41,8 @@ pub(super) struct Queued {
     /// The number of each of its records among those of the producer, from 1.
     pub(super) numbers: Vec<u64>,
     state: State,
+    /// How many of [`STRONG_CODECS`] have been tried.
+    tried_codecs: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +60,7 @@ impl SendQueue {
             batch,
             numbers,
             state,
+            tried_codecs: 0,
         });
     }
 
@@ -126,7 +137,10 @@ impl SendQueue {
         if count < 2 {
             return Ok(false);
         }
-        let (left, right) = halves(batch, count / 2)?;
+        let codec =
+            Codec::from(Compression::from_id(batch.header().codec_id()).unwrap_or_default());
+        let left = part(batch, 0..count / 2, codec)?;
+        let right = part(batch, count / 2..count, codec)?;
         let (of_left, of_right) = numbers.split_at(numbers.len() / 2);
         let parts = [(left, of_left.to_vec()), (right, of_right.to_vec())];
         self.batches.remove(index);
@@ -136,11 +150,40 @@ impl SendQueue {
                 batch,
                 numbers,
                 state,
+                tried_codecs: 0,
             };
             self.batches.insert(index + offset, queued);
         }
         self.is_failing = true;
         Ok(true)
+    }
+
+    /// Compress a batch that is too large for the topic more strongly. `false` if no codec makes it smaller.
+    pub(super) fn shrink(&mut self, sequence: Sequence) -> Result<bool, SplitError> {
+        let Some(index) = self.find(sequence) else {
+            return Ok(true);
+        };
+        let queued = &mut self.batches[index];
+        while let Some(&codec) = STRONG_CODECS.get(queued.tried_codecs) {
+            queued.tried_codecs += 1;
+            // The other codecs have gained nothing, so the bytes are random.
+            if codec == SLOW_CODEC && queued.batch.header().codec_id() == 0 {
+                break;
+            }
+            let count = queued.batch.header().records_count();
+            let batch = part(&queued.batch, 0..count, codec)?;
+            if batch.size() < queued.batch.size() {
+                queued.batch = batch;
+                self.failed(sequence);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Size of all batches, bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.batches.iter().map(|queued| queued.batch.size()).sum()
     }
 
     fn in_flight(&self) -> usize {
@@ -163,29 +206,24 @@ pub(super) enum SplitError {
     Build(#[from] BuildError),
 }
 
-/// The first `count` records of a batch, and the others.
-fn halves(batch: &ValidBatch, count: i32) -> Result<(ValidBatch, ValidBatch), SplitError> {
+/// The records of a batch with these `indexes`, which keep their sequence numbers.
+fn part(batch: &ValidBatch, indexes: Range<i32>, codec: Codec) -> Result<ValidBatch, SplitError> {
     let header = batch.header();
-    let codec = Codec::from(Compression::from_id(header.codec_id()).unwrap_or_default());
-    let builder = |sequence| {
-        let (id, epoch) = (header.producer_id(), header.producer_epoch());
-        BatchBuilder::new()
-            .codec(codec)
-            .producer(id, epoch, sequence)
-    };
-    let mut left = builder(header.base_sequence());
-    let mut right = builder(header.base_sequence().plus(count));
+    let sequence = header.base_sequence().plus(indexes.start);
+    let mut builder = BatchBuilder::new().codec(codec).producer(
+        header.producer_id(),
+        header.producer_epoch(),
+        sequence,
+    );
     let mut records = batch.records(usize::MAX)?;
-    let mut index = 0;
-    while let Some(record) = records.next()? {
-        let timestamp = header.timestamp_of(&record);
-        match index < count {
-            true => left.append_record(index, timestamp, &record),
-            false => right.append_record(index - count, timestamp, &record),
-        };
-        index += 1;
+    for index in 0..indexes.end {
+        if let Some(record) = records.next()?
+            && index >= indexes.start
+        {
+            builder.append_record(index - indexes.start, header.timestamp_of(&record), &record);
+        }
     }
-    Ok((left.build()?, right.build()?))
+    Ok(builder.build()?)
 }
 
 #[cfg(test)]
@@ -287,5 +325,28 @@ mod tests {
         );
         drop(records);
         assert!(!queue.split(Sequence(5)).unwrap(), "a single record");
+    }
+
+    #[test]
+    fn a_record_that_is_too_large_shrinks_until_no_codec_helps() {
+        let value = String::from_iter((0..5000).map(|it| format!("{},", it * it % 1009)));
+        let plain = part(&batch(5, &[&value]), 0..1, Codec::None).unwrap();
+        let mut queue = SendQueue::default();
+        queue.push(plain, vec![1]);
+        let mut sizes = vec![queue.bytes()];
+        while send_all(&mut queue) == [5] && queue.shrink(Sequence(5)).unwrap() {
+            sizes.push(queue.bytes());
+            queue.resume();
+        }
+        assert!(
+            sizes.len() > 2 && sizes.is_sorted_by(|a, b| a > b),
+            "{sizes:?}"
+        );
+        let batch = &queue.get(Sequence(5)).unwrap().batch;
+        let mut records = batch.records(1 << 20).unwrap();
+        assert_eq!(
+            records.next().unwrap().unwrap().value,
+            Some(value.as_bytes())
+        );
     }
 }
