@@ -46,6 +46,7 @@ mod selection;
 mod socket;
 #[doc(hidden)]
 pub mod still_trying;
+mod token_refusals;
 #[doc(hidden)]
 pub mod topic_rates;
 #[doc(hidden)]

@@ -13,6 +13,7 @@ use thiserror::Error;
 use super::address::Address;
 use super::node_links::OfNode;
 use super::on_behalf::{OnBehalf, OwnNode};
+use super::token_refusals::TokenRefusals;
 use crate::config::input::read_file;
 use crate::config::providers::{Lookup, Providers};
 use crate::config::sasl::jaas_context::JaasContext;
@@ -47,6 +48,7 @@ pub struct ClientConfig {
     pub credentials: Option<Credentials>,
     /// Takes the place of `credentials` for OAUTHBEARER.
     pub(super) token: Option<Tokens>,
+    pub(super) token_refusals: Arc<TokenRefusals>,
     pub(super) warnings: Vec<String>,
     /// The connections are a node's own, to which no client quota applies.
     pub(super) node: Option<Arc<OfNode>>,
@@ -75,6 +77,7 @@ impl ClientConfig {
             tls: None,
             credentials: None,
             token: None,
+            token_refusals: Arc::default(),
             warnings: Vec::new(),
             node: None,
             on_behalf: None,
@@ -189,6 +192,7 @@ impl ClientConfig {
             tls,
             credentials,
             token,
+            token_refusals: Arc::default(),
             warnings,
             node: None,
             on_behalf: None,

@@ -153,7 +153,7 @@ impl Connection {
         connection.versions = connection.ask_versions(claim).await?;
         let lifetime = match (&config.credentials, &config.token) {
             (Some(credentials), _) => connection.log_in(credentials).await?,
-            (None, Some(tokens)) => Box::pin(connection.log_in_with_token(tokens)).await?,
+            (None, Some(tokens)) => Box::pin(connection.log_in_with_token(tokens, config)).await?,
             (None, None) => None,
         };
         connection.outdated = lifetime
@@ -376,7 +376,11 @@ impl Connection {
     }
 
     /// As [`Self::log_in`], with OAUTHBEARER.
-    async fn log_in_with_token(&self, tokens: &Tokens) -> Result<Option<Duration>, ClientError> {
+    async fn log_in_with_token(
+        &self,
+        tokens: &Tokens,
+        config: &ClientConfig,
+    ) -> Result<Option<Duration>, ClientError> {
         let (message, token) = tokens.message().await.map_err(|error| match error {
             NoToken::Unavailable(reason) => ClientError::NotAvailable(reason),
             NoToken::Refused(reason) => ClientError::Invalid(reason),
@@ -392,13 +396,21 @@ impl Connection {
         let challenge =
             serde_json::from_slice::<serde_json::Value>(&response.auth_bytes).unwrap_or_default();
         match (response.error_code, challenge["status"].as_str()) {
-            (0, None) => Ok(lifetime(response.session_lifetime_ms)),
+            (0, None) => {
+                config.token_refusals.note_accepted();
+                Ok(lifetime(response.session_lifetime_ms))
+            }
             (_, status) => {
                 tokens.refused(token);
                 let cause = status
                     .or(response.error_message.as_deref())
                     .unwrap_or_default();
-                Err(self.refused(format!("the token is wrong or has expired ({cause})")))
+                let error = self.refused(format!("the token is wrong or has expired ({cause})"));
+                // A node tries again after any error, and reports a refusal at once.
+                if config.node.is_none() && config.token_refusals.note_refused(Instant::now()) {
+                    return Err(ClientError::NotAvailable(error.to_string()));
+                }
+                Err(error)
             }
         }
     }
