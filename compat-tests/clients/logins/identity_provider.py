@@ -23,6 +23,9 @@ class IdentityProvider:
         self.signer = Provider(context.temp(), "own")
         # The claims of each token that `issue` has made.
         self.issued: dict[str, Claims] = {}
+        # Further claims: of the userinfo for a token, and of the tokens that clients get for their secret.
+        self.user_info: dict[str, Claims] = {}
+        self.of_clients: Claims = {}
         self.hangs, self.waiting, self.lock = False, 0, threading.Lock()
         provider = self
 
@@ -76,11 +79,12 @@ class IdentityProvider:
             [key] = json.loads(self.signer.jwks.read_text())["keys"]
             return 200, {"keys": [key, {name: value for name, value in key.items() if name != "use"} | {"kid": "without-use"}]}
         if path == "/userinfo":
-            return (200, {"sub": "of-userinfo", "preferred_username": "of-userinfo"}) if secret in self.issued else (401, {})
+            info = {"sub": "of-userinfo", "preferred_username": "of-userinfo", **self.user_info.get(secret, {})}
+            return (200, info) if secret in self.issued else (401, {})
         client, _, password = base64.b64decode(secret).decode().partition(":")
         if (scheme, password) != ("Basic", SECRET):
             return 401, {"error": "invalid_client"}
         if path == "/token":
-            return 200, {"access_token": self.issue(self.claims(f"service-account-{client}")), "expires_in": 3600}
+            return 200, {"access_token": self.issue(self.claims(f"service-account-{client}") | self.of_clients), "expires_in": 3600}
         [token] = form.get("token", [""])
         return 200, {"active": token in self.issued, **self.issued.get(token, {})}

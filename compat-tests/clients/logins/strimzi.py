@@ -48,9 +48,9 @@ OPTIONS = {
 }
 
 
-def listener(name: str, options: str, provider: IdentityProvider) -> dict[str, str]:
+def listener(name: str, options: str) -> dict[str, str]:
     """OAUTHBEARER and PLAIN, with the same options."""
-    prefix, options = f"listener.name.{name.lower()}.", options.replace("URL", provider.url)
+    prefix = f"listener.name.{name.lower()}."
     return {"principal.builder.class": f"{PACKAGE}.server.OAuthKafkaPrincipalBuilder", f"{prefix}sasl.enabled.mechanisms": "OAUTHBEARER,PLAIN",
             f"{prefix}oauthbearer.sasl.server.callback.handler.class": f"{PACKAGE}.server.JaasServerOauthValidatorCallbackHandler",
             f"{prefix}oauthbearer.sasl.jaas.config":
@@ -60,7 +60,7 @@ def listener(name: str, options: str, provider: IdentityProvider) -> dict[str, s
 
 
 def settings(options: dict[str, str], provider: IdentityProvider) -> dict[str, str]:
-    return {key: value for name, text in options.items() for key, value in listener(name, text, provider).items()}
+    return {key: value for name, text in options.items() for key, value in listener(name, text.replace("URL", provider.url)).items()}
 
 
 def start_both(context: Context, listeners: list[str], shared: dict[str, str]) -> tuple[Started, list[Started]]:

@@ -1,5 +1,5 @@
 """The logins that a KDC or an identity provider vouches for, and the ACLs for the groups in a token."""
 
-from clients.logins import group_acls, kerberos, strimzi
+from clients.logins import denials, group_acls, kerberos, keycloak, strimzi
 
-SUITES = [kerberos.SUITE, strimzi.SUITE, group_acls.SUITE, group_acls.MIXED]
+SUITES = [kerberos.SUITE, strimzi.SUITE, group_acls.SUITE, group_acls.MIXED, denials.SUITE, keycloak.SUITE]
